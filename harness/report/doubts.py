@@ -265,6 +265,13 @@ class HistoryUndecided(Doubt, code="history-undecided"):
     detail: str
 
 
+class CheckUndecided(Doubt, code="check-undecided"):
+    """``check`` timed out, could not reach the data, kept changing its output, or failed beside unhealthy nodes."""
+
+    template = "`check` has no verdict: {detail}"
+    detail: str
+
+
 class StepsUndecided(Doubt, code="steps-undecided"):
     """The check against ``protocol`` reached no verdict, for example on an empty or damaged log, or after a kill."""
 

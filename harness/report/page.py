@@ -8,6 +8,7 @@ from typing import Any
 
 from harness.cluster.topology import short_name
 from harness.report import violation_headline
+from harness.report.check_section import check_section
 from harness.report.configuration import configuration
 from harness.report.counts import OPERATION_LABELS, checked_places, operation_totals, restart_counts, with_outcomes
 from harness.report.crash_findings import covered_calls, method_notes, shown_findings
@@ -18,7 +19,7 @@ from harness.report.node_logs import node_logs
 from harness.report.protocol_steps import protocol_steps
 from harness.report.recorded_run import RecordedRun, as_text
 from harness.report.remarks import NO_COMMAND
-from harness.report.result import IMPOSSIBLE_STEP, Result
+from harness.report.result import FAILED_CHECK, IMPOSSIBLE_STEP, Result
 from harness.report.result_keys import OperationCounts
 from harness.shape import format_parts
 from linearizability.history import Operation
@@ -52,6 +53,7 @@ def render(run: RecordedRun) -> str:
         covered_section(covered_calls(run.verdict)),
         examples(run),
         evidence(run),
+        check_section(run),
         protocol_steps(run),
         node_logs(run),
         next_steps(run),
@@ -197,7 +199,7 @@ def examples(run: RecordedRun) -> str:
 
 def evidence(run: RecordedRun) -> str:
     """Render the requests outside the history that show the violation, or return "" if the verdict names none."""
-    if not run.verdict.evidence or run.verdict.anomaly == IMPOSSIBLE_STEP:  # which has its own section
+    if not run.verdict.evidence or run.verdict.anomaly in (FAILED_CHECK, IMPOSSIBLE_STEP):  # each has its own section
         return ""
     return section("evidence", "Evidence", _code_list(run.verdict.evidence))
 

@@ -2,27 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from harness.report.event_chart import Event, event_chart
 from harness.report.recorded_run import RecordedRun
 from harness.report.result_keys import ProtocolOutcome
-from linearizability.report.fault_intervals import Fault
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import note, section
-
-MARGIN_SHARE = 0.1
-MIN_BAR_PERCENT = 0.8
-
-
-@dataclass(frozen=True)
-class _Axis:
-    start: int
-    end: int
-
-    def bar(self, start: int, end: int, color: str, css_class: str = "") -> str:
-        left, right = (100 * min(max((at - self.start) / (self.end - self.start), 0), 1) for at in (start, end))
-        width = max(right - left, MIN_BAR_PERCENT)
-        return f'<rect class="{css_class}" x="{left:.2f}%" width="{width:.2f}%" height="100%" style="fill:{color}"/>'
 
 
 def protocol_steps(run: RecordedRun) -> str:
@@ -36,43 +20,6 @@ def protocol_steps(run: RecordedRun) -> str:
 
 
 def _drawing(run: RecordedRun, outcome: ProtocolOutcome) -> str:
-    spans = [step.span_ns for step in outcome.last_steps if step.span_ns]
-    if not spans:
-        return ""
-    faults = _faults_near(run, spans[0][0], spans[-1][1])
-    start = min([spans[0][0], *(fault.start for fault in faults)])
-    end = spans[-1][1]
-    margin = max(round(MARGIN_SHARE * (end - start)), 1)
-    axis = _Axis(start - margin, end + margin)
-    instant = run.clock.instant
-
-    rows = shades = ""
-    for fault in faults:
-        until = fault.end_or(axis.end)
-        color = run.family_colors[fault.family]
-        times = f"{instant(fault.start)} to {'the end' if fault.end is None else instant(fault.end)}"
-        rows += _row("fault", fault.description or fault.label, [times], axis.bar(fault.start, until, color))
-        shades += axis.bar(fault.start, until, color, "shade")
-
-    for step in outcome.last_steps:
-        is_last = step.line == outcome.line
-        remarks = list(step.changes)
-        bar = ""
-        if step.span_ns:
-            remarks.insert(0, instant(step.span_ns[1]))
-            bar = axis.bar(*step.span_ns, "var(--arrow)" if is_last else "var(--ok)")
-        rows += _row("stopped" if is_last else "step", f"✗ {step}" if is_last else str(step), remarks, shades + bar)
+    events = [Event(str(step), step.span_ns, step.changes, step.line == outcome.line) for step in outcome.last_steps]
     legend = "Time runs to the right. Each line was written within its bar, and faults shade the time that they lasted."
-    return f'<div class="core-scroll"><ol class="step-chart">{rows}</ol></div>{note(legend)}'
-
-
-def _faults_near(run: RecordedRun, start: int, end: int) -> list[Fault]:
-    """Return the faults in an interval, or else the one that healed last before it."""
-    started = [fault for fault in run.faults if fault.start <= end]
-    during = [fault for fault in started if fault.end_or(end) >= start]
-    return during or sorted(started, key=lambda fault: fault.end_or(end))[-1:]
-
-
-def _row(css_class: str, label: str, remarks: list[str], bars: str) -> str:
-    text = f"<p><b>{escaped(label)}</b><br>{escaped(' · '.join(remarks))}</p>"
-    return f'<li class="{css_class}">{text}<svg aria-hidden="true">{bars}</svg></li>'
+    return event_chart(run, events, legend)

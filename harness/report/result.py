@@ -13,6 +13,7 @@ from harness.report.hints import ProcessingStopped
 from harness.report.remarks import HARNESS_RUN, Command, Hint, Suspicion
 from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
 
+FAILED_CHECK = "failed-check"
 FAILED_RESTART = "failed-restart"
 IMPOSSIBLE_STEP = "impossible-step"
 
@@ -79,8 +80,8 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
             return self.coded_doubts[0].sentence(command)
         missed = self.hint_sentences(command, doubts.FaultsMissed, hints.TierFaultsLeftOut)
         if self.verdict == "valid" and missed and self.reason.startswith(self.history_reason):
-            steps = [self.protocol.reason] if self.protocol else []
-            return "; ".join([self.history_reason, *steps, *missed])
+            others = [outcome.reason for outcome in (self.check, self.protocol) if outcome]
+            return "; ".join([self.history_reason, *others, *missed])
         return self.reason
 
     @property

@@ -282,6 +282,27 @@ class ProtocolOutcome(Keys):
     """Sentences on the steps that were possible there, and on the actions that the log covers."""
 
 
+class CheckOutcome(Keys):
+    verdict: VerdictName
+    """The verdict of this command alone, apart from crash images."""
+    reason: str = ""
+    """The reason for it."""
+    passes_under_load: int = 0
+    """With ``check_always``, how often it passed during the workload."""
+    passed_ns: int | None = None
+    """When the last call that passed began, by the clock of the history, or null."""
+    failed_ns: int | None = None
+    """When the complaint first showed, or null."""
+    node: int | None = None
+    """The node that was the ``HOST`` of the last failed call, or null."""
+    status: int | None = None
+    """The exit status of that call, or null."""
+    stdout: list[str] = []
+    """The first lines of its output."""
+    stderr: list[str] = []
+    """The last lines of its errors."""
+
+
 class CrashFinding(Keys):
     anomaly: str = ""
     """Its class, such as ``lost-write`` or ``failed-restart``."""
@@ -349,6 +370,8 @@ class SystemKeys(Keys):
     """The outcome of ``--faults crash-images``."""
     protocol: ProtocolOutcome | None = None
     """The check of the logged steps, if the service's file has this key."""
+    check: CheckOutcome | None = None
+    """The outcome of the command ``check``, if the service's file has this key."""
     lost: str = ""
     """In an invalid history, a sentence about the acknowledged writes that are missing, or empty."""
     faults_at_loss: list[str] = []

@@ -63,8 +63,9 @@ def statements(result: Result, command: Command) -> list[str]:
     if result.anomaly != FAILED_RESTART:
         is_only_jobs = fate_of_jobs(result) and len(result.violations) == 1  # the count would call them lost
         sentences += ["" if is_only_jobs else counts_sentence(result.violations), faults, result.lost]
-    if result.protocol and result.protocol.verdict == "invalid":  # a violation in the history comes first
-        sentences.append(result.protocol.reason)
+    for outcome in (result.check, result.protocol):
+        if outcome and outcome.verdict == "invalid":  # a violation in the history comes first
+            sentences.append(outcome.reason)
     sentences += result.hint_sentences(command, SyncSuspected, StartupNamesLost, FilesLost)
     return list(dict.fromkeys(filter(None, sentences)))
 

@@ -152,6 +152,16 @@ class AboutHistory(Suspicion, code="about-history"):
     detail: str
 
 
+class CheckWroteErrors(Suspicion, code="check-wrote-errors"):
+    """``check`` passed, but wrote this ``line`` to stderr. Some programs exit with 0 after a query has failed."""
+
+    template = (
+        "`check` passed, but wrote to stderr: {line}. If that is an error, nothing may have been checked. Make it "
+        "exit with another status then, as psql does with -v ON_ERROR_STOP=1"
+    )
+    line: str
+
+
 class AboutSteps(Suspicion, code="about-steps"):
     """A warning about the logged steps, or about the model that ``protocol`` names."""
 

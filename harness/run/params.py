@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import math
 import shlex
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
@@ -105,6 +106,7 @@ class Subject:
     has_adapter: bool  # it may be wrong itself, so it gets a smoke test, and a failed restart needs a control
     has_targeted_faults: bool  # schedules aim kills, chain faults, isolate a follower and kill all nodes
     min_leader_change_s: float = 0.0  # a shorter run need not see the leader change
+    operation_weight: int = 1  # as how many operations each counts; see ``Params.needed``
     user_file: str = ""  # the path of the user's adapter or plug-in
     options: Mapping[str, str] = field(default_factory=dict)  # of the adapter
     own_faults: tuple[AdapterFault, ...] = ()
@@ -341,6 +343,10 @@ class Params(BaseModel):
     @property
     def _own_load(self) -> dict[str, int]:
         return {name: getattr(self, name) for name in self.subject.load_ranges}
+
+    def needed(self, operations: int) -> int:
+        """Return how many of the workload's operations meet a minimum that is meant for single requests."""
+        return math.ceil(operations / self.subject.operation_weight)
 
     @property
     def may_be_short(self) -> bool:

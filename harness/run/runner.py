@@ -45,7 +45,7 @@ from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.adapter_fault import AdapterFamily
 from harness.faults.family import Family, FaultPlan, Target
 from harness.faults.kill import PowerCut
-from harness.faults.nemesis import POLL_S, Nemesis
+from harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.tier_links import calling_nodes
 from harness.report import doubts
@@ -271,6 +271,7 @@ class Run(ABC, Generic[C]):
         nemesis = Nemesis(
             self.schedule, target, self.recorder, self._announce, self._schedule_scale, self.params.families, limit
         )
+        nemesis.recovered_operations = self.params.needed(RECOVERED_OPERATIONS)
         self.nemesis = self.view.nemesis = nemesis
         longest_s = self.params.duration_s * (self.time_scale + MAX_WAITING) + nemesis.longest_stops_s
         with self.machine.move_on_after(longest_s):
@@ -286,7 +287,7 @@ class Run(ABC, Generic[C]):
 
     async def _wait_for_successes(self) -> None:
         """Extend the workload until enough operations have succeeded, unless a fault has stopped them for good."""
-        while 0 < (succeeded := self.recorder.counted_successes) < MIN_SUCCEEDED:
+        while 0 < (succeeded := self.recorder.counted_successes) < self.params.needed(MIN_SUCCEEDED):
             with trio.move_on_after(WARM_UP_S) as limit:
                 while self.recorder.counted_successes == succeeded:  # noqa: ASYNC110
                     await trio.sleep(CRASH_POLL_S)
@@ -490,11 +491,12 @@ class Run(ABC, Generic[C]):
 
     async def _wait_for_updates(self) -> None:
         ledger = self.recorder.ledger
+        needed = self.params.needed(MIN_UPDATES)
         with self.machine.move_on_after(WARM_UP_S):
-            while ledger.updates < MIN_UPDATES:  # noqa: ASYNC110
+            while ledger.updates < needed:  # noqa: ASYNC110
                 await trio.sleep(POLL_S)
             return
-        self._note(f"only {ledger.updates} of {MIN_UPDATES} updates succeeded in time; starting the faults anyway")
+        self._note(f"only {ledger.updates} of {needed} updates succeeded in time; starting the faults anyway")
 
     async def _end_when_all_exited(self, cluster: C) -> None:
         """Whenever all nodes have exited, cancel the fault injection if it is running, or else raise ``NodeFailed``.

@@ -7,6 +7,7 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 
@@ -17,7 +18,12 @@ from harness.cluster.machines.image import Image, ImageError, unpack
 from harness.cluster.machines.machine import Machine
 from harness.cluster.machines.node_network import NodeNetwork
 from harness.cluster.machines.node_root import NodeRoot, remove_tree
-from harness.cluster.machines.private_network import create_interface, publish_host_names
+from harness.cluster.machines.private_network import (
+    create_interface,
+    publish_host_names,
+    use_own_host_names,
+    write_host_names,
+)
 from harness.cluster.network.forwarder import Forwarder
 from harness.cluster.network.links import CLIENTS
 from harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
@@ -62,6 +68,11 @@ class OwnNetwork:
 
         self._scratch.mkdir()
         self._resources.callback(remove_tree, self._scratch)
+        if isinstance(self._system, DescribedService) and self._system.description.check:
+            file = self._scratch / "direct-hosts"
+            write_host_names({site.host_name: address_of(site.node, direct=True) for site in sites.values()}, file)
+            self._system.use_direct_addresses = partial(use_own_host_names, file)
+
         programs = self._system.programs.values() if isinstance(self._system, DescribedService) else ()
         for image in dict.fromkeys(program.image for program in programs if program.image):
             folder = self._scratch / f"image-{len(self._images) + 1}"

@@ -18,6 +18,7 @@ from harness.randomness import substream
 from harness.run.adapter_error import AdapterError, call_method
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import load_model
+from harness.run.load_workload import LOAD, LOAD_WEIGHT
 from harness.run.options import describe_invalid_part
 from harness.run.params import (
     ALL_FAULTS,
@@ -98,6 +99,7 @@ class SystemParams(Params):
             has_leader=self.has_leader,
             has_adapter=True,
             has_targeted_faults=True,
+            operation_weight=LOAD_WEIGHT if self.has_load else 1,
             user_file=self.adapter if self.adapter.endswith(SYSTEM_FILES) else "",
             options=self.all_options,
             own_faults=self.adapter_faults,
@@ -113,6 +115,11 @@ class SystemParams(Params):
     @property
     def paces_adds(self) -> bool:
         return self.has_jobs and not self.is_rate_fixed and self.rate_per_client == DEFAULT_RATE
+
+    @property
+    def has_load(self) -> bool:
+        """Whether the workload is the ``load`` of a TOML file."""
+        return self.model == LOAD and self.adapter.endswith(".toml")
 
     @property
     def all_options(self) -> dict[str, str]:

@@ -178,7 +178,8 @@ class Recovery:
         for key in dict.fromkeys([*keys, own_key]):  # an earlier start may have written it
             if key != own_key or not workload.settle_s:
                 await self._read(recorded, key)
-        for _ in range(0 if workload.read_request(own_key) else CLOSING_OPERATIONS):
+        is_examined = workload.read_request(own_key) or self._context.params.has_load
+        for _ in range(0 if is_examined else CLOSING_OPERATIONS):
             await self._until_done(recorded, "write", partial(workload.generate, self._client))
 
         update = partial(workload.update_request, self._client, own_key)
@@ -214,7 +215,7 @@ class Recovery:
             self._require_running(verb)
             error = visible(str(done.value["detail"])).removeprefix("UnknownOutcome: ")
             now_s = trio.current_time()
-            if is_refusal(done.value):
+            if is_refusal(done.value) and not self._context.params.has_load:  # a script may trip over its own leftovers
                 errors += 1
                 if errors >= MIN_ERRORS and now_s - errors_began_s >= self._errors_s * scale:
                     raise _Stuck(Symptom(verb, error))

@@ -177,7 +177,11 @@ class SystemRun(Run[SystemCluster]):
     @cached_property
     def _keys(self) -> SystemKeys:
         """The keys of verdict.json that ``findings`` sets."""
-        return SystemKeys(has_leader=self.params.has_leader, pinned_writers=PINNED_WRITERS)
+        return SystemKeys(has_leader=self.params.has_leader, pinned_writers=self._pinned_writers)
+
+    @property
+    def _pinned_writers(self) -> int:
+        return 0 if self.params.has_load else PINNED_WRITERS  # --clients says how many copies of a script run
 
     @cached_property
     def _check_context(self) -> Context:
@@ -264,6 +268,7 @@ class SystemRun(Run[SystemCluster]):
             await check.before_faults()
         self._faults_deadline_s = trio.current_time() + self._time_for_faults_s()
         with trio.move_on_at(self._faults_deadline_s) as limit:
+            self._check_context.end_faults = limit.cancel
             await super().inject_faults(cluster, observer)
         if limit.cancelled_caught:
             self.display.expect_delay(CLOSING_S)  # a busy machine may need longer, and only the verdict is missing
@@ -339,7 +344,7 @@ class SystemRun(Run[SystemCluster]):
             caller_of,
             generator,
             self.machine.move_on_after,
-            PINNED_WRITERS,
+            self._pinned_writers,
             self._backlog_wait(generator),
             self._check_context.first_generation,
             self._jobs,

@@ -12,7 +12,7 @@ from harness.campaign.real.processes import RunOutcome
 from harness.faults.chain import STEP
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import draw_schedule
-from harness.report.result import IMPOSSIBLE_STEP
+from harness.report.result import FAILED_CHECK, IMPOSSIBLE_STEP
 from harness.run.params import Params
 from harness.run.recorder import CLUSTER, NEMESIS
 from harness.run.run_folder import RunFolder
@@ -80,6 +80,9 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
     if protocol and outcome.result.anomaly == IMPOSSIBLE_STEP:
         at_s = max((step.span_ns[1] / 1e9 for step in protocol.last_steps if step.span_ns), default=0)
         timeline.started_before.append(sum(span_s[0] <= at_s for span_s in timeline.spans_s))
+    check = outcome.result.check
+    if check and check.failed_ns and outcome.result.anomaly == FAILED_CHECK:
+        timeline.started_before.append(sum(span_s[0] <= check.failed_ns / 1e9 for span_s in timeline.spans_s))
     return timeline
 
 

@@ -83,9 +83,20 @@ def _require_private_network() -> None:
 def publish_host_names(addresses: Mapping[str, str], file: Path) -> None:
     """Write the names to a new file, which becomes ``/etc/hosts`` for this process and its children."""
     _require_private_network()
+    write_host_names(addresses, file)
+    namespaces.bind(file, "/etc/hosts")
+
+
+def write_host_names(addresses: Mapping[str, str], file: Path) -> None:
     known = {"localhost": "127.0.0.1", socket.gethostname(): "127.0.0.1", **addresses}
     file.write_text("".join(f"{address} {name}\n" for name, address in known.items()))
     file.chmod(0o644)
+
+
+def use_own_host_names(file: Path) -> None:
+    """Make a file ``/etc/hosts`` for a newly forked process, but not for its parent."""
+    _require_private_network()
+    namespaces.unshare(Namespace.MOUNT)
     namespaces.bind(file, "/etc/hosts")
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import TypeAlias, TypeVar, cast
@@ -47,6 +47,7 @@ class Context:
     recovery_index: int = 0  # the length of the history when the health check was called again
     has_read_everything: bool = False
     shortfall: Shortfall | None = None
+    end_faults: Callable[[], None] = lambda: None  # heals the active faults, and leaves out the others
 
     def need(self, kind: type[C]) -> C:
         """Return the run's check of this kind. A check that needs another's result calls this when it is created."""

@@ -16,6 +16,8 @@ from harness.run.words import Words
 from harness.systems.checks.check import Check, Found
 from harness.systems.checks.merge import Comment
 
+NODE_LOGS = "the nodes' logs"
+
 
 class FailedCalls(Check):
     def judge(self, history: HistoryCheck) -> Found:
@@ -23,10 +25,11 @@ class FailedCalls(Check):
             advice = f"Check that {self.words.of('models')} suits the service"
             yield Comment(after=f". {advice}. The replies come from {describe_method(self.system.ask)}")
         if kinds := self.run.recorder.never_succeeded:
-            yield from describe_failures(self.run.folder.history, kinds, self.words)
+            logs = f"its output in {self.run.folder.client_log}" if self.params.has_load else NODE_LOGS
+            yield from describe_failures(self.run.folder.history, kinds, self.words, logs)
 
 
-def describe_failures(history: Path, kinds: list[str], words: Words) -> Found:
+def describe_failures(history: Path, kinds: list[str], words: Words, logs: str = NODE_LOGS) -> Found:
     errors: dict[str, Counter[str]] = defaultdict(Counter)
     examples: dict[str, dict[str, Any]] = {}
     with history.open("rb") as lines:
@@ -40,7 +43,7 @@ def describe_failures(history: Path, kinds: list[str], words: Words) -> Found:
     for kind in kinds:
         alike, times = errors[kind].most_common(1)[0]
         failure = examples[alike]
-        source = f"it came from {words.of(failure['method'])}, so check that and the nodes' logs"
+        source = f"it came from {words.of(failure['method'])}, so check that and {logs}"
         advice = words.longer("operation_timeout_s") if failure["timed_out"] else source
         calls = errors[kind].total()
         yield doubts.NeverSucceeded(

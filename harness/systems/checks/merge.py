@@ -36,6 +36,7 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.TiersUnused,
     doubts.ProxiesBypassed,
     doubts.NeverSucceeded,
+    doubts.CheckUndecided,
     doubts.StepsUndecided,
     doubts.ImagesUndecided,
     doubts.ImagesLeft,

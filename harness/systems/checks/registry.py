@@ -6,12 +6,14 @@ from pkgutil import resolve_name
 
 from harness.run.workload import BuiltInWorkload
 from harness.systems.checks import (
+    check_command,
     client_retries,
     crash_images,
     crash_loops,
     failed_calls,
     graceful_stops,
     late_updates,
+    load_command,
     lost_writes,
     paged_reads,
     proxies,
@@ -47,6 +49,8 @@ OF_EVERY_SYSTEM: list[type[Check]] = [
 ]
 
 OF_TOML_FILES: list[type[Check]] = [
+    check_command.CheckCommand,
+    load_command.LoadCommand,
     paged_reads.PagedReads,
     service_client.ServiceClient,
     service_cluster.ServiceCluster,

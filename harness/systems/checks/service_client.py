@@ -25,7 +25,7 @@ class ServiceClient(ServiceCheck):
         if status := self.system.statuses.error_as_refusal:
             yield warnings.ErrorTakenForRefusal(status=status)
 
-        if self.system.description.client and self.run.recorder.operations_succeeded:
+        if self.system.description.client and not self.params.has_load and self.run.recorder.operations_succeeded:
             unused = sorted(self.cluster.sites.keys() - self.cluster.links.nodes_with_clients())
             if len(unused) == self.params.nodes:
                 yield doubts.HostIgnored(nodes=unused)

@@ -28,7 +28,7 @@ from harness.cluster.tracer.file_tree import Inotify
 from harness.cluster.tracer.outside_files import CACHES, READ_ONCE
 from harness.faults.ledger import Unreached
 from harness.report import doubts, warnings
-from harness.report.result import IMPOSSIBLE_STEP
+from harness.report.result import FAILED_CHECK, IMPOSSIBLE_STEP
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import FILES_NAMED, printable
 from harness.systems import socket_owners
@@ -237,6 +237,8 @@ class DataFiles(Check):
             yield warnings.OldDataSuspected(detail=self.advice)
 
         paths = [printable(path) for path, writers in self.data_files().items() if OTHER_RUN in writers]
+        if paths:
+            yield Excuse(doubts.DataFileOfOtherRun(paths=paths[:FILES_NAMED]), only=[FAILED_CHECK])
         if paths and history.verdict == "invalid":
             doubt = doubts.DataFileOfOtherRun(paths=paths[:FILES_NAMED])
             yield Excuse(doubt, from_start=True)
@@ -261,6 +263,7 @@ class DataFiles(Check):
             # Replicas in one file overwrite each other's data. Without replication, the file is simply the only copy.
             if self._replicate(shared.nodes):
                 yield Excuse(shared, from_start=True)
+                yield Excuse(shared, only=[FAILED_CHECK], from_start=True)
         elif history.verdict != "invalid":
             yield warnings.FileShared(paths=shared.paths, detail=shared.finding)
 

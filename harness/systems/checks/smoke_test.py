@@ -37,7 +37,8 @@ class Smoke(Check):
         if findings.leader_problem:
             found.append(hints.NoLeaderFound(detail=findings.leader_problem))
 
-        headline = f"{self.words.name} works and every reply was correct. No faults were injected"
+        checked = "`check` passed" if self.params.has_load else "every reply was correct"
+        headline = f"{self.words.name} works and {checked}. No faults were injected"
         if findings.history_check.verdict == "invalid":
             found.append(hints.AdapterSuspected(is_toml_file=self.params.adapter.endswith(".toml")))
             headline = ""

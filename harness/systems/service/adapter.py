@@ -5,9 +5,10 @@ from __future__ import annotations
 import math
 import os
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
+from dataclasses import replace
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, ClassVar, TypeAlias
 
@@ -19,12 +20,14 @@ from harness.cluster.restart_policy import RestartPolicy
 from harness.cluster.topology import FRONT, host_names
 from harness.run.adapter_error import AdapterError
 from harness.run.built_in_workloads import WORKLOADS
+from harness.run.load_workload import LOAD, LOAD_TIMEOUT_S, LoadWorkload
 from harness.run.params import DEFAULT_CLIENTS
 from harness.run.recorded_calls import PINNED_WRITERS
 from harness.run.words import Words
 from harness.run.workload import Workload
 from harness.systems.adapter_calls import FAILOVER_SHARE
 from harness.systems.service.client_program import ClientProgram, ProgramSettings
+from harness.systems.service.commands import Call, Invocation
 from harness.systems.service.description import (
     HEALTHY,
     LEADER,
@@ -34,6 +37,7 @@ from harness.systems.service.description import (
     read_description,
 )
 from harness.systems.service.http_client import HttpClient, SeenStatuses
+from harness.systems.service.load_client import LoadClient
 from harness.systems.service.node_program import NodeProgram
 from harness.systems.service.replies import UnknownOutcome, typed_reply
 from harness.systems.system import NotDone, Site, System
@@ -51,6 +55,8 @@ def adapter_for(file: Path) -> type[DescribedService]:
     """Return the adapter class for a TOML file. Raises ``ConfigError``."""
     description, warnings = read_description(file)
     models = [model for model in (description.model, *WORKLOADS) if not description.missing_requests(model)]
+    if description.load:
+        models.insert(0, LOAD)
     # The instances of an application rarely elect a leader, so its client is asked only if the file says so.
     asks_client = bool(description.client) and (bool(description.has_leader) or not description.tier)
     can_name_leader = asks_client or LEADER in description.http
@@ -65,6 +71,8 @@ def adapter_for(file: Path) -> type[DescribedService]:
         "models": tuple(dict.fromkeys(models)),
         "has_leader": can_name_leader and description.has_leader is not False,
     }
+    if description.load and "operation_timeout_s" not in description.model_fields_set:
+        attributes["operation_timeout_s"] = LOAD_TIMEOUT_S
     return type(DescribedService.__name__, (DescribedService,), attributes)
 
 
@@ -97,6 +105,8 @@ class DescribedService(System):
     warnings: ClassVar[tuple[str, ...]]  # about the file
     folder: ClassVar[Path]  # that of the file
 
+    _message_words: Words
+
     ports = ("client",)
     own_network = True
 
@@ -109,6 +119,10 @@ class DescribedService(System):
         self._has_seen_follower = False
         self._has_seen_rivals = False
         self._has_had_answer = False
+        self.use_direct_addresses: Callable[[], None] | None = None
+        """Makes the nodes' host names lead past all link faults, for the process that calls it."""
+        if self.model == LOAD:
+            self._message_words = replace(self._message_words, terms={**self._message_words.terms, "ask": "`load`"})
 
     # --- nodes ---
 
@@ -135,6 +149,9 @@ class DescribedService(System):
                 return problem if name == FRONT else f"tier {name}: {problem}"
         if self.protocol and not any(program.logs_steps for program in self.programs.values()):
             return "the file has a `protocol`, but no node gets $steps. Use it in `command`, [environment] or [files]"
+        for key, words in ((LOAD, self.description.load), ("check", self.description.check)):
+            if words and (problem := self.programs[FRONT].missing_executable(words[0])):
+                return f"`{key}`: {problem}"
         client = self.description.client
         return self.programs[FRONT].missing_executable(client[0]) if client else ""
 
@@ -152,21 +169,38 @@ class DescribedService(System):
     # --- clients ---
 
     def workload(self) -> Workload:
+        if self.model == LOAD:
+            return LoadWorkload()
         if self.workload_class and self.model == self.description.model:
             return self.workload_class()
         return super().workload()
 
-    async def connect(self, site: Site) -> Client:
+    async def connect(self, site: Site) -> Client | LoadClient:
         await self._require_listener(site.advertise_host)
+        if self.model == LOAD:
+            return LoadClient(site.advertise_host, partial(self._load_invocation, site))
         return await self._take_client(site, site.advertise_host)
 
-    async def ask(self, connection: Client, f: str, key: str | None, value: Any) -> Any:
+    async def ask(self, connection: Client | LoadClient, f: str, key: str | None, value: Any) -> Any:
         reply = await connection.ask(f, key, value)
         self._has_had_answer = True
         return typed_reply(self.model, f, reply)
 
-    async def close(self, connection: Client) -> None:
-        self._idle[connection.host].append(connection)
+    async def close(self, connection: Client | LoadClient) -> None:
+        if not isinstance(connection, LoadClient):
+            self._idle[connection.host].append(connection)
+
+    def _address_variables(self, site: Site, host: str) -> dict[str, str]:
+        return {"HOST": host, "PORT": str(self.description.port), "NODE_NAME": site.host_name}
+
+    def _load_invocation(self, site: Site, unique: int) -> Invocation:
+        variables = self._address_variables(site, site.advertise_host) | {"UNIQUE": str(unique)}
+        return self.programs[FRONT].invocation(self.description.load, site, variables)
+
+    async def run_check(self, call: Call, site: Site) -> None:
+        variables = self._address_variables(site, site.bind_host) | {"NODE_DIR": str(site.directory)}
+        invocation = self.programs[FRONT].invocation(self.description.check, site, variables)
+        await call.run(invocation, self.use_direct_addresses)
 
     def stop_clients(self) -> None:
         for client in self._clients:
@@ -209,7 +243,7 @@ class DescribedService(System):
         description = self.description
         client: Client
         if description.client:
-            variables = {"HOST": host, "PORT": str(description.port), "NODE_NAME": site.host_name}
+            variables = self._address_variables(site, host)
             front = self.programs[FRONT]
             program, *arguments = (front.expand(word, site) for word in description.client)
             settings = ProgramSettings(
@@ -237,16 +271,18 @@ class DescribedService(System):
             await self.close(client)
 
     async def is_healthy(self, sites: Mapping[int, Site]) -> bool:
+        can_ask = self.description.client or HEALTHY in self.description.http  # a file with ``load`` needs neither
         for site in sites.values():
             try:
                 await self._require_listener(site.bind_host)
-                if not await self._query(site, HEALTHY):
+                if can_ask and not await self._query(site, HEALTHY):
                     raise NotDone(f"the reply to `{HEALTHY}` is false")
             except (NotDone, UnknownOutcome) as error:
                 raise NotDone(f"{site.host_name}: {error}") from error
 
-        for site in sites.values():
-            await self._start_programs(site)
+        if self.model != LOAD:
+            for site in sites.values():
+                await self._start_programs(site)
         return True
 
     async def _start_programs(self, site: Site) -> None:

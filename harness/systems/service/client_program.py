@@ -12,7 +12,6 @@ import json
 import math
 import os
 import signal
-import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -22,10 +21,10 @@ import trio
 
 from harness.cluster.process_tree import ProcessTree
 from harness.run.adapter_error import AdapterError
+from harness.systems.service.commands import Invocation
 from harness.systems.service.description import HEALTHY, LEADER
 from harness.systems.service.replies import UnknownOutcome
 from harness.systems.system import NotDone
-from impl.runtime.supervisor import Process
 
 MAX_LINE_BYTES = 16 * 1024 * 1024
 
@@ -163,21 +162,10 @@ class ClientProgram:
         self._received = bytearray()
         self._has_answered = False
 
-        def spawn(before_exec: Callable[[], None]) -> Process:
-            with settings.log.open("ab") as log:
-                return subprocess.Popen(
-                    settings.command,
-                    cwd=settings.directory,
-                    env=settings.environment,
-                    stdin=their_input,
-                    stdout=their_output,
-                    stderr=log,
-                    process_group=0,
-                    preexec_fn=before_exec,
-                )
-
+        invocation = Invocation(settings.command, settings.directory, settings.environment)
         try:
-            self._tree = ProcessTree.start(spawn, with_reaper=True)
+            with settings.log.open("ab") as log:
+                self._tree = invocation.start(their_input, their_output, log.fileno())
         except OSError as error:
             raise AdapterError(f"the client {settings.command[0]} cannot be started: {error}") from error
         finally:

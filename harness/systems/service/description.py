@@ -19,12 +19,22 @@ from harness.cluster.topology import FRONT, host_names
 from harness.faults.family import TARGETS
 from harness.run.bank_workload import BANK_TOTAL
 from harness.run.built_in_workloads import WORKLOADS
+from harness.run.load_workload import LOAD
 from harness.run.params import MAX_NODES, MAX_OPERATION_TIMEOUT_S
 from harness.run.workload import Workload
 from harness.systems.service.http_request import RequestTemplate, body_text
 from harness.systems.service.protocol_file import protocol_path, why_unusable
 from harness.systems.service.shell_syntax import ASSIGNMENT, shell_words
-from harness.systems.service.variables import DOLLAR, LISTED, NAMES, STEPS, unknown_variables, uses_steps
+from harness.systems.service.variables import (
+    DOLLAR,
+    LISTED,
+    NAMES,
+    OF_CHECK,
+    OF_LOAD,
+    STEPS,
+    unknown_variables,
+    uses_steps,
+)
 from harness.systems.service.workload_file import WorkloadUnusable, load_workload, names_file
 from harness.systems.system import System
 from impl.runtime.config import ConfigError, read_toml_text
@@ -42,6 +52,8 @@ REQUEST_VARIABLES = {
 """By operation. A request that left one out would make a correct service look wrong."""
 
 HTTP_OPERATIONS = sorted(REQUEST_VARIABLES)
+
+COMMAND_KEYS = (LOAD, "check", "check_always")
 
 TIER_NAME = re.compile(r"[a-z][a-z0-9_-]{0,31}")
 
@@ -143,6 +155,9 @@ class Description(NodeKeys):
     http: dict[str, HttpOperation] = {}
     client: Words = []
     protocol: Text | None = None
+    load: Words = []
+    check: Words = []
+    check_always: bool = False
 
     # Attributes of ``System``.
     has_leader: bool | None = None
@@ -158,6 +173,10 @@ class Description(NodeKeys):
     def missing_requests(self, model: str) -> list[str]:
         if self.client:
             return []
+        if model == LOAD:
+            return [LEADER] if self.has_leader and LEADER not in self.http else []
+        if names_file(model):
+            return ["client"]
         needed = [HEALTHY, *WORKLOADS[model].operations, *([LEADER] if self.has_leader else [])]
         usable = [name for name in self.http if request_variables(model, name) == request_variables(self.model, name)]
         return [name for name in needed if name not in usable]
@@ -216,6 +235,7 @@ def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     misplaced = Description.model_fields.keys() - content.keys()
     outer_keys: dict[tuple[str, ...], set[str]] = {("http",): misplaced}
     free_names = {"protocol"} if tiers else {"protocol", "tier", "restart"}  # older files may use them
+    free_names |= {*COMMAND_KEYS}
     for name in ("environment", "files"):
         outer_keys[name,] = misplaced - free_names
         for tier in tiers:
@@ -254,8 +274,9 @@ def _contradictions(service: Description) -> Iterator[tuple[Location, str]]:
     if not service.command and not service.image:
         yield ["command"], "give a `command` or an `image`" + (" before the first table" if service.tier else "")
     yield from _tier_mistakes(service.tier)
-    if bool(service.client) == bool(service.http):
-        yield ["client"], "give either a `client` program or an [http] table"
+    yield from _load_and_check_mistakes(service)
+    if (service.client and service.http) or not (service.client or service.http or service.load):
+        yield ["client"], "give either a `client` program or an [http] table" + _or_load(service)
     if service.fault_s[0] > service.fault_s[1]:
         yield ["fault_s"], "`fault_s` must be [shortest, longest]"
     if service.protocol is not None and any(map(uses_steps, service.client)):
@@ -265,15 +286,32 @@ def _contradictions(service: Description) -> Iterator[tuple[Location, str]]:
         yield from _request_mistakes(service)
 
 
+def _load_and_check_mistakes(service: Description) -> Iterator[tuple[Location, str]]:
+    for key, words in ((LOAD, service.load), ("check", service.check)):
+        if key in service.model_fields_set and not words:
+            yield [key], f"`{key}` is empty; give a command, or remove the key"
+    if service.load and not service.check:
+        yield [LOAD], "`load` needs a `check` before the first table, since its own failures are normal under faults"
+    if service.check_always and not service.check:
+        yield ["check_always"], "`check_always` needs a `check`"
+
+
+def _or_load(service: Description) -> str:
+    return ", or a `load` for the `check`" if service.check and not service.load else ""
+
+
 def _request_mistakes(service: Description) -> Iterator[tuple[Location, str]]:
     if service.model == "bank":
         yield ["model"], f'the model bank has no workload. To test transfers, write model = "{BANK_TOTAL}"'
     elif service.model not in WORKLOADS:
         expected = f"one of {', '.join(WORKLOADS)}, or a Python file with a workload"
         yield ["model"], f"unknown model {service.model!r}; expected {expected}"
+    elif service.load:
+        if service.missing_requests(LOAD):
+            yield ["has_leader"], f"`has_leader` needs {LEADER} in [http], or a `client` program"
     elif missing := service.missing_requests(service.model):
         needed = f"{', '.join(missing)} in [http]" if set(missing) <= set(HTTP_OPERATIONS) else "a `client` program"
-        yield ["http"], f"the model {service.model} needs {needed}"
+        yield ["http"], f"the model {service.model} needs {needed}{_or_load(service)}"
 
     for name, operation in service.http.items():
         names = request_variables(service.model, name)
@@ -312,13 +350,24 @@ def _tier_mistakes(tiers: dict[str, Tier]) -> Iterator[tuple[Location, str]]:
 
 def _suspicions(service: Description, content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     """Yield what is probably a mistake, but may be meant. ``content`` still has the quotes of the commands."""
-    yield from _command_suspicions(service, service.client, content, service.variables)
+    clients = {"client": service.client, LOAD: service.load, "check": service.check}
+    yield from _command_suspicions(service, clients, content, service.variables)
     for name, tier in service.tier.items():
-        for location, message in _command_suspicions(tier, [], content["tier"][name], service.variables):
+        for location, message in _command_suspicions(tier, {}, content["tier"][name], service.variables):
             yield ["tier", name, *location], message
 
+    if service.load and "model" in content:
+        yield ["model"], f"`load` replaces the workload of `model`, which is checked only with --model {service.model}"
+
+    owners: dict[tuple[str, ...], NodeKeys] = {(): service, **{("tier", n): t for n, t in service.tier.items()}}
+    for owner, keys in owners.items():
+        for table, entries in (("environment", keys.environment), ("files", keys.files)):
+            for key in COMMAND_KEYS:
+                if key in entries and key not in content:
+                    message = f"`{key}` belongs to [{table}] here"
+                    yield [*owner, table, key], f"{message}. If it is for the harness, put it before the first table"
+
     if service.protocol is None and uses_steps(str(content)):
-        owners: dict[tuple[str, ...], NodeKeys] = {(): service, **{("tier", n): t for n, t in service.tier.items()}}
         for owner, keys in owners.items():
             for table, entries in (("environment", keys.environment), ("files", keys.files)):
                 if entries.get("protocol", "").endswith(".py"):
@@ -327,10 +376,10 @@ def _suspicions(service: Description, content: dict[str, Any]) -> Iterator[tuple
 
 
 def _command_suspicions(
-    service: NodeKeys, client: list[str], content: dict[str, Any], variables: Sequence[str]
+    service: NodeKeys, clients: dict[str, list[str]], content: dict[str, Any], variables: Sequence[str]
 ) -> Iterator[tuple[Location, str]]:
-    for key in ("entrypoint", "command", "client"):
-        if words := shell_words(content.get(key, ()), variables):
+    for key, own in {"entrypoint": (), "command": (), "client": (), LOAD: OF_LOAD, "check": OF_CHECK}.items():
+        if words := shell_words(content.get(key, ()), (*variables, *own)):
             message = f"no shell runs `{key}`, so the program gets {_some(words)} as plain text"
             advice = "Use sh -c '...' for shell syntax, or quote what is meant as an argument"
             if any(map(uses_steps, words)) and STEPS not in variables:
@@ -338,7 +387,7 @@ def _command_suspicions(
             yield [key], f"{message}. {advice}"
 
     node_key = "entrypoint" if service.entrypoint else "command"
-    for key, words in ((node_key, service.entrypoint or service.command), ("client", client)):
+    for key, words in ((node_key, service.entrypoint or service.command), *clients.items()):
         assignment = ASSIGNMENT.match(words[0]) if words else None
         may_be_argument = key == "command" and service.image and service.entrypoint is None  # of the image's program
         if assignment and (assignment[0].isupper() or not may_be_argument):

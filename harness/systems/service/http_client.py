@@ -19,6 +19,8 @@ from harness.systems.system import NotConnected, NotDone
 
 QUOTED_CHARS = 120
 
+EACH = "*"
+
 
 @dataclass
 class SeenStatuses:
@@ -102,9 +104,22 @@ def interpret(f: str, operation: HttpOperation, response: Response) -> Any:
 
 def _field(text: str, path: str) -> Any:
     try:
-        found = json.loads(text)
-        for name in path.split("."):
-            found = found[int(name) if isinstance(found, list) else name]
+        return _select(json.loads(text), path.split("."))
     except (ValueError, LookupError, TypeError):
         raise UnknownOutcome(f"the response has no `{path}`: {text[:QUOTED_CHARS]}") from None
-    return found
+
+
+def _select(found: Any, names: list[str]) -> Any:
+    """Follow a path. ``*`` takes the rest of it from each record of a list, and gives one flat list."""
+    if not names:
+        return found
+    name, *rest = names
+    if name != EACH or isinstance(found, dict):  # a field may have that name
+        return _select(found[int(name) if isinstance(found, list) else name], rest)
+
+    if found is None:  # as Go encodes an empty list
+        return []
+    if not isinstance(found, list):
+        raise TypeError("it has no records")
+    selected = [_select(record, rest) for record in found]
+    return [value for values in selected for value in values] if EACH in rest else selected

@@ -5,13 +5,14 @@ from __future__ import annotations
 import glob
 import os
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
 from harness.cluster import step_log
 from harness.cluster.machines.image import ImageConfig, ImageError, read_config
+from harness.systems.service.commands import Invocation
 from harness.systems.service.description import NodeKeys
 from harness.systems.service.shell_syntax import sets_variable
 from harness.systems.service.variables import (
@@ -121,6 +122,15 @@ class NodeProgram:
     def expand(self, text: str, site: Site) -> str:
         """Replace the variables of a node."""
         return substitute(text, self._variables(site))
+
+    def invocation(self, words: Sequence[str], site: Site, own: Mapping[str, str]) -> Invocation:
+        """Prepare ``load`` or ``check``. A script in a word keeps the variables that it sets, as in ``id=$(...)``."""
+        values = {**self._variables(site), **own}
+        program, *arguments = (
+            substitute(word, {name: value for name, value in values.items() if not sets_variable(word, name)})
+            for word in words
+        )
+        return Invocation([self.local(program), *arguments], self.folder, {**os.environ, **own})
 
     def expand_pattern(self, pattern: str, site: Site) -> str:
         """Replace the variables of a node in a pattern for paths. Their values match only themselves."""

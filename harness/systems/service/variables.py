@@ -16,6 +16,10 @@ NAMES = ("name", "id", "address", "nodes", "peers", "here")
 
 STEPS = "steps"
 
+OF_CHECK = ("HOST", "PORT", "NODE_NAME", "NODE_DIR")
+OF_LOAD = ("HOST", "PORT", "NODE_NAME", "UNIQUE")
+"""These two commands get further variables, both in their words and in their environment."""
+
 LISTED = ", ".join(f"${name}" for name in NAMES)
 
 DOLLAR = "${}"

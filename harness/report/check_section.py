@@ -1,0 +1,30 @@
+"""Renders the report section on a failure of a file's ``check``: its output, and its place among the faults."""
+
+from __future__ import annotations
+
+from harness.report.event_chart import Event, event_chart
+from harness.report.recorded_run import RecordedRun
+from linearizability.report.formatting import escaped
+from linearizability.report.html_document import note, section
+
+LEGEND = (
+    "Time runs to the right. The complaint arose between the two calls, and faults shade the time that they lasted."
+)
+
+
+def check_section(run: RecordedRun) -> str:
+    """Return "" unless the command has failed."""
+    outcome = run.verdict.check
+    if outcome is None or outcome.failed_ns is None:
+        return ""
+
+    end = "timed out" if outcome.status is None else f"ended with status {outcome.status}"
+    html = note(f"The last call had node {outcome.node} as its HOST, and {end}.")
+    for stream, lines in (("stdout", outcome.stdout), ("stderr", outcome.stderr)):
+        if text := "\n".join(map(escaped, lines)):
+            html += f'<h3>{stream}</h3><pre class="listing">{text}</pre>'
+    if outcome.passed_ns is not None:
+        passed = Event("check last passed", (outcome.passed_ns, outcome.passed_ns))
+        failed = Event("check failed", (outcome.failed_ns, outcome.failed_ns), is_failure=True)
+        html += "<h3>Its place among the faults</h3>" + event_chart(run, [passed, failed], LEGEND)
+    return section("check", "Output of the check", html)

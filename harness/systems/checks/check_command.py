@@ -1,0 +1,326 @@
+"""Runs a file's ``check``, which passes if it exits with 0 and prints nothing.
+
+Before the workload, a failure is a mistake in the set-up. After the faults, the same complaint must stay until the end
+of ``patience_s``, on nodes that have recovered. With ``check_always``, any output of a successful call is a violation.
+
+The command reaches all nodes at their direct addresses. No link fault affects it there, and its traffic cannot pass for
+that of the load, or for the application's use of a tier.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from itertools import cycle
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+import trio
+
+from harness.report import doubts, warnings
+from harness.report.result import FAILED_CHECK
+from harness.report.result_keys import CheckOutcome, SystemKeys, VerdictName
+from harness.run.backlog import RECENT_SHARE
+from harness.run.checker_process import HistoryCheck
+from harness.run.recorded_calls import SetUpFailed
+from harness.run.recorder import NEMESIS
+from harness.run.verdict import Findings
+from harness.systems.adapter_calls import AdaptiveLimit
+from harness.systems.checks.check import Context, Found, ServiceCheck
+from harness.systems.checks.merge import Violation
+from harness.systems.service.commands import QUOTED_CHARS, Call
+from harness.systems.system import NotDone
+from linearizability.report.fault_intervals import Fault, FaultPairing
+from linearizability.report.formatting import NS_PER_S, plural, shortened
+from linearizability.report.headline import MAX_FAULTS_LISTED, faults_during
+
+PAUSE_S = 0.5
+"""Between two calls."""
+
+SET_UP_S = 15.0
+"""How long it may fail before the workload, unless ``patience_s`` is shorter. A tier may still be starting."""
+
+NOT_EXECUTED = (126, 127)
+"""The statuses with which a shell says that it could not run a program."""
+
+UNREACHABLE = re.compile(
+    r"connection ?refused|ECONNREFUSED|(could not|couldn't|can't|cannot|failed to|unable to) connect|timed out"
+    r"|is starting up|in recovery mode|not yet accepting|is loading the dataset|too many (clients|connections)"
+    r"|database is locked",
+    re.IGNORECASE,
+)
+"""How common clients say that they never saw the data. Tiers have no health check that could tell."""
+
+
+@dataclass(kw_only=True)
+class CheckCall(Call):
+    node: int
+    began_ns: int
+    ended_ns: int = 0
+
+    @property
+    def has_passed(self) -> bool:
+        return self.status == 0 and not self.stdout
+
+    @property
+    def has_answered(self) -> bool:
+        """Whether its result says something about the data."""
+        if self.status is None or self.status < 0 or self.status in NOT_EXECUTED:
+            return False
+        return self.status == 0 or bool(self.stdout) or not UNREACHABLE.search(" ".join(self.stderr.last_lines()))
+
+    @property
+    def complaint(self) -> str:
+        """One line that continues "it"."""
+        if not self.stdout:
+            return self.describe_failure()
+        printed = f"printed: {shortened('; '.join(self.stdout.first_lines()), QUOTED_CHARS)}"
+        if self.status == 0:
+            return printed
+        return f"{self.end} and {printed}" + (f" (stderr: {self.stderr.ending()})" if self.stderr else "")
+
+
+class Complaint(NamedTuple):
+    """The first and the last failure of a wait in which ``check`` never passed."""
+
+    first: CheckCall
+    last: CheckCall
+    is_steady: bool
+
+    @property
+    def doubt(self) -> str:
+        """Why it proves nothing, or ""."""
+        if self.last.status is None:
+            return "it timed out; make it faster, or raise `patience_s`"
+        if not self.last.has_answered:
+            return f"it could not examine the data, and {self.last.complaint}"
+        if not self.is_steady:
+            advice = "raise `patience_s` if workers are catching up, and print no times"
+            return f"its output was still changing; {advice}. At last it {self.last.complaint}"
+        return ""
+
+
+class CheckCommand(ServiceCheck):
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self.verdict: VerdictName = "unknown"
+        self._reason = "`check` did not run after the workload"
+        self._doubt: doubts.CheckUndecided | None = None
+        self._complaint: Complaint | None = None
+        self._last_pass: CheckCall | None = None
+        self._passes_under_load = 0
+        self._failure_under_load = "had not finished"
+        self._is_under_load = trio.Event()
+        self._watching = trio.CancelScope()
+
+    # --- calls ---
+
+    async def _call(self, node: int) -> CheckCall:
+        call = CheckCall(node=node, began_ns=self.run.recorder.now_ns())
+        with self.run.machine.move_on_after(self.system.patience_s):
+            await self.system.run_check(call, self.cluster.sites[node])
+        call.ended_ns = self.run.recorder.now_ns()
+        return call
+
+    async def wait_for_pass(self, node: int, limit_s: float, *, is_strict: bool = False) -> CheckCall | Complaint:
+        """Repeat the command through a node until it passes. With ``is_strict``, the first successful call decides."""
+        first = last = await self._call(node)
+        began_s = changed_s = called_s = trio.current_time()
+        while not last.has_passed:
+            if is_strict and last.status == 0:
+                return Complaint(last, last, is_steady=True)
+            if last.status is None or called_s - began_s >= limit_s:
+                return Complaint(first, last, is_steady=called_s - changed_s >= RECENT_SHARE * limit_s)
+
+            await trio.sleep(min(PAUSE_S, limit_s))
+            previous = last
+            called_s = trio.current_time()
+            last = await self._call(node)
+            if (last.status, last.stdout.digest) != (previous.status, previous.stdout.digest):
+                changed_s = called_s
+        return last
+
+    async def _ask_all_nodes(self, limit_s: float, *, is_strict: bool = False) -> Complaint | None:
+        """Each instance may have data of its own, so the command gets each as its HOST."""
+        passed = None
+        for node in self.cluster.sites:
+            result = await self.wait_for_pass(node, limit_s, is_strict=is_strict)
+            if isinstance(result, Complaint):
+                return result
+            passed = result
+        self._last_pass = passed
+        return None
+
+    # --- the phases ---
+
+    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+        if not self.system.description.check:
+            return
+        self.run.enter("running `check` before the workload")
+        self._complaint = await self._ask_all_nodes(min(SET_UP_S, self.system.patience_s) * self.run.time_scale)
+        if self._complaint:
+            rule = "`check` must exit with 0 and print nothing before the workload"
+            self._reason = f"{rule}, but it {self._complaint.last.complaint}"
+            raise SetUpFailed(self._reason)
+
+    async def before_faults(self) -> None:
+        self._is_under_load.set()
+
+    async def during_workload(self) -> None:
+        if not self.system.description.check_always:
+            return
+        limit = AdaptiveLimit()  # a call to a node that has lost power may never return
+        with self._watching:
+            await self._is_under_load.wait()
+            for node in cycle(self.cluster.sites):
+                with limit.attempt(self.params.operation_timeout_s):
+                    await self._sample(node)
+                if self.verdict == "invalid":
+                    self.run.enter("`check` has failed")
+                    self.context.end_faults()
+                    return
+                await trio.sleep(PAUSE_S)
+
+    async def _sample(self, number: int) -> None:
+        nodes = self.cluster.nodes
+        if nodes[number].state != "up":
+            number = next((other for other in self.cluster.sites if nodes[other].state == "up"), number)
+        call = await self._call(number)
+        if call.has_passed:
+            self._last_pass = call
+            self._passes_under_load += 1
+        elif call.status == 0:
+            self._complaint = Complaint(call, call, is_steady=True)
+            self._conclude("invalid", f"during the workload, `check` {call.complaint}")
+        else:
+            self._failure_under_load = call.complaint
+
+    async def after_final_reads(self) -> None:
+        self._watching.cancel()
+        description = self.system.description
+        if not description.check or self.verdict == "invalid" or self.run.liveness:  # the last has its own doubt
+            return
+
+        patience_s = self.system.patience_s
+        self.run.enter(f"running `check` until it passes, for up to {patience_s:g} s")
+        self.run.display.expect_delay(patience_s)
+        starts = {number: node.starts for number, node in self.cluster.nodes.items()}
+        complaint = self._complaint = await self._ask_all_nodes(patience_s, is_strict=description.check_always)
+        if complaint:
+            await self._judge_complaint(complaint, starts)
+        elif description.check_always and not self._passes_under_load:
+            self._conclude("unknown", f"no call succeeded during the workload. The last {self._failure_under_load}")
+        else:
+            self._conclude("valid", self._coverage())
+
+    async def _judge_complaint(self, complaint: Complaint, starts: dict[int, int]) -> None:
+        said = complaint.last.complaint
+        if obstacle := await self._why_not_recovered(starts):
+            self._conclude("unknown", f"{obstacle}, which may be why it {said}")
+        elif complaint.doubt:
+            self._conclude("unknown", complaint.doubt)
+        elif complaint.first is complaint.last:
+            self._conclude("invalid", f"after the workload, `check` {said}")
+        else:
+            self._conclude("invalid", f"{self.system.patience_s:g} s after the workload, `check` still {said}")
+
+    async def _why_not_recovered(self, starts: dict[int, int]) -> str:
+        for number, node in self.cluster.nodes.items():
+            if node.state != "up" or node.crashed or node.starts != starts[number]:
+                return f"{node.label} did not keep running"
+        if self.context.shortfall and self.context.shortfall.is_gaining:
+            return "updates were still arriving"
+        with self.run.machine.move_on_after(self.system.patience_s), suppress(NotDone):
+            await self.system.is_healthy(self.cluster.sites)
+            return ""
+        return "the nodes were no longer healthy"
+
+    def _conclude(self, verdict: VerdictName, reason: str) -> None:
+        self.verdict = verdict
+        self._reason = reason
+        if verdict == "unknown":
+            self._doubt = doubts.CheckUndecided(detail=reason)
+
+    def _coverage(self) -> str:
+        text = "`check` passed before and after the workload"
+        gaps = []
+        if self.params.has_load:
+            gaps += ["whether `load` changed any data", "whether all that was acknowledged was kept"]
+        if self._passes_under_load:
+            text += f", and {plural(self._passes_under_load, 'time')} during it"
+        else:
+            gaps.append("the states in between, which needs `check_always`")
+        return f"{text} (not checked: {'; '.join(gaps)})" if gaps else text
+
+    # --- the result ---
+
+    def judge(self, history: HistoryCheck) -> Found:
+        if self._doubt:
+            yield self._doubt
+        if self.verdict == "valid" and self._last_pass and (errors := self._last_pass.stderr.last_lines()):
+            yield warnings.CheckWroteErrors(line=errors[0])
+        if self.verdict == "invalid":
+            yield Violation(self._violation(), doubts.CheckUndecided(detail=self._excused))
+
+    @property
+    def _excused(self) -> str:
+        return f"a data file that nodes or runs share may explain that {self._reason}"
+
+    def _violation(self) -> HistoryCheck:
+        assert self._complaint is not None
+        assert self._last_pass is not None
+        passed_ns = self._last_pass.began_ns
+        failed_ns = self._complaint.first.ended_ns
+        faults = _faults_in(self.run.folder.history)
+        active, context = faults_during(faults, [(passed_ns, failed_ns)])
+        if active:
+            more = f"; and {len(active) - MAX_FAULTS_LISTED} more" if active[MAX_FAULTS_LISTED:] else ""
+            context = f"Faults in between: {'; '.join(active[:MAX_FAULTS_LISTED])}{more}."
+        times = f"`check` last passed at {passed_ns / NS_PER_S:.1f} s, and failed at {failed_ns / NS_PER_S:.1f} s."
+        return HistoryCheck(
+            "invalid",
+            self._reason,
+            anomaly=FAILED_CHECK,
+            evidence=list(_evidence(self._complaint.last)),
+            active_faults=active,
+            fault_context=f"{times} {context}",
+            follows_fault=any(fault.start <= passed_ns for fault in faults),
+        )
+
+    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        if not self.system.description.check:
+            return
+        if self.verdict == "valid":
+            findings.cover(self._reason)
+
+        is_excused = self.verdict == "invalid" and FAILED_CHECK not in findings.workload_violations
+        complaint = self._complaint
+        keys.check = CheckOutcome(
+            verdict="unknown" if is_excused else self.verdict,
+            reason=self._excused if is_excused else self._reason,
+            passes_under_load=self._passes_under_load,
+            passed_ns=self._last_pass.began_ns if self._last_pass else None,
+            failed_ns=complaint.first.ended_ns if complaint else None,
+            node=complaint.last.node if complaint else None,
+            status=complaint.last.status if complaint else None,
+            stdout=complaint.last.stdout.first_lines() if complaint else [],
+            stderr=complaint.last.stderr.last_lines() if complaint else [],
+        )
+
+
+def _evidence(call: Call) -> Iterator[str]:
+    yield from call.stdout.first_lines()
+    yield from (f"stderr: {line}" for line in call.stderr.last_lines())
+    yield f"({call.end})"
+
+
+def _faults_in(history: Path) -> tuple[Fault, ...]:
+    pairing = FaultPairing()
+    with history.open("rb") as lines:
+        for record in map(msgspec.json.decode, lines):
+            if record["process"] == NEMESIS:
+                pairing.add(record["time"], record["f"], record["value"])
+    return pairing.faults()

@@ -1,0 +1,77 @@
+"""Makes sure that a file's ``load`` works and reaches the nodes.
+
+Its first call runs alone. A script that cannot work then ends the run at once, and one that creates an account or other
+fixtures does not race with its copies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+import trio
+
+from harness.cluster.network.links import Links
+from harness.report import warnings
+from harness.report.result_keys import SystemKeys
+from harness.run.checker_process import HistoryCheck
+from harness.run.keyed_workload import KeyedWorkload
+from harness.run.recorded_calls import Caller, Completion
+from harness.run.recorder import Value
+from harness.run.verdict import Findings
+from harness.systems.checks.check import Found, ServiceCheck
+
+FIRST_SUCCESS_S = 15.0
+"""How long the first call is repeated, unless ``patience_s`` is shorter. A worker may still be starting."""
+
+RETRY_PAUSE_S = 0.5
+
+NO_TRAFFIC = "status 0, but without sending anything to a node. It must use the variables HOST and PORT"
+
+
+@dataclass(frozen=True)
+class TrafficWatcher:
+    """Denies success to a call during which no client has sent anything. That is exact for a call that runs alone."""
+
+    caller: Caller
+    links: Links
+
+    async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
+        before = self._sent_bytes()
+        done = await self.caller.call(f, request, node=node, timeout_s=timeout_s)
+        if done.outcome != "ok" or self._sent_bytes() > before:
+            return done
+        failure = {"request": request, "node": done.value["node"], "error": "not done", "detail": NO_TRAFFIC}
+        return Completion("fail", failure)
+
+    def _sent_bytes(self) -> int:
+        return sum(link.statistics().forward_bytes for _, link in self.links.from_clients())
+
+
+class LoadCommand(ServiceCheck):
+    def watching(self, caller: Caller, reads: Collection[str]) -> Caller:
+        return TrafficWatcher(caller, self.cluster.links) if self.params.has_load else caller
+
+    async def before_clients(self, clients: KeyedWorkload) -> None:
+        if not self.params.has_load:
+            return
+
+        self.run.enter("trying `load` alone")
+        recorder = self.run.recorder
+        until_s = trio.current_time() + min(FIRST_SUCCESS_S, self.system.patience_s) * self.run.time_scale
+        while trio.current_time() < until_s:
+            await clients.run_one_client(1)
+            if recorder.operations_succeeded:
+                recorder.begin_counting()
+                return
+            await trio.sleep(RETRY_PAUSE_S)
+        self.context.ends_early = True
+
+    def judge(self, history: HistoryCheck) -> Found:
+        has_run = self.params.has_load and self.run.recorder.counted_successes
+        if has_run and (unused := sorted(self.cluster.sites.keys() - self.cluster.links.nodes_with_clients())):
+            yield warnings.NodesNotAsked(nodes=unused)
+
+    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        if self.params.has_load and self.context.ends_early:
+            findings.has_ended_early = True

@@ -1,0 +1,164 @@
+"""Runs the commands of a TOML file that are not nodes. Each runs below a reaper, so nothing that it starts stays."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+import zlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+import trio
+
+from harness.cluster.process_tree import ProcessTree
+from harness.cluster.reaper import DAEMON_NOTE
+from harness.report.node_logs import ANSI_COLOR
+from harness.run.adapter_error import AdapterError
+from impl.runtime.supervisor import Process
+from linearizability.report.formatting import shortened, visible
+
+KEPT_BYTES = 16 * 1024
+"""Of the beginning and of the end of each stream."""
+
+SHOWN_LINES = 20
+SHOWN_COLUMNS = 300
+QUOTED_CHARS = 140
+
+EXIT_POLL_S = 0.002
+
+RULER = re.compile(r"[-=_|]{4,}")
+
+
+class Invocation(NamedTuple):
+    command: Sequence[str]
+    directory: Path
+    environment: Mapping[str, str]
+
+    def start(self, stdin: int, stdout: int, stderr: int, prepare: Callable[[], None] | None = None) -> ProcessTree:
+        """``prepare`` runs in the new process. Raises ``OSError``."""
+
+        def spawn(before_exec: Callable[[], None]) -> Process:
+            return subprocess.Popen(
+                self.command,
+                cwd=self.directory,
+                env=self.environment,
+                stdin=stdin,
+                stdout=stdout,
+                stderr=stderr,
+                process_group=0,
+                preexec_fn=before_exec,
+            )
+
+        return ProcessTree.start(spawn, with_reaper=True, before_exec=prepare)
+
+
+@dataclass
+class Output:
+    """What a command has written to one stream. It is false if that is only white space."""
+
+    head: bytes = b""
+    tail: bytes = b""
+    _newlines: int = 0
+    _sum_of_lines: int = 0
+    _open_line: int = 0  # the checksum of the line that has not ended yet
+
+    def add(self, chunk: bytes) -> None:
+        *ended, rest = chunk.split(b"\n")
+        for line in ended:
+            self._sum_of_lines += zlib.crc32(line, self._open_line) ** 2  # plain sums of similar lines often collide
+            self._open_line = 0
+        self._open_line = zlib.crc32(rest, self._open_line)
+
+        kept = chunk if self.head else chunk.lstrip()
+        self.head += kept[: KEPT_BYTES - len(self.head)]
+        self.tail = (self.tail + kept)[-KEPT_BYTES:]
+        self._newlines += kept.count(b"\n")
+
+    def __bool__(self) -> bool:
+        return bool(self.head)
+
+    @property
+    def digest(self) -> int:
+        """Identifies all lines in any order, since a query may return the same rows in another."""
+        return self._sum_of_lines + self._open_line**2
+
+    def first_lines(self) -> list[str]:
+        lines = _lines(self.head)
+        if len(lines) <= SHOWN_LINES and len(self.head) < KEPT_BYTES:
+            return lines
+        total = self._newlines if self.tail.endswith(b"\n") else self._newlines + 1
+        return [*lines[:SHOWN_LINES], f"... (lines in all: {total:,})"]
+
+    def last_lines(self) -> list[str]:
+        return _lines(self.tail.removesuffix(DAEMON_NOTE))[-SHOWN_LINES:]  # that advice is for nodes
+
+    def ending(self) -> str:
+        """Return the last words on one line. Test runners and interpreters put the error there."""
+        text = " ".join(RULER.sub(" ", " ".join(self.last_lines())).split())
+        return text if len(text) <= QUOTED_CHARS else f"...{text[-QUOTED_CHARS:]}"
+
+
+def _lines(output: bytes) -> list[str]:
+    text = ANSI_COLOR.sub("", output.decode(errors="replace")).expandtabs(4)
+    return [shortened(visible(line), SHOWN_COLUMNS) for line in text.rstrip().splitlines()]
+
+
+@dataclass
+class Call:
+    """One execution of a command. If ``run`` is canceled, it has the output so far, and no status."""
+
+    status: int | None = None  # negative for a signal
+    stdout: Output = field(default_factory=Output)
+    stderr: Output = field(default_factory=Output)
+
+    async def run(self, invocation: Invocation, prepare: Callable[[], None] | None = None) -> None:
+        """However this ends, all of the command's processes have exited. Raises ``AdapterError``."""
+        await trio.lowlevel.checkpoint()
+        output, their_output = os.pipe()
+        errors, their_errors = os.pipe()
+        tree = None
+        try:
+            # The pipes close before the wait for the reaper, which may be blocked on a full one.
+            async with trio.lowlevel.FdStream(output) as stdout, trio.lowlevel.FdStream(errors) as stderr:
+                try:
+                    tree = invocation.start(subprocess.DEVNULL, their_output, their_errors, prepare)
+                except (OSError, subprocess.SubprocessError) as error:
+                    raise AdapterError(f"{invocation.command[0]} cannot be started: {error}") from error
+                finally:
+                    os.close(their_output)
+                    os.close(their_errors)
+
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(_collect, stdout, self.stdout)
+                    nursery.start_soon(_collect, stderr, self.stderr)
+            self.status = await _exit_status(tree)
+        finally:
+            if tree is not None:
+                tree.signal_reaper(signal.SIGTERM)
+                with trio.CancelScope(shield=True):
+                    await _exit_status(tree)
+
+    @property
+    def end(self) -> str:
+        """How it ended, as in "exited with status 2"."""
+        if self.status is None:
+            return "timed out"
+        return f"was killed by signal {-self.status}" if self.status < 0 else f"exited with status {self.status}"
+
+    def describe_failure(self) -> str:
+        return ": ".join(filter(None, [self.end, self.stderr.ending() or self.stdout.ending()]))
+
+
+async def _collect(stream: trio.lowlevel.FdStream, output: Output) -> None:
+    async for chunk in stream:
+        output.add(bytes(chunk))
+
+
+async def _exit_status(tree: ProcessTree) -> int:
+    while (status := tree.process.poll()) is None:  # noqa: ASYNC110 (it polls another process)
+        await trio.sleep(EXIT_POLL_S)
+    return status

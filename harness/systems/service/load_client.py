@@ -1,0 +1,32 @@
+"""Executes an operation by running a file's ``load``."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from harness.systems.service.commands import Call, Invocation
+from harness.systems.service.replies import UnknownOutcome
+
+_LOG = logging.getLogger("load")  # a run sends it to client.log, whose size is bounded
+
+
+@dataclass(frozen=True)
+class LoadClient:
+    """A client of one node. ``invocation`` takes the value of UNIQUE."""
+
+    host: str
+    invocation: Callable[[int], Invocation]
+
+    async def ask(self, f: str, key: str | None, value: Any) -> None:
+        call = Call()
+        try:
+            await call.run(self.invocation(value))
+        finally:
+            if call.status != 0:
+                lines = [call.end, *call.stdout.last_lines(), *call.stderr.last_lines()]
+                _LOG.warning("HOST=%s UNIQUE=%s %s", self.host, value, "\n  ".join(lines))
+        if call.status != 0:
+            raise UnknownOutcome(call.describe_failure())
