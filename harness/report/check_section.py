@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from harness.report.crash_section import listing
 from harness.report.event_chart import Event, event_chart
 from harness.report.recorded_run import RecordedRun
-from linearizability.report.formatting import escaped
 from linearizability.report.html_document import note, section
 
 LEGEND = (
@@ -21,8 +21,8 @@ def check_section(run: RecordedRun) -> str:
     end = "timed out" if outcome.status is None else f"ended with status {outcome.status}"
     html = note(f"The last call had node {outcome.node} as its HOST, and {end}.")
     for stream, lines in (("stdout", outcome.stdout), ("stderr", outcome.stderr)):
-        if text := "\n".join(map(escaped, lines)):
-            html += f'<h3>{stream}</h3><pre class="listing">{text}</pre>'
+        if lines:
+            html += listing(stream, lines)
     if outcome.passed_ns is not None:
         passed = Event("check last passed", (outcome.passed_ns, outcome.passed_ns))
         failed = Event("check failed", (outcome.failed_ns, outcome.failed_ns), is_failure=True)

@@ -26,6 +26,8 @@ METHOD = (
     "the replies against those from before the crash."
 )
 
+CHECK_METHOD = "The tester's own command `check` ran on each image, before and after that write."
+
 STATES = {
     "kill": "Killing the process is enough. No write is discarded, so this can happen on ext4 or any file system.",
     "ext4": "The power fails, and the disk has what ext4 wrote up to its last sync. Real ext4 can leave this state.",
@@ -65,6 +67,7 @@ class ShownFinding(msgspec.Struct, kw_only=True):
     start: str
     start_note: str
     log: list[str] = []
+    check_output: list[str] = []
     seeds: list[int] = []  # those of a campaign that have shown it
 
     @property
@@ -87,6 +90,7 @@ class ShownFinding(msgspec.Struct, kw_only=True):
             "Last file calls": [*calls, f">>> CRASH {crash}"],
             "Lost with the power": lost,
             "Client calls that prove it, numbered as in the image's own history.jsonl": self.contradiction,
+            "Output of the check": self.check_output,
             "End of its node.log": [] if is_brief else self.log,
         }
         return {label: lines for label, lines in listings.items() if lines}
@@ -117,6 +121,7 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
                 start=finding.start,
                 start_note=finding.start_note,
                 log=finding.log,
+                check_output=finding.check_output,
             )
         )
     return shown
@@ -147,7 +152,11 @@ def method_notes(result: Result, release: object) -> list[str]:
     unknown = "" if system and system.version else " (version not recorded)"
     commands = " and ".join(f"`{shlex.join(line)}`" for line in result.command_lines.get("1", ()))
     started = f" The node's command was {commands}." if commands else ""
-    return [f"Telegraft {release} tested {system or 'the system'}{unknown}.{started}", METHOD]
+    return [
+        f"Telegraft {release} tested {system or 'the system'}{unknown}.{started}",
+        METHOD,
+        *([CHECK_METHOD] if result.check else []),
+    ]
 
 
 def finding_title(finding: CrashFinding) -> str:

@@ -20,14 +20,14 @@ def crash_section(findings: Sequence[ShownFinding], notes: Iterable[str]) -> str
 
 def covered_section(kinds: list[str]) -> str:
     """Render the kinds of file calls that a valid verdict covers, or return "" without any."""
-    html = _paragraph(REMINDER) + _listing("Kinds of calls; # is the varying part of a name", kinds)
+    html = _paragraph(REMINDER) + listing("Kinds of calls; # is the varying part of a name", kinds)
     return section("file-calls", "File calls covered", html) if kinds else ""
 
 
 def _finding(number: int, finding: ShownFinding) -> str:
     html = f"<h3>{number}. {escaped(finding.heading)}</h3>"
     html += _paragraph(finding.reason) + _paragraph(finding.state)
-    html += "".join(_listing(label, lines) for label, lines in finding.listings().items())
+    html += "".join(listing(label, lines) for label, lines in finding.listings().items())
     if not finding.image:
         return html + note("The image was not kept. Repeat the run to get one.")
     html += _paragraph(f"The image is in {finding.image}. {finding.start_note}")
@@ -38,6 +38,6 @@ def _paragraph(text: str) -> str:
     return f'<p class="reason">{escaped(text)}</p>'
 
 
-def _listing(label: str, lines: list[str]) -> str:
+def listing(label: str, lines: list[str]) -> str:
     text = block("\n".join(lines))
     return f'<details open class="listing"><summary>{label}</summary><pre>{text}</pre></details>'

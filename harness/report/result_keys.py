@@ -287,6 +287,8 @@ class CheckOutcome(Keys):
     """The verdict of this command alone, apart from crash images."""
     reason: str = ""
     """The reason for it."""
+    not_checked: list[str] = []
+    """What a valid verdict does not cover."""
     passes_under_load: int = 0
     """With ``check_always``, how often it passed during the workload."""
     passed_ns: int | None = None
@@ -326,6 +328,8 @@ class CrashFinding(Keys):
     """The shell command that starts the node on a copy of that image."""
     start_note: str = ""
     """What that command does and needs."""
+    check_output: list[str] = []
+    """If ``check`` has failed on the image, its status and output."""
     cannot: str = ""
     """In a ``failed-restart``, what the node cannot do: ``restart``, ``read its data`` or ``write``."""
     log: list[str] = []

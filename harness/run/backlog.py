@@ -143,8 +143,12 @@ class Backlog:
         # finished. It counts while most of the backlog remains.
         is_mostly_missing = sum(reading.missing for reading in self._readings.values()) > self._gained
         instants = [began_s, *self._gains_s] if is_mostly_missing else self._gains_s
-        pause_s = max((later - earlier for earlier, later in pairwise(instants)), default=0.0)
-        return now_s - self._gains_s[-1] <= max(RECENT_SHARE * (now_s - began_s), PAUSE_FACTOR * pause_s)
+        return has_recent_gain(instants, began_s, now_s)
+
+
+def has_recent_gain(gains_s: list[float], began_s: float, now_s: float) -> bool:
+    pause_s = max((later - earlier for earlier, later in pairwise(gains_s)), default=0.0)
+    return bool(gains_s) and now_s - gains_s[-1] <= max(RECENT_SHARE * (now_s - began_s), PAUSE_FACTOR * pause_s)
 
 
 def _missing_amount(level: int, adds: _Adds) -> int:

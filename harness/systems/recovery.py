@@ -28,6 +28,7 @@ from harness.run.workload import FINAL_READ, Client, Request
 from harness.shape import KeyPool
 from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.checks.check import Context
+from harness.systems.checks.check_command import CheckCommand, Complaint, evidence_of
 from harness.systems.cluster import SystemCluster
 from harness.systems.service.adapter import DescribedService
 from linearizability.report.formatting import visible
@@ -55,7 +56,9 @@ ASKS_TO_WAIT = re.compile(
     re.IGNORECASE | re.VERBOSE,
 )
 
-Verb = Literal["restart", "read its data", "write"]
+Verb = Literal["restart", "read its data", "write", "pass `check`"]
+
+PASS_CHECK: Verb = "pass `check`"
 
 
 class Symptom(NamedTuple):
@@ -64,6 +67,7 @@ class Symptom(NamedTuple):
     verb: Verb
     error: str
     is_certain: bool = True
+    output: tuple[str, ...] = ()  # of ``check``
 
 
 def is_refusal(failure: Value) -> bool:
@@ -80,9 +84,12 @@ class _Stuck(Exception):
 class Recovery:
     """Stands in for one node of a run whose clients have stopped. That node must be down."""
 
-    def __init__(self, context: Context, cluster: SystemCluster, number: int) -> None:
+    def __init__(
+        self, context: Context, cluster: SystemCluster, number: int, check: CheckCommand | None = None
+    ) -> None:
         assert context.workload is not None
         self._context = context
+        self._check = check
         self._system = context.system
         self._site = cluster.sites[number]
         self._sites = {number: self._site}
@@ -113,8 +120,10 @@ class Recovery:
         try:
             await self._start()
             await self._wait_until_healthy()
+            await self._require_pass()  # before any write, which may repair the damage
             async with aclosing(SystemCaller(self._system, self._sites, 0, self._reads)) as caller:
                 await self._read_and_write(caller, keys)
+            await self._require_pass()
         except _Stuck as stuck:
             return stuck.symptom
         return None
@@ -158,6 +167,17 @@ class Recovery:
         if isinstance(self._system, DescribedService):
             with trio.move_on_after(self._timeout_s):
                 await self._system.reconnect(self._site)
+
+    async def _require_pass(self) -> None:
+        if self._check is None:
+            return
+        result = await self._check.wait_for_pass(self._site.node, self._errors_s)
+        if isinstance(result, Complaint) and result.doubt and self._errors_s < self._slow_s:
+            result = await self._check.wait_for_pass(self._site.node, self._slow_s)
+        if isinstance(result, Complaint):
+            self._require_running("read its data")
+            error = result.doubt or result.last.complaint
+            raise _Stuck(Symptom(PASS_CHECK, error, not result.doubt, tuple(evidence_of(result.last))))
 
     async def _poll(self, method: Callable[..., Any], is_done: Callable[[Any], bool]) -> None:
         with self.node.move_on_after(self._slow_s):

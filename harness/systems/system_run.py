@@ -446,7 +446,8 @@ class SystemRun(Run[SystemCluster]):
             self.liveness = f"the cluster did not recover{why}"
         workload.nodes = sorted(cluster.serving & cluster.sites.keys())
         self.liveness = self.liveness or await workload.wait_for_progress()
-        self.enter("reading every key through each node")
+        if not self.params.has_load:
+            self.enter("reading every key through each node")
         if not self.liveness:
             self.liveness = await workload.read_everything()
             context.has_read_everything = not self.liveness

@@ -18,7 +18,7 @@ import shlex
 import shutil
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from importlib import metadata
@@ -164,6 +164,7 @@ class CampaignRun:
     _kinds: Counter[str] = field(default_factory=Counter)
     _last_seed: int = 0
     _first: tuple[RunPlan, RunOutcome] | None = None
+    _not_checked: Sequence[str] = ()  # by a file's ``check``
     _left_out: list[str] | None = None  # the faults of tiers that every run so far has left out
     _is_ended_by_control: bool = False
     _crash_findings: dict[str, list[ShownFinding]] = field(default_factory=dict)
@@ -184,6 +185,8 @@ class CampaignRun:
         recorded = campaign.recorded
         results = ((plan, recorded) for plan in self._plans()) if recorded else self._run(self._plans())
         run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going)
+        if summary.verdict is Verdict.VALID and self._not_checked:
+            summary.reason += f" (not checked: {'; '.join(self._not_checked)})"
         if summary.verdict is Verdict.VALID and self._left_out:
             summary.reason += f"; {TierFaultsLeftOut(faults=self._left_out).sentence(Command(None))}"
         if summary.verdict is Verdict.VALID and summary.has_crash_images:
@@ -255,6 +258,8 @@ class CampaignRun:
             summary.fault_outcomes[name] += result.fault_totals[name]
         left_out = [name for hint in result.coded_hints if isinstance(hint, TierFaultsLeftOut) for name in hint.faults]
         self._left_out = [name for name in left_out if self._left_out is None or name in self._left_out]
+        if result.check:
+            self._not_checked = result.check.not_checked
         self._add_warnings(seed, outcome)
         for host, times in result.restarts.items():
             summary.restarts[host] += times

@@ -23,7 +23,7 @@ import trio
 from harness.report import doubts, warnings
 from harness.report.result import FAILED_CHECK
 from harness.report.result_keys import CheckOutcome, SystemKeys, VerdictName
-from harness.run.backlog import RECENT_SHARE
+from harness.run.backlog import has_recent_gain
 from harness.run.checker_process import HistoryCheck
 from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import NEMESIS
@@ -128,19 +128,20 @@ class CheckCommand(ServiceCheck):
     async def wait_for_pass(self, node: int, limit_s: float, *, is_strict: bool = False) -> CheckCall | Complaint:
         """Repeat the command through a node until it passes. With ``is_strict``, the first successful call decides."""
         first = last = await self._call(node)
-        began_s = changed_s = called_s = trio.current_time()
+        began_s = called_s = trio.current_time()
+        changes_s: list[float] = []
         while not last.has_passed:
             if is_strict and last.status == 0:
                 return Complaint(last, last, is_steady=True)
             if last.status is None or called_s - began_s >= limit_s:
-                return Complaint(first, last, is_steady=called_s - changed_s >= RECENT_SHARE * limit_s)
+                return Complaint(first, last, is_steady=not has_recent_gain(changes_s, began_s, called_s))
 
             await trio.sleep(min(PAUSE_S, limit_s))
             previous = last
             called_s = trio.current_time()
             last = await self._call(node)
             if (last.status, last.stdout.digest) != (previous.status, previous.stdout.digest):
-                changed_s = called_s
+                changes_s.append(called_s)
         return last
 
     async def _ask_all_nodes(self, limit_s: float, *, is_strict: bool = False) -> Complaint | None:
@@ -231,7 +232,7 @@ class CheckCommand(ServiceCheck):
         for number, node in self.cluster.nodes.items():
             if node.state != "up" or node.crashed or node.starts != starts[number]:
                 return f"{node.label} did not keep running"
-        if self.context.shortfall and self.context.shortfall.is_gaining:
+        if self.context.shortfall and self.context.shortfall.was_gaining:
             return "updates were still arriving"
         with self.run.machine.move_on_after(self.system.patience_s), suppress(NotDone):
             await self.system.is_healthy(self.cluster.sites)
@@ -246,14 +247,18 @@ class CheckCommand(ServiceCheck):
 
     def _coverage(self) -> str:
         text = "`check` passed before and after the workload"
+        if self._passes_under_load:
+            text += f", and {plural(self._passes_under_load, 'time')} during it"
+        return f"{text} (not checked: {'; '.join(self._gaps)})" if self._gaps else text
+
+    @property
+    def _gaps(self) -> list[str]:
         gaps = []
         if self.params.has_load:
             gaps += ["whether `load` changed any data", "whether all that was acknowledged was kept"]
-        if self._passes_under_load:
-            text += f", and {plural(self._passes_under_load, 'time')} during it"
-        else:
-            gaps.append("the states in between, which needs `check_always`")
-        return f"{text} (not checked: {'; '.join(gaps)})" if gaps else text
+        if not self.system.description.check_always:
+            gaps.append("whether `check` holds under load, which needs `check_always`")
+        return gaps
 
     # --- the result ---
 
@@ -284,7 +289,7 @@ class CheckCommand(ServiceCheck):
             "invalid",
             self._reason,
             anomaly=FAILED_CHECK,
-            evidence=list(_evidence(self._complaint.last)),
+            evidence=list(evidence_of(self._complaint.last)),
             active_faults=active,
             fault_context=f"{times} {context}",
             follows_fault=any(fault.start <= passed_ns for fault in faults),
@@ -301,6 +306,7 @@ class CheckCommand(ServiceCheck):
         keys.check = CheckOutcome(
             verdict="unknown" if is_excused else self.verdict,
             reason=self._excused if is_excused else self._reason,
+            not_checked=self._gaps,
             passes_under_load=self._passes_under_load,
             passed_ns=self._last_pass.began_ns if self._last_pass else None,
             failed_ns=complaint.first.ended_ns if complaint else None,
@@ -311,10 +317,10 @@ class CheckCommand(ServiceCheck):
         )
 
 
-def _evidence(call: Call) -> Iterator[str]:
-    yield from call.stdout.first_lines()
+def evidence_of(call: Call) -> Iterator[str]:
+    yield f"`check` {call.end}"
+    yield from (f"stdout: {line}" for line in call.stdout.first_lines())
     yield from (f"stderr: {line}" for line in call.stderr.last_lines())
-    yield f"({call.end})"
 
 
 def _faults_in(history: Path) -> tuple[Fault, ...]:

@@ -21,12 +21,14 @@ from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import printable
 from harness.run.verdict import MIN_SUCCEEDED, Findings
 from harness.systems.checks.check import Check, Context, Found
+from harness.systems.checks.check_command import CheckCommand
 from harness.systems.checks.merge import Violation
 from harness.systems.cluster import SystemCluster
 from harness.systems.crashes.findings import save
 from harness.systems.crashes.grouping import group
 from harness.systems.crashes.search import Search, Undecided
 from harness.systems.recovery import Recovery
+from harness.systems.service.adapter import DescribedService
 from linearizability.report.formatting import plural
 
 SEARCH_PATIENCES = 10
@@ -53,6 +55,8 @@ class CrashImages(Check):
         self._outcome: CrashOutcome | None = None
         self._doubts: list[ImagesUndecided | ImagesLeft] = []
         self._shown_s = -math.inf
+        has_check = isinstance(self.system, DescribedService) and self.system.description.check
+        self._check = context.need(CheckCommand) if has_check else None
 
     def before_start(self, cluster: SystemCluster, until_end: ExitStack) -> None:
         if self.params.crash_states and (disk := cluster.nodes[1].traced_disk):
@@ -68,20 +72,21 @@ class CrashImages(Check):
         if not (disk := self._disk):
             return
         recorder = self.run.recorder
+        needed = self.params.needed(MIN_SUCCEEDED)
         began_s = trio.current_time()
         with trio.move_on_after(MAX_EXTENSION_S):
             while True:
                 status = await trio.to_thread.run_sync(disk.query)
-                has_enough = recorder.counted_successes >= MIN_SUCCEEDED
+                has_enough = recorder.counted_successes >= needed
                 if not recorder.ledger.updates or (has_enough and trio.current_time() - began_s >= status.taking_s):
                     break
                 await trio.sleep(POLL_S)
 
         await trio.to_thread.run_sync(disk.end_workload)
         succeeded = recorder.counted_successes
-        if succeeded < MIN_SUCCEEDED:
+        if succeeded < needed:
             self._doubt(
-                f"only {succeeded} of at least {MIN_SUCCEEDED} operations succeeded while the images were "
+                f"only {succeeded} of at least {needed} operations succeeded while the images were "
                 f"taken, which held the node up for {disk.status.taking_s:.0f} s; use a longer --duration, or less data"
             )
         if self._entry:
@@ -91,13 +96,15 @@ class CrashImages(Check):
         node = self.cluster.nodes[1]
         if not (self._disk and self._entry and self.context.has_read_everything):
             return
+        if self._check and self._check.verdict != "valid":  # without any crash
+            return
 
         node.on_state_change = lambda state: None  # this kill is no fault
         await node.crash(cuts_power=False)
         if node.step_log:
             node.step_log.seal()
         takes = await trio.to_thread.run_sync(self._disk.list_takes)
-        recovery = Recovery(self.context, self.cluster, 1)
+        recovery = Recovery(self.context, self.cluster, 1, self._check)
         search = Search(self.context, recovery, self._disk, takes)
         if (await search.histories.check(takes.takes[-1], b"")).verdict == "invalid":
             return  # it needed no crash, and would show in the images too

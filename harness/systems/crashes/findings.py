@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from harness.cluster.tracer.messages import Restore
 from harness.report.crash_findings import FOLDER
-from harness.report.result import FAILED_RESTART
+from harness.report.result import FAILED_CHECK, FAILED_RESTART
 from harness.report.result_keys import CrashFinding
 from harness.run.disk_findings import describe_files, printable
 from harness.run.failed_restarts import CAUSE, error_line
@@ -50,6 +50,8 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
         logged = error_line(outcome.log)
         if CAUSE.search(logged) and logged not in reason:  # a client gets only the beginning of a long error
             reason += f". Its log: {logged}"
+    elif anomaly == FAILED_CHECK and outcome.symptom:
+        reason = f"`check` {outcome.symptom.error}"
     elif anomaly in LOSSES and context.params.model_name in COLLECTIONS and context.params.partition_by == "key":
         reason = lost_writes(history).sentence or reason
     if outcome.follows_kill:
@@ -68,5 +70,6 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
         start=shlex.join(["sh", portable(context.run.folder.path / FOLDER / str(number) / SCRIPT)]),
         start_note=launch.note(),
         log=[shortened(printable(line), LOG_COLUMNS) for line in log],
+        check_output=list(outcome.symptom.output) if outcome.symptom else [],
         cannot=outcome.symptom.verb if outcome.symptom and anomaly == FAILED_RESTART else "",
     )

@@ -9,9 +9,10 @@ from typing import TypeAlias, get_args
 from harness.cluster.tracer.aimed_calls import SYNCS
 from harness.cluster.tracer.messages import CrashState
 from harness.report.crash_findings import shows_anywhere
-from harness.report.result import FAILED_RESTART
+from harness.report.result import FAILED_CHECK, FAILED_RESTART
 from harness.systems.crashes.evidence import signature
 from harness.systems.crashes.search import Failure
+from harness.systems.recovery import PASS_CHECK
 
 LOSSES = ("lost-write", "stale-read", "undercount", "lost-update")
 """The anomalies as which a missing update shows, depending on what else its key has had."""
@@ -24,7 +25,10 @@ ANYWHERE = "any call"
 
 def anomaly_of(failure: Failure) -> str:
     check = failure.check
-    return next(iter(check.violations), check.anomaly) if check.verdict == "invalid" else FAILED_RESTART
+    if check.verdict == "invalid":
+        return next(iter(check.violations), check.anomaly)
+    symptom = failure.outcome.symptom
+    return FAILED_CHECK if symptom and symptom.verb == PASS_CHECK else FAILED_RESTART
 
 
 def group(failures: Sequence[Failure]) -> list[list[Failure]]:

@@ -74,7 +74,7 @@ class Histories:
         arguments = (self._file, run.check_deadline_s, params.model_name, params.partition_by)
         self.write(self._file, take, recovery)
         try:
-            if params.model_name in WORKLOADS:  # a process of its own would take longer than the check
+            if params.model_name in WORKLOADS or params.has_load:  # a process would take longer than the check
                 return await trio.to_thread.run_sync(check_history, *arguments, options, abandon_on_cancel=True)
             return await check_in_subprocess(*arguments, run.machine.move_on_after, options)
         finally:

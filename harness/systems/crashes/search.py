@@ -21,7 +21,7 @@ from harness.run.words import words_of
 from harness.systems.checks.check import Context
 from harness.systems.crashes.evidence import Evidence, Outcome
 from harness.systems.crashes.histories import Histories
-from harness.systems.recovery import Recovery
+from harness.systems.recovery import PASS_CHECK, Recovery
 
 RESHAPING_CALLS = (*OPENS, *NAME_CALLS, "truncate", "ftruncate")
 
@@ -76,6 +76,7 @@ class Search:
         self._slow: list[tuple[Take, CrashState]] = []
         self._slow_s = self._patience_s
         self._has_control = False
+        self._has_check_control = False
 
     @property
     def started(self) -> int:
@@ -178,6 +179,8 @@ class Search:
                 self.problems.append(f"{when}, the node failed, but {_outside(changed)}")
             else:
                 await self._require_control()
+                if outcome.failure and outcome.failure.verb == PASS_CHECK:
+                    await self._require_check_control()
                 self.failures.append(Failure(take, state, outcome, check))
         elif symptom := outcome.symptom:
             self._slow.append((take, state))
@@ -213,6 +216,15 @@ class Search:
                     f"those files: {copied.symptom.error if copied.symptom else check.reason}"
                 )
         self._has_control = True
+
+    async def _require_check_control(self) -> None:
+        """A ``check`` that compares the node with the load's own records would miss all later updates in any image."""
+        if not self._has_check_control and (symptom := await self._recovery.control()):
+            raise Undecided(
+                f"the node cannot {symptom.verb} even in an empty directory ({symptom.error}). For crash images, "
+                "`load` and `check` must not depend on files that earlier calls have written"
+            )
+        self._has_check_control = True
 
     async def _recover(self, take: Take, state: CrashState, slow_s: float, *, goes_on: bool = False) -> Outcome:
         outcome = await self._evidence.gather(take, state, slow_s, goes_on=goes_on)

@@ -7,7 +7,6 @@ import os
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, ClassVar, TypeAlias
@@ -122,7 +121,7 @@ class DescribedService(System):
         self.use_direct_addresses: Callable[[], None] | None = None
         """Makes the nodes' host names lead past all link faults, for the process that calls it."""
         if self.model == LOAD:
-            self._message_words = replace(self._message_words, terms={**self._message_words.terms, "ask": "`load`"})
+            self._message_words = self._message_words._replace(terms={**self._message_words.terms, "ask": "`load`"})
 
     # --- nodes ---
 

@@ -1,0 +1,147 @@
+"""Each answer of ``check`` is a function of the time and the node, and gives its status, stdout and stderr."""
+
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+import trio
+
+from harness.run.backlog import Shortfall
+from harness.run.recorded_calls import Completion, SetUpFailed
+from harness.systems.checks.check_command import CheckCommand
+from harness.systems.checks.load_command import TrafficWatcher
+from harness.systems.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
+from harness.systems.service.tests.test_commands import BOTH, adapter
+from harness.systems.system import NotDone
+
+PASS = (0, "", "")
+ROWS = (0, "row\n", "")
+REFUSED = (2, "", "psql: Connection refused")
+HANG = (None, "", "")
+
+UNDECIDED = "unknown check-undecided"
+
+
+def answering(check, answer):
+    began_s = trio.current_time()
+
+    async def run_check(call, site):
+        status, stdout, stderr = answer(trio.current_time() - began_s, site.node) if callable(answer) else answer
+        if status is None:
+            await trio.sleep_forever()
+        call.status = status
+        call.stdout.add(stdout.encode())
+        call.stderr.add(stderr.encode())
+
+    check.system.run_check = run_check
+
+
+@pytest.fixture
+def prepared(tmp_path):
+    async def prepared(more="", before=PASS):
+        check = check_of(CheckCommand, cluster_of(4), adapter(tmp_path, f"{BOTH}patience_s = 20\n{more}")())
+        for node in check.cluster.nodes.values():
+            node.starts = 1
+        check.run.time_scale = 1
+        check.run.display = Mock()
+        check.system.is_healthy = AsyncMock()
+        check.context.end_faults = Mock()
+        record(check, tmp_path, [FAULT])
+        answering(check, before)
+        await check.before_workload(1, None)
+        return check
+
+    return prepared
+
+
+@pytest.mark.parametrize("answer", [ROWS, REFUSED, HANG])
+async def test_failure_before_the_workload_is_a_mistake(prepared, autojump_clock, answer):
+    with pytest.raises(SetUpFailed, match="before the workload"):
+        await prepared(before=answer)
+
+
+@pytest.mark.parametrize(
+    ("answer", "expected"),
+    [
+        (PASS, "valid"),
+        ((0, "", "ERROR: no such table"), "valid check-wrote-errors"),
+        (lambda at_s, node: ROWS if at_s < 19 else PASS, "valid"),
+        (ROWS, "invalid"),
+        (lambda at_s, node: ROWS if node == 3 else PASS, "invalid"),
+        (lambda at_s, node: (1, "", f"{at_s} AssertionError"), "invalid"),
+        (lambda at_s, node: (0, f"{min(at_s, 14)}", ""), "invalid"),
+        (lambda at_s, node: (0, f"{min(at_s, 16)}", ""), UNDECIDED),
+        (lambda at_s, node: (0, f"batch {at_s // 7}", ""), UNDECIDED),
+        (HANG, UNDECIDED),
+        (REFUSED, UNDECIDED),
+        ((-9, "row", ""), UNDECIDED),
+        ((127, "", "jq: not found"), UNDECIDED),
+    ],
+)
+async def test_only_a_complaint_that_stays_is_a_violation(prepared, autojump_clock, answer, expected):
+    check = await prepared()
+    answering(check, answer)
+    await check.after_final_reads()
+    assert outcome(check, VALID) == expected
+
+
+@pytest.mark.parametrize("trouble", ["down", "restarts", "unhealthy", "backlog"])
+async def test_complaint_proves_nothing_before_a_recovery(prepared, autojump_clock, trouble):
+    check = await prepared()
+    database = check.cluster.nodes[4]
+
+    def answer(at_s, node):
+        match trouble:
+            case "down":
+                database.state = "down"
+            case "restarts":
+                database.starts += 1
+            case "unhealthy":
+                check.system.is_healthy.side_effect = NotDone()
+            case "backlog":
+                check.context.shortfall = Shortfall(20, was_gaining=True)
+        return ROWS
+
+    answering(check, answer)
+    await check.after_final_reads()
+    assert outcome(check, VALID) == UNDECIDED
+
+
+@pytest.mark.parametrize(
+    ("answer", "expected"),
+    [
+        (lambda at_s, node: ROWS if 2 < at_s < 3 else PASS, "invalid"),
+        (lambda at_s, node: ROWS if at_s > 1 else HANG, "invalid"),
+        (lambda at_s, node: (1, "an error page", "") if at_s > 2 else PASS, "valid"),
+        (REFUSED, UNDECIDED),
+    ],
+)
+async def test_under_load_only_the_output_of_a_successful_call_counts(prepared, autojump_clock, answer, expected):
+    check = await prepared("check_always = true")
+    answering(check, answer)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(check.during_workload)
+        await check.before_faults()
+        await trio.sleep(5.1)
+        answering(check, PASS)
+        await check.after_final_reads()
+    assert outcome(check, VALID) == expected
+    assert check.context.end_faults.called == (expected == "invalid")
+
+
+async def test_violation_has_both_streams_and_its_faults(prepared, autojump_clock):
+    check = await prepared()
+    answering(check, (1, "row", "why"))
+    await check.after_final_reads()
+    found = merged(check, VALID).history_check
+    assert found.evidence == ["`check` exited with status 1", "stdout: row", "stderr: why"]
+    assert found.active_faults == ["pause node 1"]
+
+
+@pytest.mark.parametrize(("sent", "expected"), [(5, "fail"), (6, "ok")])
+async def test_load_succeeds_only_with_traffic(sent, expected):
+    link = Mock()
+    link.statistics.side_effect = [SimpleNamespace(forward_bytes=total) for total in (5, sent)]
+    caller = SimpleNamespace(call=AsyncMock(return_value=Completion("ok", {"node": 1})))
+    watcher = TrafficWatcher(caller, SimpleNamespace(from_clients=lambda: [(1, link)]))
+    assert (await watcher.call("load", 1, node=None, timeout_s=1)).outcome == expected

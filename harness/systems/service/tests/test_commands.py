@@ -1,0 +1,111 @@
+"""The keys ``load`` and ``check``, their processes, and ``*`` in ``reply``."""
+
+import json
+import os
+
+import pytest
+import trio
+
+from harness.run.adapter_error import AdapterError
+from harness.systems.service.adapter import adapter_for
+from harness.systems.service.commands import KEPT_BYTES, Call, Invocation, Output
+from harness.systems.service.tests.local_service import Ending, http_response, http_table, local_service
+from harness.systems.system import Site
+from impl.runtime.config import ConfigError
+
+BOTH = 'load = "true"\ncheck = "true"\n'
+
+
+def adapter(folder, text):
+    (folder / "app.toml").write_text(f'command = "true"\nport = 80\n{text}')
+    return adapter_for(folder / "app.toml")
+
+
+def output(*chunks):
+    result = Output()
+    for chunk in chunks:
+        result.add(chunk)
+    return result
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ('load = "true"', "line 3: `load` needs a `check`"),
+        ('check = "true"', "or a `load`"),
+        ('client = "cat"\ncheck = ""', "`check` is empty"),
+        ('client = "cat"\ncheck_always = true', "needs a `check`"),
+        (f"{BOTH}has_leader = true", "needs leader"),
+        (f'{BOTH}[tier.db]\ncommand = "true"\ncheck_always = true', "must come before"),
+    ],
+)
+def test_incomplete_file_is_refused(tmp_path, text, error):
+    with pytest.raises(ConfigError, match=error):
+        adapter(tmp_path, text)
+
+
+@pytest.mark.parametrize(
+    ("text", "warning"),
+    [
+        (f'{BOTH}model = "set"', "replaces the workload"),
+        (f"{BOTH}[environment]\ncheck_always = true", "belongs to [environment]"),
+        ('load = "curl http://$HOST:$PORT/$UNIQUE"\ncheck = "a | b"', "no shell runs `check`"),
+    ],
+)
+def test_probable_mistake_gets_one_warning(tmp_path, text, warning):
+    (only,) = adapter(tmp_path, text).warnings
+    assert warning in only
+
+
+async def test_script_keeps_its_own_variables(tmp_path):
+    system = adapter(tmp_path, """load = "true"\ncheck = "sh -c 'id=7; echo $id $nodes; printenv PORT'" """)()
+    call = Call()
+    await system.run_check(call, Site(1, tmp_path, {}, {}, {}))
+    assert call.stdout.first_lines() == ["7 0", "80"]
+
+
+def test_output_is_bounded_but_compared_whole_and_in_any_order():
+    rows = b"row\n" * KEPT_BYTES
+    long = output(rows, b"a\nb", b"c\n", rows)
+    assert len(long.head) == len(long.tail) == KEPT_BYTES
+    assert long.digest == output(b"bc\n", rows, rows, b"a\n").digest
+    assert long.digest != output(rows, b"a\nbd\n", rows).digest
+    assert not output(b" \n")
+    assert output(b"\n" * 2 * KEPT_BYTES, b"x")
+
+
+@pytest.mark.parametrize(("rest", "status"), [("exit 0", 0), ("exit 3", 3), ("sleep 600", None), ("yes >&2", None)])
+async def test_daemon_ends_with_its_command(tmp_path, rest, status):
+    call = Call()
+    script = f"(setsid sleep 600 & echo $!); {rest}"
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(call.run, Invocation(["sh", "-c", script], tmp_path, os.environ))
+        if status is None:
+            while not call.stdout:
+                await trio.sleep(0.005)
+            nursery.cancel_scope.cancel()
+    assert call.status == status
+    assert not await trio.Path(f"/proc/{int(call.stdout.head)}").exists()
+    assert "telegraft" not in call.stderr.ending()
+
+
+async def test_missing_program_is_a_mistake(tmp_path):
+    with pytest.raises(AdapterError, match="cannot be started"):
+        await Call().run(Invocation(["./absent"], tmp_path, {}))
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "reply"),
+    [
+        ("data.*.n", {"data": [{"n": 1}, {"n": "2"}, {"n": 1}]}, [1, 2, 1]),
+        ("data.*.n", {"data": None}, []),
+        ("*.items.*.n", [{"items": [{"n": 1}]}, {"items": []}, {"items": [{"n": 2}]}], [1, 2]),
+        ("*", {"*": [1]}, [1]),
+        ("*.n", [{"n": 1}, {}], Ending.FAILED),
+        ("*.n", {}, Ending.FAILED),
+        ("data.*", {"data": "12"}, Ending.FAILED),
+    ],
+)
+async def test_star_selects_a_field_of_each_record(tmp_path, path, body, reply):
+    async with local_service(tmp_path, "set", http_table("read", reply=path)) as service:
+        await service.expect("read", http_response(200, json.dumps(body)), reply)

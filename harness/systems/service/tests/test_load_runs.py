@@ -1,0 +1,103 @@
+"""Whole runs with ``load`` and ``check``."""
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness.systems.harness_process import run_harness
+from harness.systems.service.tests.test_tier_runs import RUN, application, codes
+
+pytestmark = pytest.mark.long
+
+SEND = 'exec 3<>"/dev/tcp/$1/$2" && printf "%b\\n" "$3" >&3 && head -n 1 <&3'
+
+ADD = r"bash send.sh $HOST $PORT 'POST /k/$UNIQUE HTTP/1.0\n'"
+DUPLICATES = """sh -c 'bash send.sh db 7000 "read k" | grep -o "[0-9]*" | sort | uniq -d | sed "s/^/<b>twice /"'"""
+
+SMOKE = ("--faults=none", "--duration=2", "--clients=2", "--rate=5")
+
+
+@pytest.fixture(autouse=True)
+def script(tmp_path):
+    (tmp_path / "send.sh").write_text(SEND)
+
+
+def service(load=ADD, check=DUPLICATES, flaw="", more=""):
+    return f'''
+command = "{RUN} app {flaw}"
+port = 8000
+patience_s = 3
+load = """{load} """
+check = """{check} """
+{more}
+[tier.db]
+command = "{RUN} db"
+'''
+
+
+def test_valid_verdict_says_what_was_not_checked(flags):
+    record = run_harness(flags(service(), *SMOKE))
+    assert record["verdict"] == "valid", record["reason"]
+    assert "not checked: whether `load` changed any data" in record["reason"]
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("more", ["", "check_always = true"])
+def test_violation_shows_its_output_and_the_faults(flags, more):
+    arguments = flags(service(flaw="retries", more=more), "--duration=6", "--faults=client-link")
+    record = run_harness([flag for flag in arguments if flag != "--no-report"])
+    assert record["anomaly"] == "failed-check", record["reason"]
+    assert "dropped" in record["fault_context"]
+    page = Path(record["report"]).read_text()
+    assert "&lt;b&gt;twice" in page
+    assert "<b>twice" not in page
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(("load", "error"), [("true", "without sending anything"), ("ls absent", "absent")])
+def test_useless_load_is_unknown_although_the_check_has_traffic(flags, load, error):
+    record = run_harness(flags(service(load, more="check_always = true")))
+    assert codes(record) == ["never-succeeded", "history-undecided"]
+    assert error in record["reason"]
+
+
+@pytest.mark.nightly
+def test_tier_that_only_the_check_uses_is_idle(flags):
+    text = service(check=DUPLICATES.replace(" db ", " other "), more=f'[tier.other]\ncommand = "{RUN} db"')
+    record = run_harness(flags(text, *SMOKE))
+    assert [warning["tiers"] for warning in record["coded_warnings"]] == [["other"]]
+
+
+@pytest.mark.nightly
+def test_check_beside_a_model_has_its_own_verdict(flags):
+    record = run_harness(flags('check = "head -n 1 $NODE_DIR/../db/rows"' + application(), *SMOKE))
+    assert (record["history_verdict"], record["anomaly"]) == ("valid", "failed-check")
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("option", "check", "verdict"),
+    [
+        ("", "bash send.sh $HOST $PORT check", "invalid"),
+        ("repairs", "bash send.sh $HOST $PORT check", "valid"),
+        ("repairs", "sh -c 'test $(bash send.sh $HOST $PORT count) -ge $(wc -l < done)'", "unknown"),
+    ],
+)
+def test_check_judges_crash_images_unless_it_remembers_the_load(flags, tmp_path, option, check, verdict):
+    (tmp_path / "done").touch()
+    text = f"""
+command = "{sys.executable} -I -S {Path(__file__).with_name("order_store.py")} {option}"
+port = 8000
+patience_s = 3
+load = "sh -c 'bash send.sh $HOST $PORT order && echo >> done'"
+check = "{check}"
+"""
+    record = run_harness(flags(text, "--nodes=1", "--faults=crash-images", "--duration=2"))
+    assert record["verdict"] == verdict, record["reason"]
+    if verdict == "invalid":
+        (finding,) = record["crash_images"]["findings"]
+        assert (finding["anomaly"], finding["next_call"]) == ("failed-check", "write items")
+        assert "stdout: 1 without items" in finding["check_output"]
+    if verdict == "unknown":
+        assert codes(record) == ["images-undecided"]
