@@ -6,8 +6,9 @@ fixtures does not race with its copies.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
+from itertools import count
 
 import trio
 
@@ -19,7 +20,8 @@ from harness.run.keyed_workload import KeyedWorkload
 from harness.run.recorded_calls import Caller, Completion
 from harness.run.recorder import Value
 from harness.run.verdict import Findings
-from harness.systems.checks.check import Found, ServiceCheck
+from harness.systems.checks.check import Context, Found, ServiceCheck
+from harness.systems.cluster import SystemCluster
 
 FIRST_SUCCESS_S = 15.0
 """How long the first call is repeated, unless ``patience_s`` is shorter. A worker may still be starting."""
@@ -48,9 +50,30 @@ class TrafficWatcher:
         return sum(link.statistics().forward_bytes for _, link in self.links.from_clients())
 
 
+@dataclass(frozen=True)
+class Balancer:
+    """Gives the running nodes a call in turn. Clients that only fail over would leave a restarted node without load."""
+
+    caller: Caller
+    cluster: SystemCluster
+    turns: Iterator[int]
+
+    async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
+        running = [number for number in self.cluster.sites if self.cluster.nodes[number].state == "up"]
+        if node is None and running:
+            node = running[next(self.turns) % len(running)]
+        return await self.caller.call(f, request, node=node, timeout_s=timeout_s)
+
+
 class LoadCommand(ServiceCheck):
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._turns = count()
+
     def watching(self, caller: Caller, reads: Collection[str]) -> Caller:
-        return TrafficWatcher(caller, self.cluster.links) if self.params.has_load else caller
+        if not self.params.has_load:
+            return caller
+        return Balancer(TrafficWatcher(caller, self.cluster.links), self.cluster, self._turns)
 
     async def before_clients(self, clients: KeyedWorkload) -> None:
         if not self.params.has_load:

@@ -9,7 +9,7 @@ import trio
 from harness.run.backlog import Shortfall
 from harness.run.recorded_calls import Completion, SetUpFailed
 from harness.systems.checks.check_command import CheckCommand
-from harness.systems.checks.load_command import TrafficWatcher
+from harness.systems.checks.load_command import Balancer, TrafficWatcher
 from harness.systems.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
 from harness.systems.service.tests.test_commands import BOTH, adapter
 from harness.systems.system import NotDone
@@ -136,6 +136,16 @@ async def test_violation_has_both_streams_and_its_faults(prepared, autojump_cloc
     found = merged(check, VALID).history_check
     assert found.evidence == ["`check` exited with status 1", "stdout: row", "stderr: why"]
     assert found.active_faults == ["pause node 1"]
+
+
+async def test_load_returns_to_a_restarted_node():
+    cluster = cluster_of()
+    caller = AsyncMock()
+    balancer = Balancer(caller, cluster, iter(range(6)))
+    for state in ["down"] * 3 + ["up"] * 3:
+        cluster.nodes[1].state = state
+        await balancer.call("load", 1, node=None, timeout_s=1)
+    assert [call.kwargs["node"] for call in caller.call.call_args_list] == [2, 3, 2, 1, 2, 3]
 
 
 @pytest.mark.parametrize(("sent", "expected"), [(5, "fail"), (6, "ok")])

@@ -84,6 +84,6 @@ async def test_node_that_exited_is_tried_with_requests_and_a_control(excuse, tmp
 
 
 async def test_campaign_stops_waiting_for_successes_that_never_come(autojump_clock):
-    run = SimpleNamespace(recorder=SimpleNamespace(counted_successes=1))
+    run = SimpleNamespace(recorder=SimpleNamespace(counted_successes=1), params=SimpleNamespace(needed=int))
     with trio.fail_after(2 * WARM_UP_S):
         await Run._wait_for_successes(run)
