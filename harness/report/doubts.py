@@ -178,8 +178,8 @@ class ValueWrapped(Doubt, code="value-wrapped"):
     """The reads return the written values only inside something else, such as ``value``, which is in JSON."""
 
     template = (
-        "reads return {value} instead of the value that was written. Select it with `reply` in [http], where * "
-        "stands for each record, or make the client return it alone, and with the type that it was given"
+        "reads return {value} instead of the value that was written. Select it with `reply` in [http], or make the "
+        "client return it alone, and with the type that it was given"
     )
     value: str
 
