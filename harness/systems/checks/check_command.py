@@ -189,7 +189,10 @@ class CheckCommand(ServiceCheck):
         nodes = self.cluster.nodes
         if nodes[number].state != "up":
             number = next((other for other in self.cluster.sites if nodes[other].state == "up"), number)
+        starts = nodes[number].starts
         call = await self._call(number)
+        if self.params.loses_power and (nodes[number].state == "down" or nodes[number].starts != starts):
+            return  # it may have read NODE_DIR while the harness was rolling that back
         if call.has_passed:
             self._last_pass = call
             self._passes_under_load += 1

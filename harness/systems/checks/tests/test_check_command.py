@@ -129,6 +129,18 @@ async def test_under_load_only_the_output_of_a_successful_call_counts(prepared, 
     assert check.context.end_faults.called == (expected == "invalid")
 
 
+async def test_output_during_a_power_loss_of_its_node_does_not_count(prepared, autojump_clock):
+    check = await prepared("check_always = true")
+    check.params = check.params.model_copy(update={"lose_unsynced": True})
+    for node in check.cluster.nodes.values():
+        node.state = "down"
+    answering(check, ROWS)
+    await check.before_faults()
+    with trio.move_on_after(5):
+        await check.during_workload()
+    assert check.verdict == "unknown"
+
+
 async def test_violation_has_both_streams_and_its_faults(prepared, autojump_clock):
     check = await prepared()
     answering(check, (1, "row", "why"))
