@@ -51,6 +51,8 @@ class _Key:
     jobs: list[_Job] = field(default_factory=list)
     total: int = 0  # of a counter's acknowledged adds
     read_s: float = -math.inf
+    level: int = 0  # the most by which a read has shown a counter to have risen
+    level_s: float = -math.inf  # the last moment at which it was no higher
 
 
 class JobFlow:
@@ -86,12 +88,26 @@ class JobFlow:
         key = self._keys[name]
         key.read_s = trio.current_time()
         shown = self._shown(key.jobs, reply)
+        may_show_work = not self._is_counter or self._note_sum(key, reply, called_s)
         for job in key.jobs:
             if job.mark in shown:
+                if may_show_work:
+                    self.worked_s = max(self.worked_s, job.missing_s)
                 self._note_arrival(job, key.read_s)
             else:
                 job.missing_s = max(job.missing_s, called_s)
         self._keep(key, [job for job in key.jobs if job.mark not in shown])
+
+    def _note_sum(self, key: _Key, reply: Any, called_s: float) -> bool:
+        """Return whether a counter has risen. Unlike the marks, that shows work despite lost and unknown adds."""
+        total = as_integer(reply)
+        level = total - self._initial if isinstance(total, int) else 0
+        has_risen = level > key.level
+        if has_risen:
+            key.level = level
+            self.worked_s = max(self.worked_s, key.level_s)
+        key.level_s = max(key.level_s, called_s)
+        return has_risen
 
     def _shown(self, jobs: list[_Job], reply: Any) -> set[Any]:
         if self._is_counter and isinstance(total := as_integer(reply), int):
@@ -105,7 +121,6 @@ class JobFlow:
         key.jobs = jobs
 
     def _note_arrival(self, job: _Job, now_s: float) -> None:
-        self.worked_s = max(self.worked_s, job.missing_s)
         self._newest_s = max(self._newest_s, job.added_s)
         self._moved_s = now_s
 

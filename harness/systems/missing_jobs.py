@@ -77,6 +77,10 @@ class MissingJobs:
         origin = recording.origin
         begun = [fault for fault in recording.faults if fault.start + origin <= latest + DELAY_NS]
         during = [fault for fault in begun if fault.end_or(recording.end) + origin >= earliest]
+        healed = min((fault.end_or(recording.end) + origin for fault in during), default=0)
+        if self.has_arrivals and all(add.call < healed for add in unprocessed):
+            return None  # the fault may have taken the backlog, and no later add has tried the workers
+
         at = max(earliest, during[0].start + origin) if during else latest
         faults = during[:FAULTS_SHOWN] or begun[-1:]
         return Stop(at / 1e9, len(unprocessed), faults if self.has_arrivals else [])

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 import trio
 
+from harness.faults.kill import Kill
 from harness.faults.nemesis import Nemesis
 from harness.faults.outage import is_outage, with_victims
 from harness.faults.schedule import Schedule, draw_schedule
@@ -17,6 +18,7 @@ from harness.run.checker_process import HistoryCheck
 from harness.run.recorder import Recorder
 from harness.run.tests.test_job_flow import Queue
 from harness.run.verdict import Findings, decide
+from harness.run.workload import Request
 
 DB = (3, 4, 5)
 WORKERS = (7, 8)
@@ -164,3 +166,54 @@ async def test_idle_worker_is_awaited_once_and_its_faults_neither_count_nor_spoi
     unreached = application.recorder.ledger.unreached()
     findings = Findings(HistoryCheck("valid", ""), {}, {"kill": 2}, 0, unreached=unreached, faults_required=("kill",))
     assert decide(findings, []) == ("valid", "requested faults tested nothing: kill (worker2 had not begun to work)")
+
+
+@pytest.mark.parametrize(("family", "kind"), [("kill", "all"), ("client-link", "silence")])
+async def test_faults_that_a_file_overlaps_do_not_wait_for_the_workers(autojump_clock, family, kind):
+    application = Application((8, 8))
+    other = plan(family, kind, index=1, start_ms=900, aim="anyone", order=(1, 2))
+    await application.run([other, kill(WORKERS)])
+    (first_s, _), (second_s, _) = application.starts
+    assert second_s - first_s < 1
+
+
+async def test_fault_counts_if_one_of_its_workers_had_begun(autojump_clock):
+    assert await Application((0, math.inf)).run([kill(WORKERS)]) == ["tested"]
+
+
+async def test_outage_waits_for_the_slowest_worker(autojump_clock):
+    application = Application((0, 12))
+    await application.run(outages(duration_s=2))
+    assert application.starts[0][0] > 12
+
+
+async def test_last_outage_spares_a_tier_that_calls_another(autojump_clock):
+    application = Application()
+    application.target = replace(running([(1, 3), (7, 3), (8, 3), (1, 6), (6, 3)]), jobs=application.queue.flow)
+    await application.run(outages(duration_s=2))
+    assert [fault.order[: fault.count] for fault in application.nemesis.schedule.faults] == [(*DB, 6), DB]
+
+
+async def test_outage_for_idle_workers_says_that_it_met_a_backlog(autojump_clock):
+    application = Application()
+    for value in range(500):
+        application.queue.jobs.append(job := Request("add", "early", value))
+        application.queue.flow.note_add(job, 0)
+    last = outages(duration_s=2)[-1]
+    await application.run([last])
+    assert application.nemesis.undrained == {last.index}
+    assert "did not catch up" in application.nemesis.notes[0]
+
+
+async def test_no_add_wakes_the_idle_workers_while_the_kill_is_on_its_way(autojump_clock, monkeypatch):
+    application = Application()
+    added = []
+
+    async def slow_start(*arguments):
+        before = application.queue.added
+        await trio.sleep(0.5)
+        added.append(application.queue.added - before)
+
+    monkeypatch.setattr(Kill, "start", slow_start)
+    await application.run(outages(duration_s=2))
+    assert [bool(adds) for adds in added] == [True, False]

@@ -98,3 +98,12 @@ def test_only_the_default_rate_is_paced_and_the_replay_command_keeps_that(tmp_pa
     params = params_for(ChatParams(seed=1, **given), str(file), "", [], chose_faults=False)
     assert params.paces_adds == is_paced
     assert ("--rate" not in params.replay_command(RUNS)) == is_paced
+
+
+@pytest.mark.parametrize(("sums", "worked_s"), [((0, 1, 1), 2), ((90, 90, 90), 1)], ids=["lost add", "unknown add"])
+async def test_only_a_rise_of_a_counter_is_a_sign_of_work(autojump_clock, sums, worked_s):
+    flow = JobFlow(is_counter=True, is_paced=True)
+    for turn, total in enumerate(sums):
+        flow.note_add(Request("add", "a", 1 if turn else 9), 2 * turn + 1)
+        flow.note_read("a", total, 2 * turn + 2)
+    assert flow.worked_s == worked_s

@@ -55,7 +55,7 @@ def write_history(stream, steps, is_counter):
     call(FINAL_READ)
 
 
-def result_after(folder, steps, model="eventual-set"):
+def result_after(folder, steps, model="eventual-set", anomaly=""):
     is_counter = model == "eventual-counter"
     cluster = cluster_of(5, reply_bytes=lambda: Counter([(1, 4), (5, 4)]))
     check = check_of(Losses, cluster, Table(model), tiers={"broker": 1, "shipper": 1})
@@ -64,7 +64,7 @@ def result_after(folder, steps, model="eventual-set"):
     with check.run.folder.history.open("wb") as stream:
         write_history(stream, steps, is_counter)
 
-    findings = Findings(invalid("undercount" if is_counter else "lost-write"), {}, {}, 0)
+    findings = Findings(invalid(anomaly or ("undercount" if is_counter else "lost-write")), {}, {}, 0)
     check.describe(findings, keys := SystemKeys())
     return result_of(check.params, findings, run_dir="run", replay="", duration_s=1, extras=keys.record())
 
@@ -75,10 +75,12 @@ def result_after(folder, steps, model="eventual-set"):
     [
         (f"A+!B{MANY}C", "Processing stopped", "after: kill B. None of the last 10 "),
         (f"+++A++!B{MANY}C", "Processing stopped", "after: kill B. "),
+        (f"AB+!{MANY}", "Processing stopped", "after: kill B. "),
         (f"+!B{MANY}", "Processing stopped", "logs of shipper (shipper.log)"),
         (f"+!B/{MANY}", "Processing stopped", "are gone too"),
         (f"A{MANY}", "Processing never began", "shipper"),
         (f"+!B{MANY[1:]}", "Acknowledged jobs did not arrive", "within `patience_s`"),
+        (f"+{MANY}!B", "Acknowledged jobs did not arrive", "may be lost"),
         (f"{MANY}A----------+!", "Acknowledged jobs did not arrive", "may be lost, or may wait in the queue"),
     ],
 )
@@ -95,6 +97,11 @@ def test_headline_says_what_happened_to_the_jobs(tmp_path, model, anomaly, steps
 @pytest.mark.parametrize("model", ["eventual-set", "eventual-counter"])
 def test_no_lease_explains_a_result_that_was_read_and_is_gone(tmp_path, model):
     assert "lease" not in headline_text(result_after(tmp_path, "+!+!A/+!", model), HARNESS_RUN)
+
+
+def test_no_lease_is_blamed_for_a_sum_that_a_repeated_add_explains(tmp_path):
+    result = result_after(tmp_path, "+A-+!", "eventual-counter", "impossible-sum")
+    assert "lease" not in result.model_dump_json()
 
 
 def test_job_that_never_arrived_is_blamed_on_the_next_kill(tmp_path):
