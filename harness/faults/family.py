@@ -73,6 +73,7 @@ class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
     chain: Chain | None = None
     tier: str = ALL_TIERS
     callers: Callers = ()  # see ``harness.faults.tier_links``
+    awaits_workers: bool = False  # see ``harness.faults.workers``
 
     @property
     def is_aimed(self) -> bool:

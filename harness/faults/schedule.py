@@ -137,6 +137,7 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
             order=fault.order or _shuffled(order_rng, topology.nodes_of(fault.draw.tier)),
             seed=params.seed,
             strength_offset=strength_offset,
+            awaits_workers=bool(topology.tiers),
             **asdict(fault.draw),
         )
         for index, fault in enumerate(placed)

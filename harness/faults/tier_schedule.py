@@ -254,7 +254,7 @@ class _Planner:
         tier = min(tiers) if len(tiers) == 1 else ALL_TIERS
         order = tuple(sorted(topology.nodes_of(tier), key=lambda node: topology.tier_of(node) not in tiers))
         count = sum(len(topology.members[name]) for name in tiers)
-        duration_s = params.fault_duration_s[1] if params.fault_duration_s else OUTAGE_S
+        duration_s = max(params.fault_duration_s or (OUTAGE_S, *params.quorum_fault_s))
         start_s = params.duration_s
         for kind in (UNDER_LOAD, WHEN_IDLE) if params.has_jobs else (UNDER_LOAD,):
             draw = Draw(kind, "anyone", count, tier=tier, callers="all")

@@ -10,6 +10,7 @@ The traffic is not decoded. So heartbeats pass for work if the run sees no jobs,
 from __future__ import annotations
 
 import math
+import random
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass
@@ -24,6 +25,9 @@ from harness.faults.tier_links import calling_nodes, worker_nodes
 
 START_S = 20.0
 """The longest wait for a worker. After one in vain, faults do not wait for it again until it has worked."""
+
+CYCLE_S = 2.0
+"""The longest random delay after such a wait. It ends just after a job, when a worker may have nothing to lose."""
 
 POLL_S = 0.1
 
@@ -47,7 +51,8 @@ class Workers:
     def __init__(self, target: Target) -> None:
         self._target = target
         self._starts: dict[int, _Start] = {}
-        self._given_up: set[int] = set()
+        self.idle: set[int] = set()
+        """The workers that were awaited in vain."""
         self._at_faults: dict[Entry, dict[int, _Signs]] = {}
 
     async def watch(self) -> None:
@@ -87,18 +92,21 @@ class Workers:
         without_jobs = {number for number in workers if not signs[number].has_jobs}
         return without_jobs | {number for number in workers & callers if not signs[number].has_traffic}
 
-    async def wait_for(self, nodes: Collection[int]) -> None:
+    async def wait_for(self, nodes: Collection[int], rng: random.Random) -> None:
         """Wait until the workers among these nodes have begun."""
         target = self._target
-        self._given_up = self._not_begun(self._signs(self._given_up))
+        self.idle = self._not_begun(self._signs(self.idle))
 
         def awaited() -> set[int]:
             running = (number for number in nodes if not target.cluster.nodes[number].crashed)
-            return self._not_begun(self._signs(running)) - self._given_up
+            return self._not_begun(self._signs(running)) - self.idle
 
+        if not awaited():
+            return
         with target.jobs.watching() if target.jobs else nullcontext():
             await wait_until(lambda: not awaited(), target, START_S)
-        self._given_up |= awaited()
+        self.idle |= awaited()
+        await trio.sleep(rng.uniform(0, CYCLE_S))
 
     def note_fault(self, entry: Entry, nodes: Collection[int]) -> None:
         """Take note of a fault that now acts on these nodes. If that is noted twice, work at either time counts."""

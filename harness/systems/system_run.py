@@ -20,6 +20,7 @@ from typing import Any
 import trio
 
 from harness.cluster.node import NodeState, SupervisedNode
+from harness.faults import outage
 from harness.faults.family import Family, FaultMissed, Target
 from harness.faults.schedule import UNAIMED_EVERY
 from harness.report.remarks import HARNESS_RUN
@@ -267,7 +268,10 @@ class SystemRun(Run[SystemCluster]):
         for check in self._run_checks:
             await check.before_faults()
         self._faults_deadline_s = trio.current_time() + self._time_for_faults_s()
-        with trio.move_on_at(self._faults_deadline_s) as limit:
+        outages_s = outage.usual_time_s(self.schedule.faults, self._schedule_scale)
+        if outages_s:
+            self.display.expect_delay(outages_s)
+        with trio.move_on_at(self._faults_deadline_s + outages_s) as limit:
             self._check_context.end_faults = limit.cancel
             await super().inject_faults(cluster, observer)
         if limit.cancelled_caught:
@@ -523,7 +527,8 @@ class SystemRun(Run[SystemCluster]):
                     return f": {' and '.join(ended)} exited unexpectedly"
                 self._note_obstacle(message, f"after {trio.current_time() - began_s:.0f} s: ")
                 await trio.sleep(POLL_S)
-        advice = f"; {self._message_words.longer('patience_s')}" if message == timed_out else ""
+        may_be_slow = at_start or message == timed_out
+        advice = f"; {self._message_words.longer('patience_s')}" if may_be_slow else ""
         return f" within {self.system.patience_s:g} s. {message}{advice}"
 
     async def check(self) -> HistoryCheck:

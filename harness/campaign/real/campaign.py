@@ -189,6 +189,8 @@ class CampaignRun:
             summary.reason += f" (not checked: {'; '.join(self._not_checked)})"
         if summary.verdict is Verdict.VALID and self._left_out:
             summary.reason += f"; {TierFaultsLeftOut(faults=self._left_out).sentence(Command(None))}"
+            if self._deadline < math.inf:
+                summary.reason += ". A run also leaves out faults when its --minutes are nearly over"
         if summary.verdict is Verdict.VALID and summary.has_crash_images:
             states = list(map(str, params.crash_states))
             total = CrashOutcome(states=states, checked=summary.crash_places, unsteady=summary.crash_places_left)

@@ -4,20 +4,23 @@ import io
 import math
 from dataclasses import replace
 
+import msgspec
 import pytest
 import trio
 
+from harness.faults.activity import ACTIVITY_S
 from harness.faults.kill import Kill
 from harness.faults.nemesis import Nemesis
-from harness.faults.outage import is_outage, with_victims
+from harness.faults.outage import OUTAGE_S, is_outage, with_victims
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.schedule_file import read_schedule
 from harness.faults.tests.support import plan
 from harness.faults.tests.test_tiers import running, tiered
+from harness.faults.workers import CYCLE_S
 from harness.run.checker_process import HistoryCheck
 from harness.run.recorder import Recorder
 from harness.run.tests.test_job_flow import Queue
-from harness.run.verdict import Findings, decide
+from harness.run.verdict import Findings, decide, sanity_rows
 from harness.run.workload import Request
 
 DB = (3, 4, 5)
@@ -31,6 +34,10 @@ def outages(**changes):
 def kill(nodes, index=0):
     start_ms = 1000 + 3000 * index
     return plan("kill", "all", index=index, start_ms=start_ms, aim="anyone", order=nodes, count=len(nodes))
+
+
+def drawn(fault):
+    return msgspec.structs.replace(fault, awaits_workers=True, seed=1)
 
 
 class Application:
@@ -89,6 +96,7 @@ class Application:
         ({}, [10, 10]),
         ({"model": "set", "duration_s": 2}, [10]),
         ({"fault_duration_s": (1, 2)}, [2, 2]),
+        ({"fault_s": (20, 25)}, [25, 25]),
         ({"faults": ("power-loss",)}, [10, 10]),
         ({"faults": ("pause", "rolling-restart")}, []),
         ({"targets": ("minority",)}, []),
@@ -106,14 +114,15 @@ def test_schedule_with_tiers_and_kills_ends_with_outages(changes, lengths_s):
         ([(1, 3), (7, 6)], ("cache", "worker"), (6,), (6,)),
         ([(1, 3), (7, 6)], ("worker",), None, None),
         ([(7, 6), (6, 3)], (), (*DB, 6), DB),
+        ([(1, 7), (7, 3)], (), DB, DB),
         ([(7, 1), (1, 3)], (), DB, DB),
         ([(7, 1)], (), (1, 2), (1, 2)),
         ([(3, 4)], (), None, None),
     ],
 )
 def test_outage_hits_the_targets_that_others_call(calls, targets, first, last):
-    drawn = outages(targets=targets)[0]
-    completed = [with_victims(drawn, running(calls), is_last=is_last) for is_last in (False, True)]
+    target = replace(running(calls), jobs=Queue().flow)
+    completed = [with_victims(fault, target) for fault in outages(targets=targets)]
     assert [fault and fault.order[: fault.count] for fault in completed] == [first, last]
 
 
@@ -138,29 +147,86 @@ async def test_no_second_outage_follows_once_the_workers_hang(autojump_clock):
     assert "no jobs were being finished" in application.nemesis.notes[0]
 
 
-async def test_other_faults_make_way_for_the_outages(autojump_clock):
+async def test_no_outage_follows_if_an_earlier_fault_has_made_the_workers_hang(autojump_clock):
+    application = Application(hangs=True)
+    await application.run([kill(DB), *outages(duration_s=5)])
+    assert [fault.kind for fault in application.nemesis.schedule.faults] == ["all"]
+
+
+@pytest.mark.parametrize(("deadline_s", "others_until_s"), [(90, 54), (50, 30), (20, 20)])
+async def test_other_faults_make_way_for_the_outages_but_not_all(autojump_clock, deadline_s, others_until_s):
     application = Application()
-    last = outages(duration_s=90)
-    await application.run([*(kill(DB, index) for index in range(25)), *last], deadline_s=50)
-    assert trio.current_time() < 50
+    await application.run([*(kill(DB, index) for index in range(25)), *outages(duration_s=90)], deadline_s)
+    assert trio.current_time() < others_until_s + 36
     *others, first, second = application.nemesis.schedule.faults
     assert (first.kind, second.kind) == ("outage", "idle-outage")
-    assert 2 <= len(others) == len(application.starts) - 2
+    assert len(others) == len(application.starts) - 2
+    assert others_until_s - 5 < application.starts[-3][0] < others_until_s
+
+
+@pytest.mark.parametrize("exits", [False, True])
+async def test_second_outage_hits_one_tier_if_a_caller_has_exited_in_the_first(autojump_clock, monkeypatch, exits):
+    application = Application()
+    application.target = replace(running([(1, 3), (7, 3), (8, 3), (7, 6)]), jobs=application.queue.flow)
+    start = Kill.start
+
+    async def start_with_exit(*arguments):
+        application.target.cluster.nodes[7].starts += exits
+        return await start(*arguments)
+
+    monkeypatch.setattr(Kill, "start", start_with_exit)
+    await application.run(outages(duration_s=2))
+    first, second = (fault.order[: fault.count] for fault in application.nemesis.schedule.faults)
+    assert first == (*DB, 6)
+    assert second in ([DB, (6,)] if exits else [first])
+    assert any("worker1 exited" in note for note in application.nemesis.notes) == exits
+
+
+def test_replay_does_not_require_an_outage_without_chosen_victims():
+    params = tiered(schedule=(kill(DB), *outages(targets=("worker",))))
+    rows = sanity_rows(params, Findings(HistoryCheck("valid", ""), {}, {"kill": 1}, 0))
+    assert next(row for row in rows if row.name == "scheduled faults that started").required == 1
 
 
 @pytest.mark.parametrize(("has_jobs", "has_heartbeats"), [(True, False), (True, True), (False, False)])
 async def test_each_kill_waits_until_the_workers_have_begun_again(autojump_clock, has_jobs, has_heartbeats):
     application = Application((8, 8), has_jobs=has_jobs)
     application.has_heartbeats = has_heartbeats
-    assert await application.run([kill(WORKERS), kill(WORKERS, 1)]) == ["tested", "tested"]
+    assert await application.run([drawn(kill(WORKERS)), drawn(kill(WORKERS, 1))]) == ["tested", "tested"]
     (first_s, _), (second_s, _) = application.starts
-    assert 8 < first_s < 12
-    assert 10 < second_s - first_s < 14
+    assert 8 < first_s < 12 + CYCLE_S
+    assert 10 < second_s - first_s < 14 + CYCLE_S
+
+
+async def test_schedule_of_an_earlier_release_keeps_the_gaps_between_its_faults(autojump_clock):
+    assert all(fault.awaits_workers for fault in draw_schedule(tiered()).faults)
+    application = Application((8, 8))
+    assert await application.run([kill(WORKERS), kill(WORKERS, 1)]) == ["tested", "untested"]
+    (first_s, _), (second_s, _) = application.starts
+    assert second_s - first_s < 5
+
+
+async def test_kills_do_not_lock_onto_the_cycle_of_a_worker(autojump_clock):
+    delays_s = set()
+    for seed in range(3):
+        application = Application((3, 3))
+        began_s = trio.current_time()
+        await application.run([msgspec.structs.replace(kill(WORKERS), seed=seed)])
+        delays_s.add(round(application.starts[0][0] - began_s, 1))
+    assert max(delays_s) - min(delays_s) > 0.5
+
+
+async def test_outages_do_not_wait_again_for_an_idle_worker(autojump_clock):
+    application = Application((0, math.inf))
+    await application.run(outages(duration_s=2))
+    (first_s, _), (second_s, _) = application.starts
+    assert second_s - first_s < OUTAGE_S + ACTIVITY_S
 
 
 async def test_idle_worker_is_awaited_once_and_its_faults_neither_count_nor_spoil_the_run(autojump_clock):
     application = Application((0, math.inf))
-    assert await application.run([kill((8,)), kill((8,), 1), kill((7,), 2)]) == ["untested", "untested", "tested"]
+    faults = [kill((8,)), kill((8,), 1), kill((7,), 2)]
+    assert await application.run(map(drawn, faults)) == ["untested", "untested", "tested"]
     assert application.starts[-1][0] < 30
 
     unreached = application.recorder.ledger.unreached()
@@ -172,7 +238,7 @@ async def test_idle_worker_is_awaited_once_and_its_faults_neither_count_nor_spoi
 async def test_faults_that_a_file_overlaps_do_not_wait_for_the_workers(autojump_clock, family, kind):
     application = Application((8, 8))
     other = plan(family, kind, index=1, start_ms=900, aim="anyone", order=(1, 2))
-    await application.run([other, kill(WORKERS)])
+    await application.run([other, drawn(kill(WORKERS))])
     (first_s, _), (second_s, _) = application.starts
     assert second_s - first_s < 1
 
@@ -189,7 +255,7 @@ async def test_outage_waits_for_the_slowest_worker(autojump_clock):
 
 async def test_last_outage_spares_a_tier_that_calls_another(autojump_clock):
     application = Application()
-    application.target = replace(running([(1, 3), (7, 3), (8, 3), (1, 6), (6, 3)]), jobs=application.queue.flow)
+    application.target = replace(running([(1, 3), (7, 3), (8, 3), (7, 6), (6, 3)]), jobs=application.queue.flow)
     await application.run(outages(duration_s=2))
     assert [fault.order[: fault.count] for fault in application.nemesis.schedule.faults] == [(*DB, 6), DB]
 
@@ -201,7 +267,7 @@ async def test_outage_for_idle_workers_says_that_it_met_a_backlog(autojump_clock
         application.queue.flow.note_add(job, 0)
     last = outages(duration_s=2)[-1]
     await application.run([last])
-    assert application.nemesis.undrained == {last.index}
+    assert application.nemesis.outages.undrained == {last.index}
     assert "did not catch up" in application.nemesis.notes[0]
 
 

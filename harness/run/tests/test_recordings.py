@@ -38,8 +38,9 @@ def test_fixed_seeds_give_the_recorded_schedules(folder):
     for seed in range(5):
         for changes in ({}, {"faults": params.default_faults, "duration_s": 60}):
             schedule = draw_schedule(params.model_copy(update={"seed": seed, **changes}))
-            if params.subject.tiers:  # the recordings end before the outages, which have tests of their own
-                schedule = replace(schedule, faults=tuple(fault for fault in schedule.faults if not is_outage(fault)))
+            if params.subject.tiers:  # the outages and the waits for workers have tests of their own
+                others = (fault for fault in schedule.faults if not is_outage(fault))
+                schedule = replace(schedule, faults=tuple(replace(fault, awaits_workers=False) for fault in others))
             digest.update(schedule.encode())
     assert digest.hexdigest() == (folder / "schedules.sha256").read_text().strip()
 

@@ -112,7 +112,7 @@ class Tiers(Check):
         if self.params.tiers and self.params.schedule is None and self.run.nemesis and recorder.operations_succeeded:
             started = self.run.nemesis.started
             tested = [plan for plan, entry in started.items() if recorder.ledger.outcome(entry) == "tested"]
-            tested = [plan for plan in tested if plan.index not in self.run.nemesis.undrained]
+            tested = [plan for plan in tested if plan.index not in self.run.nemesis.outages.undrained]
             if faults := [*left_out(self.params, self._used_links, tested), *self._outages_left_out(tested)]:
                 findings.hints.append(hints.TierFaultsLeftOut(faults=faults))
 
