@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from harness.cluster.topology import FRONT
 from harness.report.remarks import Command, Hint
 
 
@@ -67,7 +68,7 @@ class RunLonger(Hint, code="run-longer"):
 class ProcessingStopped(Hint, code="processing-stopped"):
     """None of the last ``adds`` arrived. ``at_s`` is when the work stopped, or null if no add ever arrived.
 
-    ``faults`` were active then, or came last. ``logs`` names the files of the ``tiers`` that should have done the work.
+    ``faults`` were active then, or came last. ``logs`` names the files of the ``tiers`` that add or process the jobs.
     """
 
     at_s: float | None
@@ -80,17 +81,21 @@ class ProcessingStopped(Hint, code="processing-stopped"):
     def title(self) -> str:
         return "processing never began" if self.at_s is None else "processing stopped"
 
+    @property
+    def suspects(self) -> str:
+        return " and ".join("the top-level nodes" if tier == FRONT else tier for tier in self.tiers)
+
     def sentence(self, command: Command) -> str:
         when = "" if self.at_s is None else f" at about {self.at_s:.1f} s"
         cause = f", after: {'; '.join(self.faults)}" if self.faults else ""
         return (
             f"{self.title}{when}{cause}. None of the last {self.adds:,} acknowledged adds arrived within `patience_s`. "
-            f"Read the logs of {' and '.join(self.tiers)} ({', '.join(self.logs)})"
+            f"Read the logs of {self.suspects} ({', '.join(self.logs)})"
         )
 
 
 class JobsNotArrived(Hint, code="jobs-not-arrived"):
-    """No read ever showed the missing adds. ``logs`` names the files of the nodes that should have processed them."""
+    """No read ever showed the missing adds. ``logs`` names the files of the nodes that add or process them."""
 
     patience_s: float
     logs: list[str]

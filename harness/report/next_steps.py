@@ -93,7 +93,7 @@ def _jobs(run: RecordedRun) -> str:
     if isinstance(fate, ProcessingStopped):
         command = copyable("", "logs", shlex.join(["tail", "-n", "40", *files]))
         return (
-            f"<li><p>Read how the logs of {escaped(' and '.join(fate.tiers))} end. Look for a lost connection that "
+            f"<li><p>Read how the logs of {escaped(fate.suspects)} end. Look for a lost connection that "
             f"was never opened again, or that was opened without a new subscription.</p>{command}</li>"
             "<li><p>If a worker only waits long between attempts to connect, raise <code>patience_s</code>.</p></li>"
         )

@@ -47,12 +47,18 @@ NOT_EXECUTED = (126, 127)
 """The statuses with which a shell says that it could not run a program."""
 
 UNREACHABLE = re.compile(
-    r"connection ?refused|ECONNREFUSED|(could not|couldn't|can't|cannot|failed to|unable to) connect|timed out"
+    r"connection ?refused|ECONNREFUSED|(could not|couldn't|can't|cannot|failed to|unable to) connect"
+    r"|(connection|operation|read|error:?) timed out"
     r"|is starting up|in recovery mode|not yet accepting|is loading the dataset|too many (clients|connections)"
     r"|database is locked",
     re.IGNORECASE,
 )
 """How common clients say that they never saw the data. Tiers have no health check that could tell."""
+
+ONLY_STDERR = (
+    "It printed nothing to stdout, so make sure that this is not a mistake in the command itself, or a backlog that "
+    "was still shrinking."
+)
 
 
 @dataclass(kw_only=True)
@@ -211,18 +217,17 @@ class CheckCommand(ServiceCheck):
         patience_s = self.system.patience_s
         self.run.enter(f"running `check` until it passes, for up to {patience_s:g} s")
         self.run.display.expect_delay(patience_s)
-        starts = {number: node.starts for number, node in self.cluster.nodes.items()}
         complaint = self._complaint = await self._ask_all_nodes(patience_s, is_strict=description.check_always)
         if complaint:
-            await self._judge_complaint(complaint, starts)
+            await self._judge_complaint(complaint)
         elif description.check_always and not self._passes_under_load:
             self._conclude("unknown", f"no call succeeded during the workload. The last {self._failure_under_load}")
         else:
             self._conclude("valid", self._coverage())
 
-    async def _judge_complaint(self, complaint: Complaint, starts: dict[int, int]) -> None:
+    async def _judge_complaint(self, complaint: Complaint) -> None:
         said = complaint.last.complaint
-        if obstacle := await self._why_not_recovered(starts):
+        if obstacle := await self._why_not_recovered():
             self._conclude("unknown", f"{obstacle}, which may be why it {said}")
         elif complaint.doubt:
             self._conclude("unknown", complaint.doubt)
@@ -231,9 +236,10 @@ class CheckCommand(ServiceCheck):
         else:
             self._conclude("invalid", f"{self.system.patience_s:g} s after the workload, `check` still {said}")
 
-    async def _why_not_recovered(self, starts: dict[int, int]) -> str:
-        for number, node in self.cluster.nodes.items():
-            if node.state != "up" or node.crashed or node.starts != starts[number]:
+    async def _why_not_recovered(self) -> str:
+        for node in self.cluster.nodes.values():
+            may_exit = node.restart_policy is not None  # like a periodic job; ``CrashLoops`` has seen it work
+            if node.crashed or (node.state != "up" and not may_exit):
                 return f"{node.label} did not keep running"
         if self.context.shortfall and self.context.shortfall.was_gaining:
             return "updates were still arriving"
@@ -252,6 +258,8 @@ class CheckCommand(ServiceCheck):
         text = "`check` passed before and after the workload"
         if self._passes_under_load:
             text += f", and {plural(self._passes_under_load, 'time')} during it"
+        if self._last_pass and self._last_pass.stderr:
+            text += ", but wrote to stderr"
         return f"{text} (not checked: {'; '.join(self._gaps)})" if self._gaps else text
 
     @property
@@ -288,6 +296,8 @@ class CheckCommand(ServiceCheck):
             more = f"; and {len(active) - MAX_FAULTS_LISTED} more" if active[MAX_FAULTS_LISTED:] else ""
             context = f"Faults in between: {'; '.join(active[:MAX_FAULTS_LISTED])}{more}."
         times = f"`check` last passed at {passed_ns / NS_PER_S:.1f} s, and failed at {failed_ns / NS_PER_S:.1f} s."
+        if not self._complaint.last.stdout:
+            context += f" {ONLY_STDERR}"
         return HistoryCheck(
             "invalid",
             self._reason,

@@ -26,6 +26,8 @@ class FailedCalls(Check):
             yield Comment(after=f". {advice}. The replies come from {describe_method(self.system.ask)}")
         if kinds := self.run.recorder.never_succeeded:
             logs = f"its output in {self.run.folder.client_log}" if self.params.has_load else NODE_LOGS
+            if self.params.has_load and self.run.recorder.uncounted.total():
+                logs += ". Its first call, which ran alone, did succeed; let each call use $UNIQUE for what it creates"
             yield from describe_failures(self.run.folder.history, kinds, self.words, logs)
 
 

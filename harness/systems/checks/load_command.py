@@ -37,6 +37,7 @@ class TrafficWatcher:
 
     caller: Caller
     links: Links
+    nodes: Collection[int]  # a load that calls only a tier bypasses the application
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
         before = self._sent_bytes()
@@ -47,7 +48,7 @@ class TrafficWatcher:
         return Completion("fail", failure)
 
     def _sent_bytes(self) -> int:
-        return sum(link.statistics().forward_bytes for _, link in self.links.from_clients())
+        return sum(link.statistics().forward_bytes for node, link in self.links.from_clients() if node in self.nodes)
 
 
 @dataclass(frozen=True)
@@ -73,7 +74,7 @@ class LoadCommand(ServiceCheck):
     def watching(self, caller: Caller, reads: Collection[str]) -> Caller:
         if not self.params.has_load:
             return caller
-        return Balancer(TrafficWatcher(caller, self.cluster.links), self.cluster, self._turns)
+        return Balancer(TrafficWatcher(caller, self.cluster.links, self.cluster.sites), self.cluster, self._turns)
 
     async def before_clients(self, clients: KeyedWorkload) -> None:
         if not self.params.has_load:

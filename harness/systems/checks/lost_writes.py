@@ -314,15 +314,16 @@ class Losses(Check):
         recorded = jsonl.read(self.run.folder.history)
         jobs = MissingJobs(recorded.operations, is_counter=not self._can_count)
         topology = self.params.topology
-        workers = sorted(worker_nodes(self.cluster.links, topology) or topology.members[FRONT])
-        logs = [f"{short_name(node, topology.names)}.log" for node in workers]
+        # The front may acknowledge jobs that it never hands on.
+        suspects = [*sorted(worker_nodes(self.cluster.links, topology)), *topology.members[FRONT]]
+        logs = [f"{short_name(node, topology.names)}.log" for node in suspects]
 
         if stop := jobs.stop(HistoryView(recorded)):
             stopped = ProcessingStopped(
                 at_s=round(stop.at_s, 3) if jobs.has_arrivals else None,
                 adds=stop.adds,
-                faults=[fault.description for fault in stop.faults],
-                tiers=list(dict.fromkeys(map(topology.tier_of, workers))),
+                faults=list(dict.fromkeys(fault.description for fault in stop.faults)),
+                tiers=list(dict.fromkeys(map(topology.tier_of, suspects))),
                 logs=logs,
             )
             findings.hints.append(stopped)

@@ -24,7 +24,7 @@ from harness.run.params import MAX_NODES, MAX_OPERATION_TIMEOUT_S
 from harness.run.workload import Workload
 from harness.systems.service.http_request import RequestTemplate, body_text
 from harness.systems.service.protocol_file import protocol_path, why_unusable
-from harness.systems.service.shell_syntax import ASSIGNMENT, shell_words
+from harness.systems.service.shell_syntax import ASSIGNMENT, scripts_with_crlf, shell_words
 from harness.systems.service.variables import (
     DOLLAR,
     LISTED,
@@ -195,6 +195,7 @@ def read_description(path: Path) -> tuple[Description, list[str]]:
             mistake = next(_contradictions(description), None)
             if mistake is None:
                 suspicions = [*_suspicions(description, content), *_request_suspicions(description)]
+                suspicions += _script_suspicions(description, path.resolve().parent)
                 return description, [_located(f"in {path.name}", text, *one) for one in suspicions]
 
     raise ConfigError(_located(str(path), text, *mistake))
@@ -290,6 +291,8 @@ def _load_and_check_mistakes(service: Description) -> Iterator[tuple[Location, s
     for key, words in ((LOAD, service.load), ("check", service.check)):
         if key in service.model_fields_set and not words:
             yield [key], f"`{key}` is empty; give a command, or remove the key"
+    if service.load and "check" in service.environment and not service.check:
+        yield ["environment", "check"], "`check` must come before [environment], or it belongs to that table"
     if service.load and not service.check:
         yield [LOAD], "`load` needs a `check` before the first table, since its own failures are normal under faults"
     if service.check_always and not service.check:
@@ -373,6 +376,15 @@ def _suspicions(service: Description, content: dict[str, Any]) -> Iterator[tuple
                 if entries.get("protocol", "").endswith(".py"):
                     message = f"`protocol` belongs to [{table}] here, so no steps are checked"
                     yield [*owner, table, "protocol"], f"{message}. To check them, put it before the first table"
+
+
+def _script_suspicions(service: Description, folder: Path) -> Iterator[tuple[Location, str]]:
+    commands: dict[tuple[str, ...], list[str]] = {(key,): getattr(service, key) for key in ("command", "client")}
+    commands |= {(LOAD,): service.load, ("check",): service.check}
+    commands |= {("tier", name, "command"): tier.command for name, tier in service.tier.items()}
+    for location, words in commands.items():
+        for script in scripts_with_crlf(words, folder):
+            yield location, f"{script} has Windows line endings (CRLF), which break a script. Save it with LF"
 
 
 def _command_suspicions(

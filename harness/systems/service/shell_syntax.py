@@ -1,12 +1,17 @@
-"""Finds shell syntax in a command that no shell will run, such as the ``>`` of ``server > log``."""
+"""Finds shell syntax in a command that no shell will run, such as the ``>`` of ``server > log``.
+
+It also finds scripts that no shell can run, because of their line endings.
+"""
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
 
-from harness.systems.service.variables import NAMES, unknown_variables
+from harness.systems.service.variables import NAMES, substitute, unknown_variables
 
 QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
 WORD = re.compile(rf"(?:{QUOTED.pattern}|[^ \t\r\n])+", re.DOTALL)
@@ -23,6 +28,22 @@ VALUE_START = re.compile(r"(?:^|[=:/])(\$[A-Za-z_]\w*|\$\{\w+\})")
 ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 
 COMMAND_START = r"(?:^|[\n;&|({]|\b(?:do|then|else|while|export|local)\s)\s*(?:\w+=\S*\s+)*"
+
+FIRST_LINE_BYTES = 1024
+
+
+def scripts_with_crlf(words: Sequence[str], folder: Path) -> Iterator[str]:
+    """Yield the names of a command's shell scripts that have CRLF, and of its program if its ``#!`` line has that."""
+    for position, word in enumerate(words):
+        path = folder / substitute(word, {"here": str(folder)})
+        with suppress(OSError, ValueError):
+            if not path.is_file():
+                continue
+            with path.open("rb") as file:
+                line = file.readline(FIRST_LINE_BYTES)
+            is_script = path.suffix in (".sh", ".bash") or (position == 0 and line.startswith(b"#!"))
+            if is_script and line.endswith(b"\r\n"):
+                yield path.name
 
 
 def sets_variable(script: str, name: str) -> bool:

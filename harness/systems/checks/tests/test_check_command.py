@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import trio
 
+from harness.cluster.restart_policy import RestartPolicy
 from harness.run.backlog import Shortfall
 from harness.run.recorded_calls import Completion, SetUpFailed
 from harness.systems.checks.check_command import CheckCommand
@@ -72,6 +73,8 @@ async def test_failure_before_the_workload_is_a_mistake(prepared, autojump_clock
         (lambda at_s, node: (0, f"{min(at_s, 14)}", ""), "invalid"),
         (lambda at_s, node: (0, f"{min(at_s, 16)}", ""), UNDECIDED),
         (lambda at_s, node: (0, f"batch {at_s // 7}", ""), UNDECIDED),
+        ((1, "", "AssertionError: 3 jobs timed out"), "invalid"),
+        ((28, "", "curl: (28) Connection timed out"), UNDECIDED),
         (HANG, UNDECIDED),
         (REFUSED, UNDECIDED),
         ((-9, "row", ""), UNDECIDED),
@@ -85,7 +88,16 @@ async def test_only_a_complaint_that_stays_is_a_violation(prepared, autojump_clo
     assert outcome(check, VALID) == expected
 
 
-@pytest.mark.parametrize("trouble", ["down", "restarts", "unhealthy", "backlog"])
+async def test_tier_that_exits_by_design_excuses_no_complaint(prepared, autojump_clock):
+    check = await prepared()
+    check.cluster.nodes[4].restart_policy = RestartPolicy()
+    check.cluster.nodes[4].state = "down"
+    answering(check, ROWS)
+    await check.after_final_reads()
+    assert outcome(check, VALID) == "invalid"
+
+
+@pytest.mark.parametrize("trouble", ["down", "crash loop", "unhealthy", "backlog"])
 async def test_complaint_proves_nothing_before_a_recovery(prepared, autojump_clock, trouble):
     check = await prepared()
     database = check.cluster.nodes[4]
@@ -94,8 +106,9 @@ async def test_complaint_proves_nothing_before_a_recovery(prepared, autojump_clo
         match trouble:
             case "down":
                 database.state = "down"
-            case "restarts":
-                database.starts += 1
+            case "crash loop":
+                database.restart_policy = RestartPolicy()
+                database.crashed = "it keeps exiting"
             case "unhealthy":
                 check.system.is_healthy.side_effect = NotDone()
             case "backlog":
@@ -160,10 +173,10 @@ async def test_load_returns_to_a_restarted_node():
     assert [call.kwargs["node"] for call in caller.call.call_args_list] == [2, 3, 2, 1, 2, 3]
 
 
-@pytest.mark.parametrize(("sent", "expected"), [(5, "fail"), (6, "ok")])
-async def test_load_succeeds_only_with_traffic(sent, expected):
+@pytest.mark.parametrize(("node", "sent", "expected"), [(1, 5, "fail"), (1, 6, "ok"), (4, 6, "fail")])
+async def test_load_succeeds_only_with_traffic_to_the_front(node, sent, expected):
     link = Mock()
     link.statistics.side_effect = [SimpleNamespace(forward_bytes=total) for total in (5, sent)]
     caller = SimpleNamespace(call=AsyncMock(return_value=Completion("ok", {"node": 1})))
-    watcher = TrafficWatcher(caller, SimpleNamespace(from_clients=lambda: [(1, link)]))
+    watcher = TrafficWatcher(caller, SimpleNamespace(from_clients=lambda: [(node, link)]), nodes=(1, 2, 3))
     assert (await watcher.call("load", 1, node=None, timeout_s=1)).outcome == expected

@@ -32,6 +32,7 @@ def output(*chunks):
     ("text", "error"),
     [
         ('load = "true"', "line 3: `load` needs a `check`"),
+        ('load = "true"\n[environment]\ncheck = "true"', "line 5: `check` must come before"),
         ('check = "true"', "or a `load`"),
         ('client = "cat"\ncheck = ""', "`check` is empty"),
         ('client = "cat"\ncheck_always = true', "needs a `check`"),
@@ -55,6 +56,18 @@ def test_incomplete_file_is_refused(tmp_path, text, error):
 def test_probable_mistake_gets_one_warning(tmp_path, text, warning):
     (only,) = adapter(tmp_path, text).warnings
     assert warning in only
+
+
+@pytest.mark.parametrize(
+    ("command", "is_broken"), [("sh a.sh", True), ("sh $here/a.sh", True), ("./a.py", True), ("python a.py", False)]
+)
+@pytest.mark.parametrize("ending", [b"\n", b"\r\n"])
+def test_script_with_crlf_gets_a_warning(tmp_path, command, is_broken, ending):
+    for name in ("a.sh", "a.py"):
+        (tmp_path / name).write_bytes(b"#!/bin/program" + ending)
+    for text in (f'load = "{command}"\ncheck = "true"', f'{BOTH}[tier.db]\ncommand = "{command}"'):
+        warnings = adapter(tmp_path, text).warnings
+        assert any("CRLF" in warning for warning in warnings) == (is_broken and ending == b"\r\n")
 
 
 async def test_script_keeps_its_own_variables(tmp_path):
