@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.bench import user_model
+from harness.bench import grouped_model, user_model
 from harness.bench.framework import BenchmarkError, Figure, InputError, Log, ProcessResult, interleave, python, run
 
 MODULE = "raft_mc"
@@ -199,19 +199,20 @@ def figures(jar: Path | None, model: str | None, *, quick: bool, workers: int, r
 
 
 def user_model_figures(*, quick: bool, workers: int, runs: int, log: Log) -> Iterator[Figure]:
-    """Measure a model file: with one worker and with several, and a smaller one without and with symmetry."""
+    """Measure a model file with one worker, with several and with groups, and a smaller one with symmetry."""
     size = QUICK_PARTICIPANTS if quick else PARTICIPANTS
     cases = {
-        "one worker": (size, False, 1),
-        "all workers": (size, False, workers),
-        "smaller": (size - 1, False, 1),
-        "smaller, with symmetry": (size - 1, True, 1),
+        "one worker": (size, False, 1, user_model),
+        "all workers": (size, False, workers, user_model),
+        "one worker, with groups": (size, False, 1, grouped_model),
+        "smaller": (size - 1, False, 1, user_model),
+        "smaller, with symmetry": (size - 1, True, 1, user_model),
     }
 
     def measure(case: str) -> SearchResult:
         log(f"a user's model, {case}")
-        participants, symmetry, jobs = cases[case]
-        return run_model_check([user_model.__file__, f"--constants={participants}"], symmetry=symmetry, workers=jobs)
+        participants, symmetry, jobs, model = cases[case]
+        return run_model_check([str(model.__file__), f"--constants={participants}"], symmetry=symmetry, workers=jobs)
 
     for case, results in interleave(cases, measure, 1 if quick else runs).items():
         cpu_s = statistics.median(each.cpu_s for each in results)

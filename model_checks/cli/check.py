@@ -21,19 +21,20 @@ import typer
 from impl.cli.help import PlainCommand
 from impl.cli.options import JsonOption
 from linearizability.display.closing_lines import closing_lines
-from linearizability.report.formatting import visible
+from linearizability.report.formatting import plural, visible
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.ci_options import Junit, Markdown
 from model_checks.cli.common import CiReports, parse_size, print_error, print_list, status_line
 from model_checks.cli.saved_paths import report_counterexample, running_model
-from model_checks.counterexamples.notation import action_text, fields_of, text_of
+from model_checks.conformance.program_logs.saved_runs import save_runs
+from model_checks.counterexamples.notation import action_text, standard_fields_of, text_of
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.text import constants_text
 from model_checks.explorer.explore import Search, explore
 from model_checks.explorer.limits import Limits, Progress, ProgressCallback
 from model_checks.explorer.result import Path, Result, Verdict
-from model_checks.explorer.transition_system import ExplorerError
+from model_checks.explorer.transition_system import ExplorerError, all_initial_states
 from model_checks.profiles import model_file
 
 DEFAULT_PROFILE = "election"
@@ -49,7 +50,7 @@ class CheckOptions(PlainCommand):
         "Model": "--profile --size --constants",
         "Bounds of a Raft profile": "--servers --values --max-term --max-log --max-messages --max-copies "
         "--max-restarts --max-losses --max-requests --max-writes --max-rounds",
-        "Search": "--jobs --symmetry --depth-first --direct --simulate --seed --weight",
+        "Search": "--jobs --symmetry --depth-first --direct --simulate --seed --weight --save-runs",
         "Limits": "--deadline --max-states --max-depth --memory",
     }
 
@@ -88,6 +89,10 @@ def check_command(
     seed: Annotated[int, typer.Option(help="Seed for --simulate.")] = 0,
     weight: Annotated[
         list[str] | None, typer.Option(metavar="NAME=NUMBER", help="An action's weight in --simulate, instead of 1.")
+    ] = None,
+    runs_folder: Annotated[
+        File | None,
+        typer.Option("--save-runs", metavar="DIR", help="Save the runs of --simulate as logs.", show_default=False),
     ] = None,
     depth_first: Annotated[bool, typer.Option("--depth-first", help="Search depth-first.")] = False,
     max_states: Annotated[int | None, typer.Option(min=1, help="Stop after this many states.")] = None,
@@ -141,6 +146,8 @@ def check_command(
     overrides = {name: value for name, value in bounds.items() if value is not None}
     with running_model(file):
         search = choose_search(depth_first=depth_first, simulate=simulate > 0, has_weights=bool(weight))
+        if runs_folder is not None and not simulate:
+            raise ExplorerError("--save-runs requires --simulate")
         chosen = choose_model(file, profile, file_constants)
         constants = chosen.constants(parse_size(size), overrides)
         if not workers:
@@ -160,6 +167,7 @@ def check_command(
                 runs=simulate or 1,
                 seed=seed,
                 weights=parse_weights(weight or []),
+                keep_runs=runs_folder is not None,
                 on_progress=progress,
             )
         if result.verdict is Verdict.VALID and not result.properties:
@@ -172,6 +180,13 @@ def check_command(
             model = ModelInstance(chosen.name, chosen.specification, constants)
             trace, problems = report_counterexample(model, path, save, page)
             lines += trace
+        if runs_folder is not None:
+            has_one_start = len(all_initial_states(chosen.specification, constants)) == 1
+            try:
+                saved = save_runs(result.runs, runs_folder, has_one_start=has_one_start)
+                lines.append(f"{plural(saved, 'run')} saved in {runs_folder}")
+            except OSError as error:
+                problems.append(f"the runs cannot be saved in {runs_folder}: {error.strerror or error}")
 
     exit_code = ci_reports.conclude(result.verdict, lines)
     if as_json:
@@ -238,7 +253,7 @@ def parse_weights(texts: Sequence[str]) -> dict[str, float]:
     """Parse options such as ``Timeout=0.1`` into weights by action name. Raises ``ExplorerError``."""
     weights: dict[str, float] = {}
     for text in texts:
-        name, _, number = text.partition("=")
+        name, _, number = text.rpartition("=")
         try:
             weight = float(number)
         except ValueError:
@@ -290,7 +305,7 @@ def progress_printer() -> Iterator[ProgressCallback]:
 
 def constants_json(value: Any) -> Any:
     """Convert a model's constants, which are nested records, to dicts for JSON."""
-    fields = fields_of(value)
+    fields = standard_fields_of(value)
     return value if fields is None else {name: constants_json(each) for name, each in fields.items()}
 
 

@@ -21,7 +21,7 @@ from model_checks import profiles
 from model_checks.cli.common import CommandError, write_file
 from model_checks.counterexamples.annotated_trace import Trace, build_trace
 from model_checks.counterexamples.disabled_actions import explain_action, vocabulary_of
-from model_checks.counterexamples.notation import NotationError, action_text, fields_of, text_of
+from model_checks.counterexamples.notation import NotationError, action_text, standard_fields_of, text_of
 from model_checks.counterexamples.page import render
 from model_checks.counterexamples.path_file import MODEL_FILE, PathFileError, dumps, read
 from model_checks.counterexamples.property_results import Outcome
@@ -79,7 +79,7 @@ def _replay_json(model: ModelInstance, trace: Trace, out: File | None) -> dict[s
         "verdict": "invalid" if trace.violated else "valid",
         "profile": model.profile,
         "specification": model.specification_name(),
-        "constants": {name: text_of(value) for name, value in (fields_of(model.constants) or {}).items()},
+        "constants": {name: text_of(value) for name, value in (standard_fields_of(model.constants) or {}).items()},
         "steps": [step.text for step in trace.steps],
         "loop": trace.path.loop,
         "properties": [

@@ -19,11 +19,15 @@ import difflib
 import hashlib
 import keyword
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Set
 from enum import Enum
+from functools import lru_cache
 from math import isfinite
 from types import ModuleType
 from typing import Any
+
+from linearizability.named_tuples import SCALARS, compared_attributes
+from model_checks.explorer.audit.mistake import member_text, snapshot
 
 TEXT_MAX_CHARACTERS = 100_000
 """Longer than any action, and short enough for Python's parser."""
@@ -57,13 +61,32 @@ class NotationError(Exception):
 
 
 def fields_of(value: Any) -> Mapping[str, Any] | None:
-    """Return the fields of a named tuple or dataclass in order, or None for other values."""
+    """Return the fields of a record in order, or None for other values.
+
+    A record is a named tuple, a dataclass, or an instance of attrs, pydantic or msgspec.
+    """
+    if (fields := standard_fields_of(value)) is not None:
+        return fields
+    names = _library_field_names(value.__class__)
+    return None if names is None else {name: getattr(value, name, None) for name in names}
+
+
+def standard_fields_of(value: Any) -> Mapping[str, Any] | None:
+    """Return the fields of a named tuple or dataclass. Files and JSON treat constants of other classes as one value."""
     names = getattr(type(value), "_fields", None)
     if isinstance(value, tuple) and names is not None:
         return dict(zip(names, value, strict=True))
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     return None
+
+
+@lru_cache(maxsize=1024)
+def _library_field_names(kind: type) -> Collection[str] | None:
+    if (attributes := getattr(kind, "__attrs_attrs__", None)) is not None:
+        return [each.name for each in attributes]
+    names: Collection[str] | None = getattr(kind, "__struct_fields__", getattr(kind, "model_fields", None))
+    return names
 
 
 def non_default_fields(value: Any) -> Mapping[str, Any] | None:
@@ -91,9 +114,9 @@ def written_fields(value: Any) -> Mapping[str, Any] | None:
 def defaults_of(kind: type) -> Mapping[str, Any]:
     """Return the default values of a record class's fields."""
     defaults: Mapping[str, Any] | None = getattr(kind, "_field_defaults", None)
-    if defaults is None:
+    if defaults is None and dataclasses.is_dataclass(kind):
         defaults = {f.name: f.default for f in dataclasses.fields(kind) if f.default is not dataclasses.MISSING}
-    return defaults
+    return defaults or {}
 
 
 def brief_text(value: Any) -> str:
@@ -104,7 +127,7 @@ def brief_text(value: Any) -> str:
 def text_of(value: Any, select_fields: Callable[[Any], Mapping[str, Any] | None] = written_fields) -> str:
     """Format a specification value as ``repr``-like text that is the same in every process and can be parsed back."""
     if isinstance(value, Enum):
-        return f"{type(value).__name__}.{value.name}"
+        return member_text(value)
     if isinstance(value, str):
         return str(value) if _is_word(value) else repr(str(value))
     fields = select_fields(value)
@@ -119,7 +142,19 @@ def text_of(value: Any, select_fields: Callable[[Any], Mapping[str, Any] | None]
         return f"({texts[0]},)" if len(value) == 1 else f"({', '.join(texts)})"
     if isinstance(value, frozenset | set):
         return f"{{{', '.join(sorted(text_of(inner, select_fields) for inner in value))}}}"
-    return repr(value)
+    return repr(value) if type(value) in SCALARS else _object_text(value)
+
+
+def _object_text(value: Any) -> str:
+    """Use ``repr``, unless it would show an address, or an order that depends on the hash seed."""
+    kind = type(value)
+    if isinstance(value, Hashable) and isinstance(value, Set | Mapping):
+        return snapshot(value)
+    if kind.__repr__ is not object.__repr__:
+        return repr(value)
+    if names := compared_attributes(value):
+        return f"{kind.__name__}({', '.join(f'{name}={text_of(getattr(value, name, None))}' for name in names)})"
+    return snapshot(value)
 
 
 def _is_word(text: str) -> bool:
@@ -141,14 +176,20 @@ def digest_of(*texts: str) -> str:
 
 def action_name(action: Any) -> str:
     """Return an action's ``name`` attribute, or else its first element or its class name."""
-    name = getattr(action, "name", None)
+    kind = type(action)
+    if kind is str:
+        return action  # type: ignore[no-any-return]
+    name = action[0] if kind is tuple and action else getattr(action, "name", None)
     if isinstance(name, str):
         return name
+
     if isinstance(action, str):
         return action
-    if isinstance(action, tuple) and fields_of(action) is None and action and isinstance(action[0], str):
-        return action[0]
-    return type(action).__name__
+    if isinstance(action, tuple) and action and not hasattr(kind, "_fields"):
+        name = action[0]
+    if isinstance(name, str):
+        return name
+    return name.name if isinstance(name, Enum) and name.name else kind.__name__
 
 
 def action_parameters(action: Any) -> dict[str, Any]:
@@ -172,7 +213,7 @@ def action_parameters(action: Any) -> dict[str, Any]:
 
 def _plain_parameters(action: Any) -> tuple[Any, ...]:
     """Return the parameters of an action that is not a record. A bare value, such as 3, is its own parameter."""
-    if isinstance(action, tuple) and action and isinstance(action[0], str):
+    if isinstance(action, tuple) and action and isinstance(action[0], str | Enum):
         return action[1:]
     return (action,) if type(action) in (int, bool, float, bytes, tuple, frozenset) else ()
 

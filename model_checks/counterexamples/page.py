@@ -24,11 +24,15 @@ from model_checks.counterexamples.state_diff import Change, ChangeKind
 from model_checks.counterexamples.text import as_text, ending, opening, status_when
 from spec.language import Eventually
 
-HOW_TO_READ = (
-    "How to read the diagram: each server has a lane, and time runs downward. A dot marks the server that acts. "
+ABOUT_ROWS = "How to read the diagram: each step has a row, and time runs downward."
+ABOUT_LANES = "Each server has a lane. A dot marks the server that acts."
+ABOUT_MESSAGES = (
     "A dashed arrow is a message that was read and stays in flight, a cross is a lost message, and a dotted stub is "
-    "a message still in flight at the end. The boxes on a lane show the server’s log where it changes and at the end: "
-    "the term of each entry, filled if the server considers it committed."
+    "a message still in flight at the end."
+)
+ABOUT_LOGS = (
+    "The boxes on a lane show the server’s log where it changes and at the end: the term of each entry, filled if the "
+    "server considers it committed."
 )
 
 _BANNER_CLASSES = {Verdict.VALID: "holds", Verdict.INVALID: "violated", Verdict.UNKNOWN: "undecided"}
@@ -58,7 +62,14 @@ def render(trace: Trace, path_file: str | None) -> str:
     )
     title = f"{opening(trace)[0]} – {trace.name} – Telegraft"
     brand = f"Telegraft, a behavior of {trace.name}"
-    return document(title, brand, main, footer=HOW_TO_READ, style=style(), script=asset("trace.js"))
+    return document(title, brand, main, footer=how_to_read(trace), style=style(), script=asset("trace.js"))
+
+
+def how_to_read(trace: Trace) -> str:
+    """Explain the symbols that this trace's diagram has."""
+    has_logs = any(log.entries for state in trace.path.states for log in trace.narration.logs(state).values())
+    is_drawn = {ABOUT_ROWS: True, ABOUT_LANES: trace.lanes, ABOUT_MESSAGES: trace.flights, ABOUT_LOGS: has_logs}
+    return " ".join(text for text, is_there in is_drawn.items() if is_there)
 
 
 def path_file_section(path_file: str) -> str:
@@ -246,6 +257,7 @@ _CSS_CLASSES = {
     Outcome.VIOLATED: "violated",
     Outcome.REACHED: "reached",
     Outcome.NOT_REACHED: "waiting",
+    Outcome.NOT_EVALUATED: "waiting",
     Outcome.OPEN: "waiting",
 }
 

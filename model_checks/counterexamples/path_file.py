@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path as File
 from types import NoneType
 from typing import Any
@@ -21,7 +21,16 @@ import msgspec
 
 from linearizability.named_tuples import exact
 from model_checks.counterexamples.disabled_actions import Enablement, explain_action, vocabulary_of
-from model_checks.counterexamples.notation import NotationError, Vocabulary, action_text, digest_of, fields_of, text_of
+from model_checks.counterexamples.notation import (
+    NotationError,
+    Vocabulary,
+    action_parameters,
+    action_text,
+    digest_of,
+    standard_fields_of,
+    text_of,
+    written_fields,
+)
 from model_checks.counterexamples.property_results import evaluate_properties, violations
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.explorer.result import Path, to_behavior
@@ -111,17 +120,21 @@ def write(file: File, model: ModelInstance, path: Path) -> None:
 
 def _encode_constants(model: ModelInstance) -> dict[str, int | bool | str | None]:
     constants = model.constants
-    fields = fields_of(constants)
+    fields = standard_fields_of(constants)
     if model.specification_name() == MODEL_FILE and type(constants) is not type(default_constants(model.specification)):
         fields = None  # the file has no record to put the fields back into
     if fields is None:
         fields = {} if constants is None else {"constants": constants}
     fixed = getattr(model.specification, "FIXED_BY_PROFILE", ())
     return {
-        name: value if type(value) in (NoneType, bool, int) else text_of(value)
+        name: value if type(value) in (NoneType, bool, int) else text_of(value, _constant_fields)
         for name, value in fields.items()
         if name not in fixed
     }
+
+
+def _constant_fields(value: Any) -> Mapping[str, Any] | None:
+    return None if standard_fields_of(value) is None else written_fields(value)
 
 
 def default_constants(module: Any) -> Any:
@@ -211,7 +224,7 @@ def _decode_constants(record: PathRecord, model: ModelInstance) -> Any:
         }
     except NotationError as error:
         raise PathFileError(f"its constants cannot be read: {error}") from None
-    present = fields_of(model.constants)
+    present = standard_fields_of(model.constants)
     if present is None or (given.keys() == {"constants"} and "constants" not in present):
         return given.get("constants")
     unknown = sorted(given.keys() - present.keys())
@@ -247,8 +260,9 @@ def _replay(record: PathRecord, model: ModelInstance) -> Path:
 
 
 def _find_enabled(model: ModelInstance, states: list[Any], actions: list[Any], text: str, number: int) -> Any:
-    enabled = model.specification.actions(model.constants, states[-1])
+    enabled = list(model.specification.actions(model.constants, states[-1]))
     named = [action for action in enabled if action_text(action) == text]
+    named = named or [action for action in enabled if _text_before_0_9(action) == text]
     if len(named) == 1:
         return named[0]
     if named:
@@ -261,6 +275,12 @@ def _find_enabled(model: ModelInstance, states: list[Any], actions: list[Any], t
     if explanation.enablement is Enablement.ENABLED:
         raise PathFileError(f"the action is now written {action_text(wanted)}, and in the file {text}", number)
     raise PathFileError(explanation.text(), number)
+
+
+def _text_before_0_9(action: Any) -> str:
+    """An action that a member of an enum names used to have the name of its class."""
+    parameters = [action] if type(action) is tuple else action_parameters(action).values()
+    return f"{type(action).__name__}({', '.join(map(text_of, parameters))})".removesuffix("()")
 
 
 def _close_loop(record: PathRecord, states: list[Any], actions: list[Any]) -> Path:

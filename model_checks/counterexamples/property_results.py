@@ -38,6 +38,7 @@ class Outcome(StrEnum):
     VIOLATED = "violated"
     REACHED = "reached"
     NOT_REACHED = "not reached"
+    NOT_EVALUATED = "not evaluated"  # the path has no end, step or premise to which the property applies
     OPEN = "open"  # a liveness property that is required and not satisfied yet
 
 
@@ -84,7 +85,9 @@ def _status(specification: Any, constants: Any, checked: Property, path: Behavio
         return _liveness(specification, constants, checked, path)
     if isinstance(checked, Terminal):
         last = path.states[-1]
-        if list(specification.actions(constants, last)) or checked.holds(constants, last):
+        if list(specification.actions(constants, last)):
+            return Status(checked, Outcome.NOT_EVALUATED)
+        if checked.holds(constants, last):
             return Status(checked, Outcome.HOLDS)
         return Status(checked, Outcome.VIOLATED, len(path.states) - 1)
     is_goal = isinstance(checked, Sometimes | SometimesStep)
@@ -92,7 +95,9 @@ def _status(specification: Any, constants: Any, checked: Property, path: Behavio
     for number in range(begins_at, len(path.states)):
         if holds(constants, checked, *path.step_to(number)) is is_goal:
             return Status(checked, Outcome.REACHED if is_goal else Outcome.VIOLATED, number)
-    return Status(checked, Outcome.NOT_REACHED if is_goal else Outcome.HOLDS)
+    if is_goal:
+        return Status(checked, Outcome.NOT_REACHED)
+    return Status(checked, Outcome.HOLDS if len(path.states) > begins_at else Outcome.NOT_EVALUATED)
 
 
 def _liveness(specification: Any, constants: Any, checked: Eventually, path: Behavior) -> Status:
@@ -103,7 +108,8 @@ def _liveness(specification: Any, constants: Any, checked: Eventually, path: Beh
         elif required_since is None and checked.after(constants, state):
             required_since = number
     if required_since is None:
-        return Status(checked, Outcome.HOLDS)
+        was_required = any(checked.after(constants, state) for state in path.states)
+        return Status(checked, Outcome.HOLDS if was_required else Outcome.NOT_EVALUATED)
 
     if path.loop is None or any(checked.holds(constants, state) for state in path.states[path.loop :]):
         return Status(checked, Outcome.OPEN, required_since)

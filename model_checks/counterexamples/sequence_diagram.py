@@ -2,7 +2,7 @@
 
 Each message gets its own line within a row, so labels never overlap. Text is not measured; labels are truncated to a
 number of monospaced columns. The lane headings are a separate drawing, so they stay visible while the rows scroll.
-``page.HOW_TO_READ`` explains the symbols.
+``page.how_to_read`` explains the symbols.
 """
 
 from __future__ import annotations

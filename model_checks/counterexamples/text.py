@@ -101,7 +101,7 @@ def _step_lines(step: Step) -> Iterator[str]:
 
 def status_text(status: Status) -> str:
     """Format a property's status as ``always     MutualExclusion: violated at step 5``."""
-    when = " on this path" if status.outcome is Outcome.NOT_REACHED else status_when(status)
+    when = " on this path" if status.outcome in (Outcome.NOT_REACHED, Outcome.NOT_EVALUATED) else status_when(status)
     return f"{status.kind:<10} {status.checked.name}: {status.outcome}{when}"
 
 

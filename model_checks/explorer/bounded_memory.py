@@ -14,12 +14,16 @@ from __future__ import annotations
 
 import os
 from array import array
+from collections.abc import Iterable
 
+from model_checks.counterexamples.notation import action_name
+from model_checks.explorer.encoding import FINGERPRINT_BYTES, UnsupportedValue, canonical_bytes
 from model_checks.explorer.path_reconstruction import path_through_orbits, smallest
 from model_checks.explorer.property_checker import Finding
 from model_checks.explorer.result import Path
 from model_checks.explorer.search_base import BaseSearch
-from model_checks.explorer.transition_system import FINGERPRINT_BYTES, ExplorerError, Key, name_of
+from model_checks.explorer.specification import State
+from model_checks.explorer.transition_system import ExplorerError, Key
 
 BYTES_PER_SLOT = FINGERPRINT_BYTES + 4
 
@@ -42,6 +46,22 @@ def physical_memory_bytes() -> int:
         return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     except (AttributeError, ValueError, OSError):
         return MAX_SLOTS * BYTES_PER_SLOT
+
+
+def require_fingerprints(sample: Iterable[State]) -> None:
+    """Raise ``ExplorerError`` now, if a search would once it came to one of these states."""
+    try:
+        for state in sample:
+            canonical_bytes(state)
+    except UnsupportedValue as value:
+        raise _refusal(value) from None
+
+
+def _refusal(value: UnsupportedValue) -> ExplorerError:
+    return ExplorerError(
+        f"a state contains a {value}, for which a memory limit has no exact fingerprint; search without that limit, "
+        "or use numbers, strings, None, tuples, frozen sets, enumerations and frozen records"
+    )
 
 
 class BoundedMemory(BaseSearch):
@@ -69,7 +89,10 @@ class BoundedMemory(BaseSearch):
             raise ExplorerError(f"cannot allocate {limits.memory_bytes:,} bytes of memory; use a lower limit") from None
 
     def _fingerprint(self, key: Key) -> int:
-        return self.system.fingerprint(key) or 1
+        try:
+            return self.system.fingerprint(key) or 1
+        except UnsupportedValue as value:
+            raise _refusal(value) from None
 
     def _find_slot(self, fingerprint: int) -> tuple[int, bool]:
         """Return the slot for a fingerprint, and whether the fingerprint is already stored there."""
@@ -123,7 +146,7 @@ class BoundedMemory(BaseSearch):
                 self.stopped = self.clock.stop_reason
                 return next_level
             for action, after, bound in system.steps(key):
-                name = name_of(action)
+                name = action_name(action)
                 generated[name] += 1
                 if bound is not None:
                     cut[bound] += 1

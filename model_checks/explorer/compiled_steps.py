@@ -20,24 +20,22 @@ a part is numbered together with all its permutations, so permuting never finds 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Sized
 from hashlib import blake2b
 from typing import Any, NamedTuple
 
+from model_checks.counterexamples.notation import action_name
+from model_checks.explorer.encoding import FINGERPRINT_BYTES, FINGERPRINT_MASK, canonical_bytes
 from model_checks.explorer.specification import Group, Part, State
 from model_checks.explorer.symmetry import Orbits
 from model_checks.explorer.transition_system import (
-    FINGERPRINT_BYTES,
-    FINGERPRINT_MASK,
     Agree,
     DeadlineCheck,
     ExplorerError,
     Successor,
     Tally,
     agree_locally,
-    canonical_bytes,
     initial_states,
-    name_of,
     no_deadline,
 )
 
@@ -71,7 +69,7 @@ class CachedMoves:
         generated: Counter[str] = Counter()
         cut: Counter[str] = Counter()
         for action, difference, bound in moves:
-            name = name_of(action)
+            name = action_name(action)
             generated[name] += 1
             if bound is not None:
                 cut[bound] += 1
@@ -134,7 +132,13 @@ class GroupedSystem:
         self._bounds: list[list[str | None]] = [[] for _ in positions]  # by id: the bound that the part exceeds
         self._fingerprints: list[list[int]] = [[] for _ in positions]  # by id; -1 until computed
         self._tables = [MoveTable(group) for group in specification.groups(constants)] if states else []
+        for group in (table.group for table in self._tables):
+            if len(set(group.parts) & set(positions)) != len(group.parts):
+                expected = f"distinct positions from 0 to {self.positions - 1}"
+                raise ExplorerError(f"the group {group.name} has the parts {group.parts}; expected {expected}")
         self._passes = plan_passes(self._tables)
+        self.on_miss: Callable[[int], None] = lambda key: None  # hears of each state whose steps are not all cached
+        self._shifted_parts = [(parts, position * WIDTH) for position, parts in enumerate(self._parts)]
         self._orbits = Orbits(specification, constants, WIDTH, self._ids, self._assign_id) if symmetry else None
         self.servers = self._count_servers(states[0]) if states else 0
 
@@ -176,7 +180,7 @@ class GroupedSystem:
         return [self.encode(state) for state in self._initial_states]
 
     def decode(self, key: int) -> State:
-        parts = tuple(self.part(position, key) for position in range(self.positions))
+        parts = tuple([known[key >> shift & ID_MASK] for known, shift in self._shifted_parts])
         state: State = self.specification.join(self.constants, parts)
         return state
 
@@ -189,7 +193,7 @@ class GroupedSystem:
     def steps(self, key: int) -> list[Successor]:
         found = []
         for table in self._tables:
-            for action, difference, bound in self._moves(table, key & table.mask):
+            for action, difference, bound in self._moves(table, key):
                 found.append(Successor(action, key + difference if bound is None else None, bound))
         return found
 
@@ -200,7 +204,7 @@ class GroupedSystem:
         for one_pass in self._passes:
             buckets = split_into_buckets(frontier, one_pass.mask)
             check_deadline()
-            self._fill_cache(one_pass, [key for key in buckets if key not in one_pass.entries], agree)
+            self._fill_cache(one_pass, [buckets[key][0] for key in buckets if key not in one_pass.entries], agree)
             entries = one_pass.entries
             for count_done, (key, bucket) in enumerate(buckets.items()):
                 if count_done % BUCKETS_PER_CLOCK_CHECK == 0:
@@ -215,8 +219,11 @@ class GroupedSystem:
                         found.update([state + difference for state in bucket])
         return reached
 
-    def _fill_cache(self, one_pass: Pass, keys: Sequence[int], agree: Agree) -> None:
-        """Call the specification to compute and cache the steps for these ``keys``, which are masked packed states."""
+    def _fill_cache(self, one_pass: Pass, states: Sequence[int], agree: Agree) -> None:
+        """Call the specification to compute and cache the steps of one pass from these packed states."""
+        for state in states:
+            self.on_miss(state)
+        keys = [state & one_pass.mask for state in states]
         computed = []
         for table in one_pass.tables:
             unknown = dict.fromkeys(key & table.mask for key in keys)
@@ -237,7 +244,12 @@ class GroupedSystem:
 
     def _group_steps(self, table: MoveTable, key: int) -> list[tuple[Any, tuple[Part, ...]]]:
         parts = tuple(self.part(position, key) for position, _ in table.shifts)
-        return list(self.specification.group_steps(self.constants, table.group, parts))
+        steps = list(self.specification.group_steps(self.constants, table.group, parts))
+        for action, after in steps:
+            if not isinstance(after, Sized) or len(after) != len(parts):
+                expected = f"a tuple with the {len(parts)} parts of the group {table.group.name}"
+                raise ExplorerError(f"group_steps gave {after!r} for {action_name(action)}; expected {expected}")
+        return steps
 
     def _compile_moves(
         self, table: MoveTable, key: int, outcomes: Iterable[tuple[Any, tuple[Part, ...]]]
@@ -253,9 +265,11 @@ class GroupedSystem:
             moves.append(Move(action, difference, bound))
         return tuple(moves)
 
-    def _moves(self, table: MoveTable, key: int) -> tuple[Move, ...]:
+    def _moves(self, table: MoveTable, state: int) -> tuple[Move, ...]:
+        key = state & table.mask
         known = table.moves.get(key)
         if known is None:
+            self.on_miss(state)
             outcomes = self._group_steps(table, key)
             for _, after in outcomes:
                 for (position, _), part in zip(table.shifts, after, strict=True):
@@ -275,7 +289,8 @@ class GroupedSystem:
     def without_actions(self, keys: Collection[int]) -> list[int]:
         for table in self._tables:
             mask = table.mask
-            idle = {bits for bits in set(map(mask.__and__, keys)) if not self._moves(table, bits)}
+            examples = dict(zip(map(mask.__and__, keys), keys, strict=True))
+            idle = {bits for bits, key in examples.items() if not self._moves(table, key)}
             keys = [key for key in keys if key & mask in idle] if idle else []
         return list(keys)
 

@@ -7,8 +7,9 @@ not exhaustive.
 
 from __future__ import annotations
 
+from model_checks.counterexamples.notation import action_name
 from model_checks.explorer.search_base import PathSearch
-from model_checks.explorer.transition_system import Successor, name_of
+from model_checks.explorer.transition_system import Successor
 
 STEPS_PER_CLOCK_CHECK = 4096
 """Steps between clock checks and progress reports."""
@@ -30,10 +31,10 @@ class DepthFirst(PathSearch):
                 del self._trail[-1:]
             elif step.bound is None and self._is_new(step.key):
                 if self._trail:
-                    self.by_action[name_of(step.action)] += 1
+                    self.by_action[action_name(step.action)] += 1
                 steps = self.system.steps(step.key)
                 for each in steps:
-                    self.tally.count(name_of(each.action), each.bound)
+                    self.tally.count(action_name(each.action), each.bound)
                 self._observe([step.key])
                 if self._enter(step) or self._is_over():
                     break

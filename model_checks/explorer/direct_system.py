@@ -8,10 +8,11 @@ from itertools import islice
 from typing import Any
 
 from linearizability.named_tuples import exact
+from model_checks.counterexamples.notation import action_name
+from model_checks.explorer.encoding import FINGERPRINT_MASK, fingerprint
 from model_checks.explorer.specification import State, Symmetric
 from model_checks.explorer.state_orbits import StateOrbits
 from model_checks.explorer.transition_system import (
-    FINGERPRINT_MASK,
     Agree,
     DeadlineCheck,
     ExplorerError,
@@ -21,7 +22,6 @@ from model_checks.explorer.transition_system import (
     agree_locally,
     all_permutations,
     bound_name,
-    fingerprint,
     initial_states,
     no_deadline,
 )
@@ -104,7 +104,7 @@ class DirectSystem:
             check_deadline()
             name = None
             for action in actions(constants, key):
-                name = str(getattr(action, "name", action))  # ``name_of``, without the call
+                name = action_name(action)
                 after = step(constants, key, action)
                 bound = within(constants, after)
                 if bound is None:

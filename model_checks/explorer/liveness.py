@@ -29,10 +29,11 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from linearizability.named_tuples import exact
+from model_checks.explorer.encoding import order_key
 from model_checks.explorer.limits import Clock
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
-from model_checks.explorer.transition_system import Key, System, canonical_bytes
+from model_checks.explorer.transition_system import Key, System
 from spec.language import Eventually
 
 
@@ -47,7 +48,7 @@ class FairnessClass(NamedTuple):
         return self.key[1]
 
     def encoding(self) -> bytes:
-        return canonical_bytes((self.name, self.is_strong))
+        return order_key((self.name, self.is_strong))
 
 
 Classes = frozenset[FairnessClass]
@@ -177,7 +178,7 @@ class Graph:
         return required.difference(*taken)
 
     def _encoding(self, n: int) -> bytes:
-        return canonical_bytes(self._system.decode(self.nodes[n].key))
+        return order_key(self._system.decode(self.nodes[n].key))
 
     def lasso(self, component: Sequence[int]) -> tuple[Key, list[Edge], list[Edge]]:
         """Return a start state, the steps from it into ``component``, and a fair cycle (empty if it stays put)."""

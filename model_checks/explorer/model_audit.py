@@ -64,7 +64,7 @@ class Audit:
 
     def __init__(self, probe: Probe, is_over: Callable[[], bool] = never_interrupted) -> None:
         self.probe = probe
-        self.classes = confusable_classes(probe.specification)
+        self.classes = confusable_classes(probe.specification, probe.constants)
         self.examined: dict[Any, Examined] = {}  # the first of all equal states
         self._is_over = is_over
         self._found: dict[str, Mistake | str] = {}

@@ -12,24 +12,31 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections import Counter
-from collections.abc import Callable, Collection, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
-from functools import cache
 from pathlib import Path
-from types import ModuleType
-from typing import Any
+from types import FunctionType, ModuleType
+from typing import Any, TypeVar
 
 from linearizability.named_tuples import class_identity
 
-OUR_PACKAGES = frozenset({"telegraft", "spec", "impl", "model_checks", "linearizability", "harness"})
+OUR_PACKAGES = ("telegraft", "linearizability")
+
+OUR_FOLDERS = [Path(__file__).parents[2] / name for name in ("spec", "impl", "model_checks", "harness")]
+"""Only in a checkout are these top-level packages. Beside an installation, a user's modules may have those names."""
+
+STANDARD_LIBRARY = Path(threading.__file__).parent
+
+T = TypeVar("T")
 
 Referee = Callable[[Any, Any], bool]
 """Given two named tuples that differ only in their class, returns the result of ``==``."""
 
 _referee: ContextVar[Referee | None] = ContextVar("referee", default=None)
 _watchers: Counter[type] = Counter()
+_replaced: dict[type, dict[str, Any]] = {}  # by watched class, its own methods or None
 _watchers_lock = threading.Lock()
 _equal_tuples = tuple.__eq__
 
@@ -42,19 +49,30 @@ def refuse_to_merge(one: Any, other: Any) -> bool:
     raise ClassesMerged
 
 
-def confusable_classes(specification: Any) -> set[type]:
-    """Return the named tuple classes that a model may use, and that have as many fields as another of them."""
+def unwatched(callback: Callable[[T], None]) -> Callable[[T], None]:
+    """Return a callback whose comparisons no referee sees, since they are none of the model's."""
+
+    def call(argument: T) -> None:
+        with watching((), None):
+            callback(argument)
+
+    return call
+
+
+def confusable_classes(specification: Any, constants: Any) -> set[type]:
+    """Return the named tuple classes that a model may use, and that have as many fields as another of them.
+
+    Watching is slow, so a class of an installed package counts only if the model leads to that package.
+    """
     home = specification if isinstance(specification, ModuleType) else sys.modules.get(type(specification).__module__)
     members = [*getattr(home, "__dict__", {}).values(), *getattr(specification, "__dict__", {}).values()]
-    imported = {_module_name(each).partition(".")[0] for each in members}
+    imported = _packages_behind([*members, constants])
 
     def may_be_used(kind: type) -> bool:
-        package = kind.__module__.partition(".")[0]
-        if kind.__module__ == _module_name(home):
+        package = _package_of(kind)
+        if kind.__module__ == getattr(home, "__name__", None):
             return True
-        if package in OUR_PACKAGES or package in sys.stdlib_module_names:
-            return False
-        return package in imported or not _is_installed(package)
+        return _is_foreign(package) and (package in imported or not _is_installed(package))
 
     named = [kind for kind in _subclasses(tuple) if hasattr(kind, "_fields") and may_be_used(kind)]
     return {kind for kind in _of_equal_size(named) if kind.__eq__ in (_equal_tuples, _equal)}
@@ -65,14 +83,58 @@ def _of_equal_size(classes: Collection[Any]) -> set[Any]:
     return {kind for kind in classes if counts[len(kind._fields)] > 1}
 
 
-def _module_name(value: Any) -> str:
-    return value.__name__ if isinstance(value, ModuleType) else str(getattr(value, "__module__", ""))
+def _packages_behind(members: Iterable[Any]) -> set[str]:
+    """Return the packages from which these values come, and all that those import in turn."""
+    modules = defaultdict(list)
+    for name, module in sys.modules.copy().items():
+        modules[name.partition(".")[0]].append(module)
+
+    found: set[str] = set()
+    pending = list(members)
+    while pending:
+        packages = set(_mentioned_packages(pending.pop())) - found
+        for package in filter(_is_foreign, packages & modules.keys()):
+            found.add(package)
+            pending += [member for module in modules[package] for member in getattr(module, "__dict__", {}).values()]
+    return found
 
 
-@cache
+def _mentioned_packages(member: Any) -> Iterator[str]:
+    """Yield the package of a value. The names in the code of a function or a class include their own imports."""
+    yield _package_of(member)
+    for function in vars(member).values() if issubclass(type(member), type) else [member]:
+        if type(function) is FunctionType:
+            yield from (name.partition(".")[0] for name in function.__code__.co_names)
+
+
+def _package_of(value: Any) -> str:
+    """It asks only classes, functions and modules. Any attribute of another object, such as a proxy, may raise."""
+    kind = type(value)
+    if issubclass(kind, ModuleType):
+        return str(vars(value).get("__name__")).partition(".")[0]
+    owner = value if issubclass(kind, type | FunctionType) else kind
+    return str(getattr(owner, "__module__", "")).partition(".")[0]
+
+
+def _location(package: str) -> Path | None:
+    module = sys.modules.get(package)
+    file = getattr(module, "__file__", None) or next(iter(getattr(module, "__path__", ())), None)
+    return Path(file) if file else None
+
+
+def _is_foreign(package: str) -> bool:
+    """Return whether a package belongs neither to us nor to the standard library, whatever its name."""
+    file = _location(package)
+    if package in OUR_PACKAGES:
+        return False
+    if package in sys.stdlib_module_names:
+        return file is not None and not file.is_relative_to(STANDARD_LIBRARY)
+    return file is None or not any(folder.name == package and file.is_relative_to(folder) for folder in OUR_FOLDERS)
+
+
 def _is_installed(package: str) -> bool:
-    file = getattr(sys.modules.get(package), "__file__", None) or ""
-    return not {"site-packages", "dist-packages"}.isdisjoint(Path(file).parts)
+    file = _location(package)
+    return file is not None and not {"site-packages", "dist-packages"}.isdisjoint(file.parts)
 
 
 def _subclasses(kind: type) -> Iterator[Any]:
@@ -83,7 +145,7 @@ def _subclasses(kind: type) -> Iterator[Any]:
 
 
 @contextmanager
-def watching(classes: Collection[Any], referee: Referee) -> Iterator[None]:
+def watching(classes: Collection[Any], referee: Referee | None) -> Iterator[None]:
     """Let ``referee`` decide this thread's comparisons between equal tuples of two of these classes."""
     token = _referee.set(referee)
     try:
@@ -124,8 +186,7 @@ def _lending_equality(classes: Collection[Any]) -> Iterator[None]:
     with _watchers_lock:
         for kind in classes:
             if not _watchers[kind]:
-                kind.__eq__ = _equal
-                kind.__ne__ = _unequal
+                _lend(kind)
             _watchers[kind] += 1
     try:
         yield
@@ -134,7 +195,25 @@ def _lending_equality(classes: Collection[Any]) -> Iterator[None]:
             for kind in classes:
                 _watchers[kind] -= 1
                 if not _watchers[kind]:
-                    del kind.__eq__, kind.__ne__, _watchers[kind]
+                    del _watchers[kind]
+                    _restore(kind)
+
+
+def _lend(kind: Any) -> None:
+    methods = {"__eq__": _equal}
+    if kind.__ne__ in (tuple.__ne__, _unequal):  # a class's own stays in force
+        methods["__ne__"] = _unequal
+    _replaced[kind] = {name: vars(kind).get(name) for name in methods}
+    for name, method in methods.items():
+        setattr(kind, name, method)
+
+
+def _restore(kind: Any) -> None:
+    for name, own in _replaced.pop(kind).items():
+        if own is None:
+            delattr(kind, name)
+        else:
+            setattr(kind, name, own)
 
 
 def _equal(one: Any, other: Any) -> Any:

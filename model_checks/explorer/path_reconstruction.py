@@ -14,9 +14,11 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from linearizability.named_tuples import exact
+from model_checks.counterexamples.notation import action_name, text_of
+from model_checks.explorer.encoding import order_key
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
-from model_checks.explorer.transition_system import Key, Successor, System, canonical_bytes, name_of
+from model_checks.explorer.transition_system import Key, Successor, System
 
 UNREPEATABLE = "no step leads to a visited state again; `step` must always give the same result, without a NaN"
 
@@ -30,21 +32,29 @@ def chain_to(system: System, levels: Sequence[list[Key]], target: Key) -> list[K
     depth = next(n for n, level in enumerate(levels) if target in level)
     chain = [target]
     for level in reversed(levels[:depth]):
-        chain.append(smallest(system, system.predecessors(level, chain[-1])))
+        after = chain[-1]
+        before = system.predecessors(level, after) or [key for key in level if _steps_to_a_copy(system, key, after)]
+        chain.append(smallest(system, before))
     return chain[::-1]
 
 
 def smallest(system: System, keys: Sequence[Key]) -> Key:
-    """Return the key of the state with the smallest ``canonical_bytes``, as a deterministic choice among states."""
+    """Return the key of the state with the smallest ``order_key``, as a deterministic choice among states."""
     if not keys:
         raise AssertionError(UNREPEATABLE)
-    return min(keys, key=lambda key: canonical_bytes(system.decode(key)))
+    return min(keys, key=lambda key: order_key(system.decode(key)))
 
 
 def _steps_into(system: System, key: Key, orbit: Key) -> list[Successor]:
     """Return the steps from state ``key`` to state ``orbit`` or any permutation of it, in a deterministic order."""
-    steps = (step for step in system.steps(key) if step.bound is None and orbit in system.canonical({step.key}))
-    return sorted(steps, key=lambda step: canonical_bytes(step.action))
+    steps = [step for step in system.steps(key) if step.bound is None and orbit in system.canonical({step.key})]
+    return sorted(steps or _steps_to_a_copy(system, key, orbit), key=lambda step: order_key(step.action))
+
+
+def _steps_to_a_copy(system: System, key: Key, target: Key) -> list[Successor]:
+    """A step that creates an object without ``__eq__`` gives no equal state again, but one that looks the same."""
+    text = text_of(system.decode(target))
+    return [step for step in system.steps(key) if step.bound is None and text_of(system.decode(step.key)) == text]
 
 
 def path_through_orbits(
@@ -71,7 +81,7 @@ def path_through_orbits(
         last = chain[-1]
         (goal,) = system.canonical({step.key for step in system.steps(last) if exact(step.action) == exact(action)})
         options = _steps_into(system, key, goal)
-        options.sort(key=lambda step: name_of(step.action) != name_of(action))
+        options.sort(key=lambda step: action_name(step.action) != action_name(action))
         preferred = (step for step in options if shows and shows(states[-1], step.action, system.decode(step.key)))
         step = next(preferred, options[0])
         states.append(system.decode(step.key))

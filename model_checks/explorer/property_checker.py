@@ -16,9 +16,10 @@ from types import UnionType
 from typing import Any, NamedTuple
 
 from model_checks.explorer.compiled_steps import ID_MASK, WIDTH, GroupedSystem
+from model_checks.explorer.encoding import order_key
 from model_checks.explorer.path_reconstruction import StepPredicate
 from model_checks.explorer.specification import Action, Property
-from model_checks.explorer.transition_system import Key, System, canonical_bytes
+from model_checks.explorer.transition_system import Key, System
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Sometimes, SometimesStep, Terminal
 
 NO_PROPERTY = -1
@@ -175,7 +176,7 @@ class PropertyChecker:
         return min(violations, key=self._order, default=None)
 
     def _order(self, each: Finding) -> tuple[int, bytes, bytes]:
-        return each.property_index, canonical_bytes(self._system.decode(each.key)), canonical_bytes(each.action)
+        return each.property_index, order_key(self._system.decode(each.key)), order_key(each.action)
 
 
 def holds(each: Property, constants: Any, state: Any) -> bool:

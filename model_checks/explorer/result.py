@@ -116,6 +116,7 @@ class Result:
     deadlock: Path | None = None  # to one of them, if there is no violation
     evidence: tuple[str, ...] = ()  # the states or steps that show a mistake in the model, if that is the reason
     warnings: tuple[str, ...] = ()
+    runs: tuple[Path, ...] = ()  # those of a simulation with ``keep_runs``
 
     @property
     def word(self) -> str:

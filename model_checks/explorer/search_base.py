@@ -5,7 +5,6 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Collection, Iterable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any, NamedTuple
@@ -15,15 +14,7 @@ from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallba
 from model_checks.explorer.path_reconstruction import smallest
 from model_checks.explorer.property_checker import NO_PROPERTY, Finding, PropertyChecker
 from model_checks.explorer.result import Path
-from model_checks.explorer.transition_system import (
-    DeadlineCheck,
-    Key,
-    Successor,
-    System,
-    Tally,
-    UnsupportedValue,
-    no_deadline,
-)
+from model_checks.explorer.transition_system import DeadlineCheck, Key, Successor, System, Tally, no_deadline
 
 
 class Sample(NamedTuple):
@@ -69,10 +60,12 @@ class BaseSearch(ABC):
     violated: int | None = None  # index of the violated property
     path: Path | None = None  # to the violation
     witnesses: dict[int, Path] = field(default_factory=dict)  # by index of the ``Sometimes`` property
+    runs: list[Path] = field(default_factory=list)  # those of a simulation, if it keeps them
     deadlocks: int = 0
     deadlock: Path | None = None  # to the first one
     undecided: dict[str, str] = field(default_factory=dict)  # the reason, by name of the liveness property
     stopped: str | None = None  # the reason, if the search ended early
+    warnings: list[str] = field(default_factory=list)
     collision_probability: float = 0.0
     worker_peaks_bytes: list[int] = field(default_factory=list)  # peak RSS of each forked worker
     _observed_names: int = 0
@@ -98,8 +91,7 @@ class BaseSearch(ABC):
     def record_deadlock(self, keys: list[Key]) -> None:
         """Keep the path to one of these deadlocks, unless there is one already."""
         if keys and self.deadlock is None:
-            with suppress(UnsupportedValue):  # states of arbitrary classes can be counted, but not ordered
-                self.deadlock = self.path_to(Finding(NO_PROPERTY, smallest(self.system, keys)))
+            self.deadlock = self.path_to(Finding(NO_PROPERTY, smallest(self.system, keys)))
 
     def _check(self, keys: list[Key], *, are_new: bool = True) -> bool:
         """Check these states and the steps from them. Return True if a property is violated."""
@@ -162,4 +154,7 @@ class PathSearch(BaseSearch):
         if finding.action is not None:
             steps = self.system.steps(finding.key)
             trail = [*trail, next(step for step in steps if exact(step.action) == exact(finding.action))]
+        return self._path_of(trail)
+
+    def _path_of(self, trail: list[Successor]) -> Path:
         return Path(tuple(self.system.decode(step.key) for step in trail), tuple(step.action for step in trail[1:]))

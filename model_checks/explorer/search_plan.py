@@ -36,6 +36,7 @@ class SearchPlan:
     runs: int
     seed: int
     weights: Mapping[str, float]
+    keep_runs: bool = False
 
     def prepare(self, system: System, properties: Sequence[Property]) -> BaseSearch:
         inputs = (system, PropertyChecker(system, properties), self.limits, self.clock, self.on_progress)
@@ -48,7 +49,7 @@ class SearchPlan:
     def run(self, search: BaseSearch) -> None:
         match search:
             case Simulation():
-                search.run(self.runs, self.seed, self.weights)
+                search.run(self.runs, self.seed, self.weights, keep_runs=self.keep_runs)
             case BreadthFirst():
                 _run_breadth_first(search, WorkerPool(self.workers, self.fork_threshold), self.witnesses)
             case DepthFirst() | BoundedMemory():

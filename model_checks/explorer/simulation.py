@@ -11,9 +11,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from random import Random
 
+from model_checks.counterexamples.notation import action_name, suggestion
 from model_checks.explorer.search_base import PathSearch
-from model_checks.explorer.specification import NamesActions
-from model_checks.explorer.transition_system import ExplorerError, Key, Successor, name_of
+from model_checks.explorer.specification import Action, NamesActions
+from model_checks.explorer.transition_system import ExplorerError, Key, Successor
 
 STATES_PER_RUN = 100
 """Default length of a run: twice the depth of the models that can be searched exhaustively."""
@@ -27,20 +28,26 @@ RUNS_PER_REPORT = 64
 class Simulation(PathSearch):
     """A series of random runs from the initial states. ``starts`` counts the runs."""
 
-    def run(self, runs: int, seed: int, weights: Mapping[str, float]) -> None:
+    def run(self, runs: int, seed: int, weights: Mapping[str, float], *, keep_runs: bool = False) -> None:
         if runs < 1:
             raise ExplorerError(f"invalid number of runs {runs}; expected at least 1")
         self._check_weights(weights)
         self._weights = weights
+        self._offered: set[str] = set()  # the names under which an action was enabled
         self._random = Random(seed)
         initial = self.system.initial()
         while initial and self.starts < runs and self.violated is None and self.stopped is None:
             self._run_once(self._random.choice(initial))
             self.starts += 1
+            if keep_runs:
+                self.runs.append(self.path or self._path_of(self._trail))
             if self.starts % RUNS_PER_REPORT == 0:
                 self._report_progress(runs - self.starts)
             self.stopped = self._state_limit() or (self.clock.stop_reason if self.clock.is_over else None)
         self.stopped = self.stopped or f"{self.starts:,} random runs"
+        for name in sorted(weights.keys() - self._offered):
+            advice = suggestion(name, self._offered)
+            self.warnings.append(f"the weight of {name} had no effect, because no such action was enabled; {advice}")
 
     def _check_weights(self, weights: Mapping[str, float]) -> None:
         specification = self.system.specification
@@ -63,20 +70,32 @@ class Simulation(PathSearch):
             step = drawn
             is_new = self._is_new(step.key)
             if is_new:
-                self.by_action[name_of(step.action)] += 1
+                self.by_action[action_name(step.action)] += 1
 
     def _draw(self, steps: list[Successor]) -> Successor | None:
         """Choose a random step, weighted by action name, or return None if none can be taken."""
         by_name: dict[str, list[Successor]] = {}
         for step in steps:
-            name = name_of(step.action)
+            name = self._weighted_name(step.action) if self._weights else action_name(step.action)
             if step.bound is not None:
-                self.tally.count(name, step.bound)
+                self.tally.count(action_name(step.action), step.bound)
             elif self._weights.get(name, 1.0) > 0:
                 by_name.setdefault(name, []).append(step)
         if not by_name:
             return None
+
         names = list(by_name)
         (name,) = self._random.choices(names, [self._weights.get(name, 1.0) for name in names])
-        self.tally.generated[name] += 1
-        return self._random.choice(by_name[name])
+        drawn = self._random.choice(by_name[name])
+        self.tally.generated[action_name(drawn.action)] += 1
+        return drawn
+
+    def _weighted_name(self, action: Action) -> str:
+        """Before 0.9, the name of an action such as ``("Crash", 1)`` was its text. A weight may still use that."""
+        name = action_name(action)
+        self._offered.add(name)
+        former = str(getattr(action, "name", action))
+        if former in self._weights:
+            self._offered.add(former)
+            return former
+        return name

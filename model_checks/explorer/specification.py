@@ -4,7 +4,7 @@
 explorer cache steps (see ``compiled_steps``). ``within`` must then depend on single parts only.
 
 ``Symmetric`` declares that permuting servers or values yields an equivalent state, so the explorer stores one state per
-orbit. The extensions affect speed, not verdicts; tests compare them with the five plain functions.
+orbit. The extensions affect speed, not verdicts; the audit compares them with the five plain functions.
 """
 
 from __future__ import annotations

@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
+from model_checks.explorer.encoding import order_key
 from model_checks.explorer.specification import State
-from model_checks.explorer.transition_system import Key, canonical_bytes
+from model_checks.explorer.transition_system import Key
 
 MAX_CACHED_IMAGES = 80_000
 """About 10 MB. A full cache is emptied."""
@@ -58,7 +59,7 @@ class StateOrbits:
                 return representative
 
         images = self.images(key)
-        representative = min(images, key=lambda image: canonical_bytes(self._decode(image)))
+        representative = min(images, key=lambda image: order_key(self._decode(image)))
         self.on_orbit(key, representative, images)
         if key in images and self._is_whole_orbit(images):
             self._remember(key, representative, images)

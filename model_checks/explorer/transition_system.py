@@ -9,64 +9,13 @@ because it is cheaper to check first whether the key itself is known.
 
 from __future__ import annotations
 
-import enum
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
-from dataclasses import dataclass, field, fields, is_dataclass
-from hashlib import blake2b
+from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any, NamedTuple, Protocol
 
 from model_checks.explorer.specification import Action, Specification, State
-
-FINGERPRINT_BYTES = 8
-FINGERPRINT_MASK = (1 << 8 * FINGERPRINT_BYTES) - 1
-
-
-class UnsupportedValue(TypeError):
-    """A state or action contains a value that has no canonical encoding."""
-
-
-def canonical_bytes(value: Any) -> bytes:
-    """Encode a value so that two encodings match exactly if the values are equal and of the same type.
-
-    Unlike ``repr``, the encoding does not depend on the hash seed. Wherever the explorer must choose among values, it
-    takes the smallest encoding, so the choice is deterministic. Raises ``TypeError`` for types that are not allowed in
-    states.
-    """
-    kind = type(value)
-    if kind is int:
-        return b"i%d;" % value
-    if kind is float:
-        return b"r%r;" % value
-    if kind is str:
-        text = value.encode()
-        return b"s%d:%b" % (len(text), text)
-    if value is None or kind is bool:
-        return {None: b"n", False: b"f", True: b"t"}[value]
-
-    if isinstance(value, tuple):
-        name = b"" if kind is tuple else kind.__qualname__.encode()
-        return b"(%b:%b)" % (name, b"".join(map(canonical_bytes, value)))
-    if isinstance(value, frozenset):
-        return b"{%b}" % b"".join(sorted(map(canonical_bytes, value)))
-    if isinstance(value, enum.Enum):
-        return b"e%b.%b;" % (kind.__qualname__.encode(), value.name.encode())
-    if isinstance(value, bytes):
-        return b"b%d:%b" % (len(value), value)
-    if is_dataclass(value):
-        inner = b"".join(canonical_bytes(getattr(value, each.name)) for each in fields(value))
-        return b"d%b:%b)" % (kind.__qualname__.encode(), inner)
-    raise UnsupportedValue(
-        f"a state contains a {kind.__qualname__}; allowed are numbers, strings, None, tuples, named tuples, "
-        "frozen sets, enumerations and frozen dataclasses"
-    )
-
-
-def fingerprint(value: Any) -> int:
-    """Return a 64-bit BLAKE2b digest of the value's canonical encoding."""
-    return int.from_bytes(blake2b(canonical_bytes(value), digest_size=FINGERPRINT_BYTES).digest(), "little")
-
 
 MAX_PERMUTATIONS = 5040
 """7!. Every new part of a state is permuted in every way."""
@@ -125,11 +74,6 @@ def agree_locally(parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
 
 def no_deadline() -> None:
     """Do nothing: the default deadline check."""
-
-
-def name_of(action: Action) -> str:
-    """Return an action's name for the search statistics: its ``name`` attribute, or else the action as a string."""
-    return str(getattr(action, "name", action))
 
 
 class System(Protocol):

@@ -34,15 +34,7 @@ from impl.runtime.shutdown import end_with_parent
 from model_checks.explorer.breadth_first import BreadthFirst, Communicator, Level
 from model_checks.explorer.limits import ignore_progress
 from model_checks.explorer.named_tuples import ClassesMerged
-from model_checks.explorer.transition_system import (
-    ExplorerError,
-    Key,
-    System,
-    Tally,
-    UnsupportedValue,
-    WorkerFailed,
-    WorkerLost,
-)
+from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerFailed, WorkerLost
 
 FORK_THRESHOLD = 50_000
 """States seen before forking. With fewer, synchronization costs more than it saves."""
@@ -169,7 +161,7 @@ def pack(by_name: dict[str, list[Key]]) -> bytes:
         pickler.dump(by_name)
         if pickler.suspect and pickle.loads(message.getvalue()) != by_name:
             problem = f"a state contains a {pickler.suspect}, which workers cannot share; use --jobs 1"
-            raise UnsupportedValue(problem) from None
+            raise TypeError(problem) from None
         return b"p" + message.getvalue()
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from model_checks.counterexamples.notation import fields_of
+from model_checks.counterexamples.notation import standard_fields_of
 from model_checks.model_source import load_model
 from model_checks.profiles import BOUNDS, Profile
 
@@ -12,7 +12,7 @@ from model_checks.profiles import BOUNDS, Profile
 def load(file: Path, constants_text: str | None = None) -> Profile:
     """Run the file and return its model, with the given constants or else its own. Raises ``ExplorerError``."""
     model = load_model(file, constants_text)
-    adjustable = tuple(name for name in fields_of(model.constants) or () if name in BOUNDS)
+    adjustable = tuple(name for name in standard_fields_of(model.constants) or () if name in BOUNDS)
     return Profile(
         model.profile,
         "a model file",

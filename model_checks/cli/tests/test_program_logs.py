@@ -7,7 +7,6 @@ import shlex
 import subprocess
 import sys
 from pathlib import Path
-from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
@@ -286,19 +285,14 @@ def test_setting_that_splits_nothing_is_reported(setting, exit_codes):
     assert all("SPLIT_BY is" in result.output for result in results)
 
 
-def test_loop_of_the_manual_drives_a_program_and_finds_its_bug(monkeypatch):
-    stack = SimpleNamespace(
-        CONSTANTS=(1, 2),
-        initial=lambda values: [()],
-        actions=lambda values, state: [("append", value) for value in values] + [("pop",)] * bool(state),
-        step=lambda values, state, action: state[:-1] if action == ("pop",) else (*state, action[1]),
-    )
-    monkeypatch.setitem(sys.modules, "stack", stack)
-    loop = re.search(r"```python\n(import random.*?)```", MANUAL.read_text(), re.DOTALL)[1]
+def test_runs_of_the_manual_drive_a_program_and_find_its_bug():
+    model, test = re.findall(r"stack.py`:\n\n```python\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    Path("stack.py").write_text(model)
+    CliRunner().invoke(model_app, ["check", "stack.py", "--simulate", "5", "--save-runs", "cases"])
 
-    exec(loop, {})
-    with pytest.raises(AssertionError, match="append"):
-        exec(loop.replace("deque()", "deque(maxlen=8)"), {})
+    exec(test, {})
+    with pytest.raises(AssertionError, match="run-0000"):
+        exec(test.replace("deque()", "deque(maxlen=4)"), {})
 
 
 @pytest.fixture

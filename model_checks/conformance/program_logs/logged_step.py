@@ -32,7 +32,7 @@ class LoggedStep(NamedTuple):
         """
         printed = action_parameters(action)
         named = {**self.named, **self.arguments_among_others(action)}
-        declared = _declared_fields(action)
+        declared = declared_fields(action)
 
         # A list of arguments, unlike a printed action, cannot skip a default before them.
         places = zip(self.positional, printed, declared, strict=False)
@@ -46,7 +46,7 @@ class LoggedStep(NamedTuple):
         """Return the arguments that stand beside ``action``, where structured loggers put them."""
         if self.positional or self.named or not self.others:
             return {}
-        declared = _declared_fields(action)
+        declared = declared_fields(action)
         return {key: value for key, value in self.others.items() if resolve(key, declared)}
 
     def _bind(
@@ -71,7 +71,7 @@ class LoggedStep(NamedTuple):
         """Return the denoted action, built from another of the same name, or None if that fails."""
         for given, parameters in self.bindings(example):
             try:
-                if parameters.keys() == _declared_fields(example).keys():
+                if parameters.keys() == declared_fields(example).keys():
                     action = converted(given, example)
                 else:
                     action = with_parameters(example, [converted(given[key], old) for key, old in parameters.items()])
@@ -93,5 +93,5 @@ def json_text(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False)
 
 
-def _declared_fields(action: Any) -> dict[str, Any]:
+def declared_fields(action: Any) -> dict[str, Any]:
     return {name: value for name, value in (fields_of(action) or {}).items() if name != "name"}

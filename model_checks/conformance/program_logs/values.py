@@ -1,4 +1,4 @@
-"""Compares logged values with those of a model.
+"""Compares logged values with those of a model, and writes a model's values as a program would.
 
 JSON has no sets, enums or records, so the model's value decides how a logged one is read.
 """
@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from base64 import b64encode
 from collections.abc import Collection, Mapping, Sequence
-from enum import Enum
+from enum import Enum, Flag
+from math import isfinite
 from typing import Any
 
-from model_checks.counterexamples.notation import fields_of
+from model_checks.counterexamples.notation import fields_of, text_of
 
 ANY = "_"
 """Stands for a value that the program does not know."""
@@ -47,7 +48,27 @@ def matches(logged: Any, value: Any) -> bool:
         return _matches_record(logged, value, fields)
     if isinstance(value, tuple | frozenset | Mapping):
         return _matches_collection(logged, value)
-    return bool(logged == value)
+    return bool(logged == value) or logged == as_logged(value)
+
+
+def as_logged(value: Any) -> Any:
+    """Return the JSON value that ``matches`` a value of the model, and is the same in every process."""
+    if isinstance(value, Enum):
+        return value.value if isinstance(value, Flag) else value.name
+    if isinstance(value, float) and not isfinite(value):
+        return str(value)
+    if value is None or isinstance(value, int | float | str):
+        return value
+    if isinstance(value, bytes):
+        return b64encode(value).decode()
+
+    if (fields := fields_of(value)) is not None:
+        return {name: as_logged(inner) for name, inner in fields.items()}
+    if isinstance(value, tuple):
+        return list(map(as_logged, value))
+    if isinstance(value, frozenset | Mapping):
+        return list(map(as_logged, sorted(value.items() if isinstance(value, Mapping) else value, key=text_of)))
+    return text_of(value) if type(value).__str__ is object.__str__ else str(value)
 
 
 def matches_fields(logged: Mapping[str, Any], fields: Mapping[str, Any]) -> bool:

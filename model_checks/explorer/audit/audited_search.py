@@ -17,6 +17,14 @@ from model_checks.explorer.audit.exception_path import with_path
 from model_checks.explorer.audit.mistake import Mistake, snapshot
 from model_checks.explorer.audit.probe import MODEL_ERRORS, Probe
 from model_checks.explorer.audit.sampler import ASYMMETRY, IMAGES_PER_ORBIT, Sampler
+from model_checks.explorer.audit.wrong_groups import (
+    WRONG_GROUPS,
+    GroupSampler,
+    lost_initial_state,
+    unused_groups,
+    wrong_steps,
+)
+from model_checks.explorer.bounded_memory import require_fingerprints
 from model_checks.explorer.breadth_first import BreadthFirst
 from model_checks.explorer.compiled_steps import GroupedSystem
 from model_checks.explorer.direct_system import DirectSystem, ExactSystem
@@ -25,6 +33,7 @@ from model_checks.explorer.named_tuples import (
     ClassesMerged,
     confusable_classes,
     refuse_to_merge,
+    unwatched,
     watching,
     watching_states,
 )
@@ -53,7 +62,7 @@ class AuditedSearch:
         self._specification = specification
         self._constants = constants
         self._properties = properties
-        self._plan = plan
+        self._plan = replace(plan, on_progress=unwatched(plan.on_progress))
         self._symmetry = symmetry
         self._probe = Probe(specification, constants, properties)
         self.audit = Audit(self._probe, lambda: plan.clock.is_over)
@@ -62,13 +71,17 @@ class AuditedSearch:
         """Return the finished search. ``declared`` are the properties as the model yields them."""
         audit = self.audit
         audit.start(declared, system.initial() if isinstance(system, DirectSystem) else [])
+        if self._plan.limits.memory_bytes is not None:
+            require_fingerprints(audit.examined)
         if audit.is_erratic:
             max_states = min(self._plan.limits.max_states or MAX_ERRATIC_STATES, MAX_ERRATIC_STATES)
             self._plan = replace(self._plan, workers=1, limits=replace(self._plan.limits, max_states=max_states))
 
         search, error = self._search_with_classes_apart(system)
+        self._examine_groups(search)
         self._examine_samples(search)
         if error is not None:
+            self._examine_stored_states(search)
             self._explain(error, search)
         elif search.path is not None and (audit.mistakes or self._symmetry):
             self._confirm(search, search.path)
@@ -82,9 +95,10 @@ class AuditedSearch:
             if self.audit.classes:
                 initial_states(self._specification, self._constants)  # the system has merged them unwatched
             outcome = self._search(system)
-            if confusable_classes(self._specification) <= self.audit.classes:  # unless a step has imported more
+            # A step may have imported more.
+            if confusable_classes(self._specification, self._constants) <= self.audit.classes:
                 return outcome
-        self.audit.classes = confusable_classes(self._specification)
+        self.audit.classes = confusable_classes(self._specification, self._constants)
         with watching(self.audit.classes, lambda one, other: True):  # so that the sampler finds them prepared
             return self._search(ExactSystem(self._specification, self._constants, symmetry=self._symmetry))
 
@@ -92,6 +106,8 @@ class AuditedSearch:
         search = self._plan.prepare(system, self._properties)
         if isinstance(system, DirectSystem):
             search.observer = Sampler(system, self.audit)
+        elif isinstance(system, GroupedSystem):
+            search.observer = GroupSampler(system)
 
         # An object that a step changes in place is usually shared with an initial state.
         initial = [(snapshot(state), state) for state in map(system.decode, system.initial()[:SURVEYED_STEPS])]
@@ -106,11 +122,28 @@ class AuditedSearch:
                 self.audit.note("erratic", changed_in_place("a step", text, state))
         return search, None
 
+    def _examine_groups(self, search: BaseSearch) -> None:
+        self.audit.note("unused groups", unused_groups(self._specification))
+        system = search.system
+        if not isinstance(system, GroupedSystem):
+            return
+        with suppress(*MODEL_ERRORS):
+            self.audit.note(WRONG_GROUPS, lost_initial_state(system))
+            for sample in search.observer.samples.values():
+                self.audit.note(WRONG_GROUPS, wrong_steps(system, system.encode(sample.state)))
+
+            path = search.path or search.deadlock
+            on_path = [wrong_steps(system, system.encode(state)) for state in path.states] if path else []
+            if mistake := next(filter(None, on_path), None):
+                self.audit.note(WRONG_GROUPS, mistake)
+                if path and path.loop is not None:  # a missing step may be what makes the loop fair
+                    search.withdraw_violation()
+
     def _examine_samples(self, search: BaseSearch) -> None:
         samples = search.observer.samples
         for occasion in sorted(samples):
             self.audit.examine(samples[occasion].state)
-        if isinstance(search, BreadthFirst) and isinstance(search.system, GroupedSystem):  # which has no sampler
+        if isinstance(search, BreadthFirst) and isinstance(search.system, GroupedSystem):  # which has no ``Sampler``
             for level in search.levels[-SAMPLED_LEVELS:]:
                 for key in sorted(level)[:: len(level) // SAMPLES_PER_LEVEL + 1]:
                     self.audit.examine(search.system.decode(key))

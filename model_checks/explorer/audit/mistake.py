@@ -45,7 +45,7 @@ def snapshot(value: Any, *, uncompared: bool = False) -> str:
         outer = (*outer, id(part))
 
         if isinstance(part, Enum):
-            return f"{kind.__name__}.{part.name}"
+            return member_text(part)
         if isinstance(part, tuple | list | deque) and not hasattr(kind, "_fields"):
             items = ", ".join([text(each, outer) for each in part])
             if not isinstance(part, tuple):
@@ -73,6 +73,12 @@ def snapshot(value: Any, *, uncompared: bool = False) -> str:
         return text(value, ())
     except (OverflowError, RecursionError):
         return TOO_LARGE
+
+
+def member_text(member: Enum) -> str:
+    """Return ``Role.LEADER``. A flag may have no name, as in ``Rights(0)``."""
+    kind = type(member).__name__
+    return f"{kind}.{member.name}" if member.name else f"{kind}({member.value})"
 
 
 def _contents(value: Any, *, private: bool) -> Iterator[tuple[str, Any]]:

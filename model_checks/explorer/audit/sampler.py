@@ -11,13 +11,14 @@ import re
 from collections.abc import Collection, Iterable
 from functools import lru_cache
 
+from model_checks.counterexamples.notation import action_name
 from model_checks.explorer.audit.asymmetry import SymmetryCheck
 from model_checks.explorer.audit.mistake import snapshot
 from model_checks.explorer.audit.probe import MODEL_ERRORS
 from model_checks.explorer.direct_system import DirectSystem, ExactSystem
 from model_checks.explorer.model_audit import Audit
 from model_checks.explorer.search_base import Observer, Sample
-from model_checks.explorer.transition_system import DeadlineCheck, Key, name_of, no_deadline
+from model_checks.explorer.transition_system import DeadlineCheck, Key, no_deadline
 
 MAX_KINDS_OF_ACTION = 100
 MAX_REMEMBERED_CUTS = 50_000
@@ -38,7 +39,8 @@ class Sampler(Observer):
         self._audit = audit
         self._level = 0
         self._states = 0
-        self._kinds = {_kind(name_of(step.action)) for each in audit.examined.values() for step in each.answers.steps}
+        steps = (step for each in audit.examined.values() for step in each.answers.steps)
+        self._kinds = {_kind(action_name(step.action)) for step in steps}
         self._generator = audit.probe.random_state()
 
         self._unbroken = audit.probe.invariants  # not yet violated beyond a bound
@@ -75,7 +77,7 @@ class Sampler(Observer):
         system = self._system
         self._kinds |= kinds
         for key in keys:
-            names = map(name_of, system.specification.actions(system.constants, system.decode(key)))
+            names = map(action_name, system.specification.actions(system.constants, system.decode(key)))
             for kind in kinds.intersection(map(_kind, names)):
                 self._keep(f"action {kind}", key)
 
@@ -127,6 +129,6 @@ class Sampler(Observer):
 
 @lru_cache(maxsize=4096)
 def _kind(name: str) -> str:
-    """Return the first word of an action's name, which may include arguments, as in "('Send', 2)"."""
+    """Return the first word of an action's name, which may include arguments, as in "send 2"."""
     word = re.search(r"[^\W\d]+(\.[^\W\d]+)?", name)
     return word[0] if word else ""

@@ -11,12 +11,13 @@ from unittest import mock
 
 import pytest
 
+from model_checks.explorer.encoding import canonical_bytes, fingerprint
 from model_checks.explorer.explore import explore
 from model_checks.explorer.limits import Limits
 from model_checks.explorer.result import Path
 from model_checks.explorer.tests.single_threaded import single_threaded
 from model_checks.explorer.tests.toys import SMALL, Counting, Edge, Walk, at_two
-from model_checks.explorer.transition_system import ExplorerError, canonical_bytes, fingerprint
+from model_checks.explorer.transition_system import ExplorerError
 from spec import raft_tla
 from spec.language import Always, Disabled, Eventually, Sometimes
 
@@ -28,7 +29,6 @@ STEPS = {0: (("go", 1),)}
     [
         ({"symmetry": True}, "liveness"),
         ({"search": "depth-first"}, "liveness"),
-        ({"search": "simulation"}, "liveness"),
         ({"limits": Limits(memory_bytes=1 << 16)}, "liveness"),
     ],
 )

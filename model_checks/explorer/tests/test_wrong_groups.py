@@ -1,0 +1,96 @@
+"""A model's groups are compared with its plain functions."""
+
+import pytest
+
+from model_checks.explorer.audit import wrong_groups
+from model_checks.explorer.tests.single_threaded import single_threaded
+from model_checks.explorer.tests.test_model_audit import SEARCHES, check
+from model_checks.explorer.transition_system import ExplorerError
+
+COUNTERS = """
+def enabled(i, count): return count < 12
+def actions(c, s): return [("Add", i) for i in range(2) if enabled(i, s[i])]
+def step(c, s, a): return tuple(count + (i == a[1]) for i, count in enumerate(s))
+
+def split(c, s): return s
+def join(c, parts): return parts
+def groups(c): return [Group(str(i), (i,)) for i in range(2)]
+def group_steps(c, group, parts): return [(("Add", *group.parts), (parts[0] + 1,))] * (parts[0] < 12)
+def part_within(c, position, part): return None
+"""
+
+MISSING_LAST_STEP = "def enabled(i, count): return count < 12 + i"
+
+
+@pytest.fixture(autouse=True)
+def small_sample(monkeypatch):
+    monkeypatch.setattr(wrong_groups, "FIRST_STATES", 3)
+
+
+@pytest.mark.parametrize("options", SEARCHES)
+@pytest.mark.parametrize(
+    ("mistake", "evidence"),
+    [
+        (MISSING_LAST_STEP, "only with `step`: Add(1) leads to"),
+        ("def enabled(i, count): return count < 12 - i", "only in the groups: Add(1) leads to"),
+        ("def within(c, s): return 'high' if s[0] > 11 else None", "Add(0) exceeds a bound"),
+        ("def step(c, s, a): raise NotImplementedError", "raise NotImplementedError"),
+        ("def initial(c): return [(0, 0), (0, 0, 1)]\ndef split(c, s): return s[:2]", "after both: (0, 0)"),
+    ],
+)
+def test_wrong_groups_are_never_valid(options, mistake, evidence):
+    result = check(COUNTERS + mistake, **options)
+    assert result.verdict == "unknown"
+    assert not result.exhaustive
+    assert evidence in "\n".join(result.evidence)
+
+
+@pytest.mark.parametrize("options", SEARCHES)
+def test_right_groups_are_valid(options):
+    bounded = "def within(c, s): return max(s) > 9 and 'high' or None\n"
+    bounded += "def part_within(c, position, part): return part > 9 and 'high' or None"
+    for model in (COUNTERS, COUNTERS + bounded):
+        result = check(model, **options)
+        assert (result.verdict, result.compilation, result.warnings) == ("valid", "grouped", ())
+
+
+@pytest.mark.long
+@single_threaded
+def test_wrong_groups_are_found_by_any_worker():
+    assert "groups differ" in check(COUNTERS + MISSING_LAST_STEP, workers=2, fork_threshold=1).reason
+
+
+def test_group_that_lacks_a_part_is_found_in_the_regular_sample(monkeypatch):
+    model = f"{COUNTERS}def actions(c, s): return [('Add', i) for i in range(2) if s[i] < 12 and not 4 < min(s) < 9]"
+    monkeypatch.setattr(wrong_groups, "STATES_PER_SAMPLE", 7)
+    assert "groups differ" in check(model).reason
+
+
+@pytest.mark.parametrize(("limit", "verdict"), [(5, "invalid"), (12, "unknown")])
+def test_violation_stays_only_if_the_plain_functions_reach_it(limit, verdict):
+    model = f"{COUNTERS}def enabled(i, count): return count < 11 * i\ndef good(s): return s[1] < {limit}"
+    assert check(model).verdict == verdict
+
+
+def test_lasso_that_is_fair_only_for_the_groups_is_no_violation():
+    properties = (
+        "\ndef properties(c): yield Eventually('13', '', lambda *_: True, lambda c, s: s[1] == 13, lambda c, a: a)"
+    )
+    assert check(COUNTERS + MISSING_LAST_STEP + properties).verdict == "unknown"
+
+
+def test_incomplete_groups_get_a_warning():
+    result = check(f"{COUNTERS}del part_within")
+    assert result.warnings == ("the groups were not used, because the model does not define part_within",)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "error"),
+    [
+        ("def groups(c): return [Group('all', (0, 2))]", "distinct positions from 0 to 1"),
+        ("def group_steps(c, group, parts): return [('Add', 1)]", "a tuple with the 1 parts"),
+    ],
+)
+def test_malformed_group_is_refused(mistake, error):
+    with pytest.raises(ExplorerError, match=error):
+        check(COUNTERS + mistake)
