@@ -37,6 +37,7 @@ class ModelWrapper(Model[Any]):
         self.name = name_of(model)
         self.guarantee = model.guarantee
         self.needs_order = model.needs_order
+        self.orders_all_keys = model.orders_all_keys
         self.names_failed_writes = model.names_failed_writes
         self.reads_fields = model.reads_fields
         self._knows_reads = is_valid_for_step(model, type(model).observes)

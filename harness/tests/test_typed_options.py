@@ -19,7 +19,7 @@ CHOICES = {
     "EngineName in linearizability/search/__init__.py": (search.EngineName, search.ENGINES),
     "FormatName in linearizability/formats/__init__.py": (formats.FormatName, formats.FORMATS),
     "ReplyMeaning in linearizability/models/reply_modes.py": (reply_modes.ReplyMeaning, reply_modes.MEANINGS),
-    "LevelName in linearizability/transactions/levels.py": (levels.LevelName, levels.LEVELS),
+    "LevelName in linearizability/transactions/levels.py": (levels.LevelName, [*levels.LEVELS, levels.SEQUENTIAL.name]),
 }
 
 NOT_PASSED_ON = {"system", "service", "seeds", "out", "no_shrink", "json", "list_systems"}

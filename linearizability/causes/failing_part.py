@@ -27,9 +27,9 @@ def failing_part(model: Model[Any], operations: Sequence[Operation], result: Res
     """Yield the ``operations`` that may concern the object that ``result`` blames, in the order given.
 
     These are the invalid partition, and the failed operations on its key. If the result has no partition, the key alone
-    decides. In a model without keys, every operation may concern it.
+    decides. In a model without keys, or one that orders them all, every operation may concern it.
     """
-    place = place_of(model)
+    place = None if model.orders_all_keys else place_of(model)
     blamed = {op.index for op in conflict_of(result) or result.invalid_partition[:1]}
     example = next((op for op in operations if op.index in blamed), None) if place else None
     key = place.key_of(example) if place and example else ABSENT

@@ -16,7 +16,8 @@ DEADLINE_S = 60.0
 STANDARD_INPUT = Path("/dev/stdin")
 
 DESCRIPTION = (
-    "Check a recorded history for linearizability, an isolation level or eventual consistency.\n\n"
+    "Check a recorded history for linearizability, sequential consistency, an isolation level or eventual "
+    "consistency.\n\n"
     "Exit code: 0 valid, 1 invalid, 2 unusable input, 3 unknown. "
     "Several histories get one line or JSON object each, and the first code that any has, in the order 1, 2, 3, 0."
 )
@@ -46,11 +47,15 @@ _FORMATS = ", ".join(formats.FORMATS)
 _MODEL_HELP = (
     f"The model, chosen by default if it is evident: {_MODELS}, one from a plug-in, FILE.py, or FILE.py:CLASS."
 )
+_LEVEL_HELP = (
+    "The isolation level of transactions: {levels} (the default). "
+    "For reads and writes of registers: sequential, which checks sequential consistency."
+)
 _AVAILABILITY_HELP = "Require successful operations: some (one of each type), also a share from 0 to 1, total, or none."
 
 OPTIONS = (
     Option("--model", "model", str, "NAME", _MODEL_HELP),
-    Option("--level", "level", str, "LEVEL", "The isolation level of transactions: {levels} (the default)."),
+    Option("--level", "level", str, "LEVEL", _LEVEL_HELP),
     Option("--format", "format", str, "NAME", f"The file format, detected by default: {_FORMATS}."),
     Option("--partition", "partition", str, "KEY", "Check each KEY separately: a field name, or a position from 0."),
     Option("--deadline", "deadline_s", float, "SECONDS", "Give up on a history after this time, as unknown."),

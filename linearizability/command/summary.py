@@ -89,6 +89,8 @@ def json_summary(
 
 def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
     """Return the JSON fields that only guarantees other than linearizability have."""
+    from linearizability.transactions.levels import SEQUENTIAL
+
     reported: dict[str, Any] = {}
     if result.guarantee:
         reported["guarantee"] = result.guarantee
@@ -97,6 +99,8 @@ def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
     if level := isolation_level(model):
         reported["level"] = level
         reported["weakest_violated"] = result.weakest_violated
+    elif result.guarantee == SEQUENTIAL.noun:
+        level = reported["level"] = SEQUENTIAL.name
     if level or result.cycle:
         reported |= _cycle_fields(result)
     return reported

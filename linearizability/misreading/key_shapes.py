@@ -52,9 +52,12 @@ class Keys(NamedTuple):
 
     @property
     def advice(self) -> str:
+        return self.advice_to("check each key separately")
+
+    def advice_to(self, aim: str) -> str:
         if self.partition:
-            return f"Use --partition {shlex.quote(self.partition)} to check each key separately"
-        return "To check each key separately, record it in a field 'key' beside the value, and use --partition key"
+            return f"Use --partition {shlex.quote(self.partition)} to {aim}"
+        return f"To {aim}, record it in a field 'key' beside the value, and use --partition key"
 
 
 def sample_of(operations: Sequence[Operation]) -> list[Operation]:

@@ -24,6 +24,7 @@ from linearizability.misreading.key_shapes import (
 from linearizability.misreading.recorded_keys import KeyedUnasked
 from linearizability.misreading.unread_fields import field_warnings
 from linearizability.model import WHOLE, Model
+from linearizability.model_wrappers import ModelWrapper
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES
 from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import (
@@ -63,7 +64,7 @@ def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Res
         warnings += _replies_without_key(model, operations)
     if result.verdict is Verdict.INVALID and all(part.label == WHOLE for part in result.partitions):
         warnings += _keys_for_own_model(model, operations)
-    if result.verdict is not Verdict.UNKNOWN and not model.guarantee:
+    if result.verdict is not Verdict.UNKNOWN and (model.orders_all_keys or not model.guarantee):
         warnings += _warnings(model, operations, result.verdict)
     return replace(result, warnings=tuple(dict.fromkeys(warnings))) if warnings else result
 
@@ -71,6 +72,8 @@ def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Res
 def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> list[str]:
     keyed = model if isinstance(model, Keyed) else None
     inner = keyed.model if keyed is not None else model
+    if inner.orders_all_keys and isinstance(inner, ModelWrapper):
+        inner = inner.model
     base = inner.model if isinstance(inner, WithReplies) else inner
     if BUILT_IN.get(base.name) is not type(base):
         return []
@@ -107,7 +110,7 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
         return None
     return HistoryError(
         f"{_request(keys.example)}: every request seems to have a key, but the model {model.name} is a single object",
-        advice=keys.advice,
+        advice=keys.advice_to("give each key its own object") if model.orders_all_keys else keys.advice,
     )
 
 

@@ -73,6 +73,9 @@ WITH_LEVELS: LazyTable[Callable[[str], Model[Any]]] = LazyTable(
 )
 """The built-in models that take an isolation level."""
 
+WITH_SEQUENTIAL = ("register", "cas-register", "kv", "map")
+"""The built-in models that take the level ``sequential``."""
+
 
 def names() -> list[str]:
     """Return the names of all available models, sorted."""
@@ -85,15 +88,18 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
     An entry point must load to a callable without arguments that returns a ``Model``; it is imported only here. Raise
     ``ModelError`` if the name is unknown, the plug-in fails to load, or an option does not apply.
     """
+    if level == "sequential":
+        return _sequential(name, replies)
     if replies:
         from linearizability.models.reply_modes import WithReplies
 
         return WithReplies(find(name, level=level), replies)
     if level:
         if name not in WITH_LEVELS:
-            raise ModelError(
-                f"--level applies only to the models {' and '.join(WITH_LEVELS)}, not to {name!r}. Omit it"
-            )
+            fault = f"--level applies only to the models {' and '.join(WITH_LEVELS)}, not to {name!r}"
+            if name in WITH_SEQUENTIAL:
+                raise ModelError(f"except for sequential, {fault}. Omit it, or give --level sequential")
+            raise ModelError(f"{fault}. Omit it")
         return WITH_LEVELS[name](level)
     for table in (BUILT_IN, OTHER_GUARANTEES):
         if name in table:
@@ -120,6 +126,18 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
         raise ModelError(f"model {name!r}: {source} returned {type(model).__name__}, which is not a Model")
     vars(model)[FOUND_AS] = name
     return model
+
+
+def _sequential(name: str, replies: ReplyMeaning | Literal[""]) -> Model[Any]:
+    from linearizability.models.sequential_registers import SequentialRegisters
+
+    if name not in WITH_SEQUENTIAL:
+        advice = "For transactions, give --level strong-session-serializable" if name in WITH_LEVELS else "Omit it"
+        known = ", ".join(WITH_SEQUENTIAL)
+        raise ModelError(f"--level sequential applies only to the models {known}, not to {name!r}. {advice}")
+    if replies not in ("", "ack"):
+        raise ModelError(f"--replies {replies} does not apply to --level sequential. Omit it, or give --replies ack")
+    return SequentialRegisters(find(name, replies=replies))
 
 
 def _load(file: str, name: str) -> Any:

@@ -14,7 +14,7 @@ from linearizability.limits import gc_paused, ticking
 from linearizability.model import INITIAL
 from linearizability.models.multi_register import MultiRegister, Values
 from linearizability.models.register_steps import normalize
-from linearizability.transactions.isolation import IsolationModel
+from linearizability.transactions.isolation import IsolationModel, decide_level
 from linearizability.transactions.register_inference import RegisterInference
 from linearizability.verdict import Decision
 
@@ -53,7 +53,9 @@ class RegisterTransactions(IsolationModel[Values]):
         recorded = [op for op in operations if op.process is not INITIAL]
 
         parsed = [normalize(op) for op in ticking(recorded, tick)]
-        return self._decide(recorded, partial(RegisterInference, parsed, self.level.form, tick, initial=initial))
+        return decide_level(
+            self.level, recorded, partial(RegisterInference, parsed, self.level.form, tick, initial=initial)
+        )
 
     def excerpt(self, core: Sequence[Operation], operations: Sequence[Operation]) -> Sequence[Operation]:
         return _REGISTERS.excerpt(core, operations)

@@ -13,6 +13,8 @@ from linearizability.model_wrappers import CopyingModel
 from linearizability.models import BUILT_IN, FOUND_AS, OTHER_GUARANTEES, WITH_LEVELS
 from linearizability.models.keyed import Keyed
 from linearizability.models.reply_modes import WithReplies
+from linearizability.models.sequential_registers import SequentialRegisters
+from linearizability.transactions.levels import SEQUENTIAL
 
 PLACEHOLDER = "FILE.py:FUNCTION"
 
@@ -44,6 +46,8 @@ def _selection(model: Any) -> tuple[str, dict[str, str]]:
             options["--partition"] = str(model.key)
         elif isinstance(model, WithReplies):
             options["--replies"] = model.meaning
+        elif isinstance(model, SequentialRegisters):
+            options["--level"] = SEQUENTIAL.name
         elif not isinstance(model, CopyingModel):
             break
         model = model.model

@@ -22,7 +22,7 @@ ABOUT_CASES = (
 )
 
 LEGEND = (
-    "Each transaction must come before the next, so no serial order fits them all. ww: the next one wrote after it. "
+    "Each one must come before the next, so no serial order fits them all. ww: the next one wrote after it. "
     "wr: the next one saw its write. rw: it did not see the next one’s write. T{0} is operation #{0}."
 )
 

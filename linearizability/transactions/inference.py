@@ -55,6 +55,12 @@ class Inference(ABC):
     writes_noun: str
     """What sentences call the writes."""
 
+    unit = "transaction"
+    """What sentences call a transaction."""
+
+    commit_verb = "committed"
+    """How sentences say that a transaction committed."""
+
     has_reads = False
     """Whether an ok transaction read a key."""
 

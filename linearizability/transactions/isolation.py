@@ -16,6 +16,7 @@ from linearizability.transactions.levels import (
     KNOWN_LEVELS,
     LEVELS,
     PLAIN,
+    SEQUENTIAL,
     SERIALIZABLE,
     SESSION,
     SNAPSHOT_ISOLATION,
@@ -55,20 +56,21 @@ class IsolationModel(Model[State]):
     def order_advice(self, known: Order) -> str:
         return level_advice(self.level.strength, known)
 
-    @gc_paused()
-    def _decide(self, operations: Sequence[Operation], infer: Infer) -> Decision:
-        """Implement ``decide``. The inference may have rewritten the ``operations``, but keeps their positions."""
-        analysis = analyze(infer, self.level)
-        inference = analysis.inference
-        vacuous = require(has_update=inference.has_writes, has_read=inference.has_reads)
-        if vacuous and not analysis.findings:
-            return vacuous
 
-        decision = decide(analysis, self.level, operations)
-        warnings = [] if self.level.implies(FORBIDS_STALE_READS) else _lost_write_warnings(inference)
-        if decision.verdict is Verdict.VALID and not inference.has_observed_writes:
-            warnings.append(NOTHING_OBSERVED)
-        return replace(decision, warnings=tuple(warnings))
+@gc_paused()
+def decide_level(level: Level, operations: Sequence[Operation], infer: Infer) -> Decision:
+    """Implement ``Model.decide``. The inference may have rewritten the ``operations``, but keeps their positions."""
+    analysis = analyze(infer, level, finds_weakest=level != SEQUENTIAL)
+    inference = analysis.inference
+    vacuous = require(has_update=inference.has_writes, has_read=inference.has_reads)
+    if vacuous and not analysis.findings:
+        return vacuous
+
+    decision = decide(analysis, level, operations)
+    warnings = [] if level.implies(FORBIDS_STALE_READS) else _lost_write_warnings(inference, level)
+    if decision.verdict is Verdict.VALID and not inference.has_observed_writes:
+        warnings.append(NOTHING_OBSERVED)
+    return replace(decision, warnings=tuple(warnings))
 
 
 def level_advice(strength: int, known: Order) -> str:
@@ -120,12 +122,12 @@ def _simplest_first(arguments: Mapping[Anomaly, Argument]) -> dict[str, Argument
     return by_name
 
 
-def violation_headline(level: Level, example: AnomalyExample) -> str:
+def violation_headline(level: Level, example: AnomalyExample, unit: str = "transaction") -> str:
     """Name a violation. The size of a cycle counts every transaction that its edges rest on."""
     headline = f"{level.noun} is violated by {example.anomaly}"
     if not example.cycle:
         return headline
-    size = f"{len(example.core):,} transactions"
+    size = f"{len(example.core):,} {unit}s"
     if example.cases:
         number = len(example.cases) if all(case.cycle for case in example.cases) else "many"
         return f"{headline} among {size}, in each of {number} cases"
@@ -167,14 +169,14 @@ def _no_violation(analysis: Analysis, level: Level, operations: Sequence[Operati
     return Decision(Verdict.VALID, reason, order=serial)
 
 
-def _lost_write_warnings(inference: Inference) -> list[str]:
+def _lost_write_warnings(inference: Inference, level: Level) -> list[str]:
     missing = list(inference.missing_writes())
     if not missing:
         return []
     writer, reader, key, value = missing[0]
+    stricter = "" if level == SEQUENTIAL else f"; {FORBIDS_STALE_READS.name} and {DEFAULT_LEVEL} do not"
     return [
         f"{len(missing):,} of {inference.count_acknowledged_writes():,} acknowledged {inference.writes_noun} may be "
         f"lost: the last read of the key began later, and lacks them. For example, {inference.name(reader)} missed the "
-        f"{show(value)} of {inference.name(writer)} in key {show(key)}. This level allows stale reads; "
-        f"{FORBIDS_STALE_READS.name} and {DEFAULT_LEVEL} do not"
+        f"{show(value)} of {inference.name(writer)} in key {show(key)}. This level allows stale reads{stricter}"
     ]

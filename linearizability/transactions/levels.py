@@ -92,6 +92,9 @@ LEVELS = {
     for name, noun, strength in _BASES
 } | {DEFAULT_LEVEL: Level(DEFAULT_LEVEL, "strict serializability", SERIALIZABLE, STRONG)}
 
+SEQUENTIAL = Level("sequential", "sequential consistency", SERIALIZABLE, SESSION)
+"""The level of single reads and writes, each of which is checked as a transaction."""
+
 LevelName: TypeAlias = Literal[
     "read-uncommitted",
     "read-committed",
@@ -115,8 +118,9 @@ LevelName: TypeAlias = Literal[
     "strong-repeatable-read",
     "strong-serializable",
     "strict-serializable",
+    "sequential",
 ]
-"""The keys of ``LEVELS``, for type checkers."""
+"""The keys of ``LEVELS`` and the name of ``SEQUENTIAL``, for type checkers."""
 
 KNOWN_LEVELS = (
     f"{', '.join(name for name, _, _ in _BASES)}, each also as strong-session-LEVEL and strong-LEVEL; {DEFAULT_LEVEL}"

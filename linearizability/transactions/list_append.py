@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 
 from linearizability.history import UNKNOWN, Operation
 from linearizability.transactions.excerpts import list_excerpt
-from linearizability.transactions.isolation import IsolationModel
+from linearizability.transactions.isolation import IsolationModel, decide_level
 from linearizability.transactions.labels import list_label
 from linearizability.transactions.list_inference import ListInference
 from linearizability.transactions.steps import APPEND, function_of, request_of
@@ -43,7 +43,7 @@ class ListAppend(IsolationModel[Lists]):
         return list_label(operation)
 
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
-        return self._decide(operations, partial(ListInference, operations, self.level.form, tick))
+        return decide_level(self.level, operations, partial(ListInference, operations, self.level.form, tick))
 
     def excerpt(self, core: Sequence[Operation], operations: Sequence[Operation]) -> Sequence[Operation]:
         return list_excerpt(core, operations)

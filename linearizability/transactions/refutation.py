@@ -274,7 +274,8 @@ class _Writes:
 
     def _assumption(self, walk: Walk) -> str:
         name = self._inference.name
-        return " and ".join(f"{name(earlier)} committed before {name(later)}" for earlier, later in self._assumed(walk))
+        verb = self._inference.commit_verb
+        return " and ".join(f"{name(earlier)} {verb} before {name(later)}" for earlier, later in self._assumed(walk))
 
     def _explain_cycle(self, walk: Walk) -> Argument:
         cycle = _as_cycle(walk)

@@ -174,7 +174,7 @@ class RegisterInference(Inference):
 
         self.has_observed_writes = True
         if writer is None:
-            sentence = f"{self._read_text(reader, key, value)}, but no transaction wrote that"
+            sentence = f"{self._read_text(reader, key, value)}, but no {self.unit} wrote that"
             self.report("garbage-read", sentence, {key: (value,)}, reader)
         elif writer == reader:
             sentence = f"{self._read_text(reader, key, value)} before it wrote that"
