@@ -132,8 +132,29 @@ class Eventually(NamedTuple):
     strongly_fair: Callable[[Any, Any], Hashable | None] = _no_class
 
 
+class EventuallyAlways(NamedTuple):
+    """A liveness property: in every fair behavior, ``holds(constants, state)`` is true from some state on, forever.
+
+    ``fair`` and ``strongly_fair`` are those of ``Eventually``. ``assumes`` applies from some state on: an action for
+    which it is false may be taken finitely often (a fault), and counts as not enabled afterward.
+
+    No state ends the wait, so any step that exceeds a bound leaves the property undecided. A step that would exceed a
+    bound named in ``capacities`` is postponed instead, and the model must converge without it.
+    """
+
+    name: str
+    source: str
+    holds: Callable[[Any, Any], bool]
+    fair: Callable[[Any, Any], Hashable | None] = _no_class
+    assumes: Callable[[Any, Any, Any], bool] = _any_step
+    capacities: tuple[str, ...] = ()
+    strongly_fair: Callable[[Any, Any], Hashable | None] = _no_class
+
+
+Liveness: TypeAlias = Eventually | EventuallyAlways
+
 Property: TypeAlias = (
-    Always | EachServer | EachPair | EachStep | EachServerStep | Sometimes | SometimesStep | Terminal | Eventually
+    Always | EachServer | EachPair | EachStep | EachServerStep | Sometimes | SometimesStep | Terminal | Liveness
 )
 
 

@@ -16,7 +16,7 @@ from model_checks.counterexamples.property_results import Outcome, Status, evalu
 from model_checks.counterexamples.spec_introspection import Narration
 from model_checks.counterexamples.state_diff import Change, difference
 from model_checks.explorer.result import Behavior, Path, Verdict, to_behavior
-from spec.language import Eventually
+from spec.language import Liveness
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +129,7 @@ def _names(statuses: Iterable[Status], outcome: Outcome, since: int) -> tuple[st
     return tuple(
         status.checked.name
         for status in statuses
-        if status.outcome is outcome and status.since == since and not isinstance(status.checked, Eventually)
+        if status.outcome is outcome and status.since == since and not isinstance(status.checked, Liveness)
     )
 
 

@@ -89,7 +89,7 @@ def banner(trace: Trace) -> str:
 
 
 def opening_step(trace: Trace) -> int:
-    """Return the step to show first: the violating step, the last step for liveness, or step 1 if none violates."""
+    """Return the step to show first: the violating step, the last one for ``Eventually``, or else step 1."""
     if trace.conclusion is not None:
         return len(trace.steps)
     if not trace.violated:

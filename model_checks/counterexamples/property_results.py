@@ -2,7 +2,8 @@
 
 This follows the definitions in ``spec.language`` directly, so it confirms the explorer's verdict independently. Only a
 lasso can violate a liveness property: the property is required from some state on, is never satisfied afterward, and
-the loop is fair. On a finite path such a property is satisfied or open.
+the loop is fair. On a finite path such a property is satisfied or open. ``EventuallyAlways`` is violated by a fair loop
+through a state in which it is false, and is open on every finite path.
 """
 
 from __future__ import annotations
@@ -24,6 +25,8 @@ from spec.language import (
     EachServerStep,
     EachStep,
     Eventually,
+    EventuallyAlways,
+    Liveness,
     Property,
     Sometimes,
     SometimesStep,
@@ -65,6 +68,7 @@ KINDS: dict[type, str] = {
     SometimesStep: "sometimes",
     Terminal: "at the end",
     Eventually: "eventually",
+    EventuallyAlways: "eventually always",
 }
 
 
@@ -83,6 +87,8 @@ def evaluate_properties(specification: Any, constants: Any, path: Behavior) -> l
 def _status(specification: Any, constants: Any, checked: Property, path: Behavior) -> Status:
     if isinstance(checked, Eventually):
         return _liveness(specification, constants, checked, path)
+    if isinstance(checked, EventuallyAlways):
+        return _convergence(specification, constants, checked, path)
     if isinstance(checked, Terminal):
         last = path.states[-1]
         if list(specification.actions(constants, last)):
@@ -113,14 +119,28 @@ def _liveness(specification: Any, constants: Any, checked: Eventually, path: Beh
 
     if path.loop is None or any(checked.holds(constants, state) for state in path.states[path.loop :]):
         return Status(checked, Outcome.OPEN, required_since)
+    return _loop_status(specification, constants, checked, path, required_since)
+
+
+def _convergence(specification: Any, constants: Any, checked: EventuallyAlways, path: Behavior) -> Status:
+    if path.loop is None:
+        return Status(checked, Outcome.OPEN)
+    for number in range(path.loop, len(path.states)):
+        if not checked.holds(constants, path.states[number]):
+            return _loop_status(specification, constants, checked, path, number)
+    return Status(checked, Outcome.HOLDS)
+
+
+def _loop_status(specification: Any, constants: Any, checked: Liveness, path: Behavior, since: int) -> Status:
+    """Return the status of a property whose goal the loop misses. Only a fair loop of assumed actions violates it."""
     loop = zip(path.states[path.loop :], path.actions[path.loop :], strict=False)
     if not all(checked.assumes(constants, state, action) for state, action in loop):
-        return Status(checked, Outcome.OPEN, required_since)
+        return Status(checked, Outcome.OPEN, since)
     is_fair = _is_fair(specification, constants, checked, path)
-    return Status(checked, Outcome.VIOLATED if is_fair else Outcome.OPEN, required_since)
+    return Status(checked, Outcome.VIOLATED if is_fair else Outcome.OPEN, since)
 
 
-def _is_fair(specification: Any, constants: Any, checked: Eventually, path: Behavior) -> bool:
+def _is_fair(specification: Any, constants: Any, checked: Liveness, path: Behavior) -> bool:
     """Return whether a loop takes each weak class that it always enables, and each strong one that it ever enables."""
 
     def neglected_in(state: Any, class_of: Callable[[Any, Any], Any]) -> set[Any]:
@@ -149,7 +169,7 @@ def violations(statuses: Sequence[Status]) -> list[Status]:
 def describe_violation(specification: Any, constants: Any, checked: Property, path: Behavior, since: int | None) -> str:
     """Return a text that says how the path violates a property, or "" if no description is available.
 
-    The text describes the first violating step or, for a liveness property, the last state. It comes from the
+    The text describes the first violating step or, for ``Eventually``, the last state. It comes from the
     specification's optional ``missed`` method (see ``NarrationHooks``), or else from ``describe_failure``.
     """
     last = len(path.states) - 1

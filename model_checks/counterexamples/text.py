@@ -12,7 +12,7 @@ from linearizability.report.formatting import visible
 from model_checks.counterexamples.annotated_trace import Step, Trace
 from model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
 from model_checks.counterexamples.property_results import Outcome, Status
-from spec.language import Eventually
+from spec.language import Eventually, EventuallyAlways
 
 INDENT = " " * 6
 
@@ -67,6 +67,8 @@ def _violation(status: Status) -> str:
     if isinstance(status.checked, Eventually):
         since = "from the beginning" if status.since == 0 else f"since step {status.since}"
         return f"Violated: {name} ({source}). It is required {since}, and never happens."
+    if isinstance(status.checked, EventuallyAlways):
+        return f"Violated: {name} ({source}). It is false {_at(status.since)}, and that state recurs forever."
     if status.since == 0:
         return f"Violated: {name} ({source}), in the initial state."
     return f"Violated: {name} ({source}), at step {status.since}."
@@ -111,7 +113,13 @@ def status_when(status: Status) -> str:
         return ""
     if isinstance(status.checked, Eventually):
         return ", required from the beginning" if status.since == 0 else f", required since step {status.since}"
-    return " in the initial state" if status.since == 0 else f" at step {status.since}"
+    if isinstance(status.checked, EventuallyAlways):
+        return f", false {_at(status.since)} on every round of the loop"
+    return f" {_at(status.since)}"
+
+
+def _at(number: int | None) -> str:
+    return "in the initial state" if number == 0 else f"at step {number}"
 
 
 def state_lines(value: Any, name: str = "") -> list[str]:

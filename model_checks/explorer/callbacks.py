@@ -14,7 +14,7 @@ from functools import wraps
 from typing import Any
 
 from model_checks.explorer.transition_system import ExplorerError
-from spec.language import Eventually, Property
+from spec.language import Eventually, Liveness, Property
 
 FUNCTIONS = ("initial", "actions", "step", "properties", "within")
 
@@ -45,11 +45,12 @@ def _strict(property_: Property) -> Property:
         raise ExplorerError(f"{_kind(property_)} is not a property; write it as in Always(name, source, predicate)")
     subject = f"property {property_.name!r}"
     holds = _predicate(subject, property_.holds)
-    if not isinstance(property_, Eventually):
+    if not isinstance(property_, Liveness):
         return property_._replace(holds=holds)
+    if isinstance(property_, Eventually):
+        property_ = property_._replace(after=_predicate(f"`after` of {subject}", property_.after))
     return property_._replace(
         holds=holds,
-        after=_predicate(f"`after` of {subject}", property_.after),
         assumes=_predicate(f"`assumes` of {subject}", property_.assumes),
         fair=_fairness(f"`fair` of {subject}", property_.fair),
         strongly_fair=_fairness(f"`strongly_fair` of {subject}", property_.strongly_fair),

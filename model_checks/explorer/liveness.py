@@ -17,6 +17,10 @@ Finding no such cycle is not enough. The property is *undecided* if a waiting be
 nothing is known of it afterward. A step beyond one of the property's ``capacities`` is postponed instead: the attempt
 satisfies fairness and changes nothing. If that closes a fair cycle, the property is undecided too.
 
+``EventuallyAlways`` is violated by a fair cycle through a state where ``holds`` is false. Its graph starts at those
+states and continues through all others. Only a component that contains a start counts, and the cycle begins there.
+Every behavior waits forever, so a step out of the bounds from any visited state leaves the property undecided.
+
 Symmetry is rejected because a cycle of orbits need not be a cycle of states.
 """
 
@@ -34,7 +38,7 @@ from model_checks.explorer.limits import Clock
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
 from model_checks.explorer.transition_system import Key, System
-from spec.language import Eventually
+from spec.language import Eventually, EventuallyAlways, Liveness
 
 
 class FairnessClass(NamedTuple):
@@ -70,7 +74,7 @@ class Edge(NamedTuple):
 
 @dataclass(slots=True)
 class Node:
-    """A state in which the liveness property's goal, ``holds``, is false."""
+    """A state in which a behavior waits for the liveness property's goal."""
 
     key: Key
     edges: list[Edge] = field(default_factory=list)  # to other such states
@@ -79,12 +83,16 @@ class Node:
 
 
 class Graph:
-    """The graph of states that wait for a liveness goal: ``after`` has been true, and ``holds`` false ever since."""
+    """The graph of states that wait for a liveness goal: ``after`` has been true, and ``holds`` false ever since.
 
-    def __init__(self, system: System, property_: Eventually, keys: Collection[Key], clock: Clock) -> None:
+    For ``EventuallyAlways``, these are the states in which ``holds`` is or has been false.
+    """
+
+    def __init__(self, system: System, property_: Liveness, keys: Collection[Key], clock: Clock) -> None:
         self.nodes: list[Node] = []
         self._system = system
         self._property = property_
+        self._waits_forever = isinstance(property_, EventuallyAlways)
         self._is_required = False  # ``after`` is true in some state
         self._add_starts(keys, clock)
         self.starts = list(range(len(self.nodes)))
@@ -97,14 +105,14 @@ class Graph:
             if count_done % 1024 == 0:
                 clock.check()
             state = self._system.decode(key)
-            if not self._property.after(constants, state):
+            if isinstance(self._property, Eventually) and not self._property.after(constants, state):
                 continue
             self._is_required = True
             if not self._property.holds(constants, state):
                 self.nodes.append(Node(key))
 
     def _add_successors(self, visited: set[Key], clock: Clock) -> None:
-        """Add the steps, and their states, after which the property still does not hold."""
+        """Add the steps, and their states, after which a behavior still waits."""
         system = self._system
         property_ = self._property
         constants = system.constants
@@ -128,7 +136,7 @@ class Graph:
                 if bound is not None or after not in visited:
                     continue
                 if after not in is_pending:
-                    is_pending[after] = not property_.holds(constants, decode(after))
+                    is_pending[after] = self._waits_forever or not property_.holds(constants, decode(after))
                 if is_pending[after]:
                     target = number.get(after)
                     if target is None:
@@ -141,16 +149,22 @@ class Graph:
         found = self._fair_components(counts_attempts=False)
         return min(found, key=lambda component: min(map(self._encoding, component)), default=None)
 
-    def why_undecided(self) -> str | None:
-        """Return why the absence of a fair cycle does not establish the property, or None if it does."""
+    def why_undecided(self, exceeded: Collection[str]) -> str | None:
+        """Return why the absence of a fair cycle does not establish the property, or None if it does.
+
+        ``exceeded`` has the bounds that cut a step anywhere in the search.
+        """
         if not self._is_required:
             return "its premise is never true"
         bounds = {bound for node in self.nodes for bound, _ in node.cut if bound not in self._property.capacities}
+        if self._waits_forever:
+            bounds.update(bound for bound in exceeded if bound not in self._property.capacities)
         for component in self._fair_components(counts_attempts=True):
             bounds.update(bound for n in component for bound, fair in self.nodes[n].cut if fair)
         if not bounds:
             return None
-        return f"a behavior is still waiting when it ends at the bound {', '.join(sorted(map(str, bounds)))}"
+        waits = "may not have converged" if self._waits_forever else "is still waiting"
+        return f"a behavior {waits} when it ends at the bound {', '.join(sorted(map(str, bounds)))}"
 
     def _fair_components(self, *, counts_attempts: bool) -> Iterator[list[int]]:
         """Yield the largest sets of states with a fair round trip. An *attempt* is a step out of the bounds."""
@@ -158,6 +172,8 @@ class Graph:
         regions: list[Collection[int]] = [range(len(nodes))]
         while regions:
             for component in components(nodes, regions.pop()):
+                if self._waits_forever and min(component) >= len(self.starts):
+                    continue  # the starts have the lowest numbers, so ``holds`` is true throughout
                 neglected = self._neglected(component, counts_attempts)
                 remaining = {n for n in component if neglected.isdisjoint(nodes[n].enabled)}
                 if not neglected:

@@ -17,7 +17,7 @@ from model_checks.explorer.simulation import Simulation
 from model_checks.explorer.specification import Property
 from model_checks.explorer.transition_system import System
 from model_checks.explorer.workers import WorkerPool
-from spec.language import Eventually
+from spec.language import Liveness
 
 Search = Literal["breadth-first", "depth-first", "simulation"]
 
@@ -56,7 +56,7 @@ class SearchPlan:
                 search.run()
 
 
-def _check_liveness(search: BreadthFirst, liveness: Sequence[tuple[int, Eventually]]) -> None:
+def _check_liveness(search: BreadthFirst, liveness: Sequence[tuple[int, Liveness]]) -> None:
     """Look for a fair cycle that violates a property. One among the visited states is also fair in the full graph."""
     for index, checked in liveness:
         keys = [key for level in search.levels for key in level]
@@ -65,7 +65,7 @@ def _check_liveness(search: BreadthFirst, liveness: Sequence[tuple[int, Eventual
         if search.path is not None:
             search.violated = index
             return
-        if reason := graph.why_undecided():
+        if reason := graph.why_undecided(search.tally.cut):
             search.undecided[checked.name] = reason
 
 
@@ -73,7 +73,7 @@ def _run_breadth_first(search: BreadthFirst, pool: WorkerPool, witnesses: bool) 
     """Run the search, gather the workers' results, check liveness and reconstruct the paths to report."""
     system = search.system
     checker = search.checker
-    liveness = [(index, each) for index, each in enumerate(checker.properties) if isinstance(each, Eventually)]
+    liveness = [(index, each) for index, each in enumerate(checker.properties) if isinstance(each, Liveness)]
     with pool:
         search.run(pool.fork)
         violations = search.last.violations

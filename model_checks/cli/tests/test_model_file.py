@@ -98,6 +98,25 @@ def test_liveness_assumes_only_the_fairness_that_is_given(fairness, exit_code):
     assert check(TANK.replace("Terminal", "Eventually") + f"def properties(c): yield {goal}").exit_code == exit_code
 
 
+@pytest.mark.parametrize(
+    ("holds", "where", "ending"),
+    [("level != 2", "at step 2", "back to step 2"), ("level != 0", "in the initial state", "stutters here forever")],
+)
+def test_lasso_of_eventually_always_names_the_false_state_and_is_replayed(holds, where, ending):
+    fair = "lambda c, liters: 'flow'" if "back" in ending else "lambda c, liters: None"
+    source = TANK.replace("Terminal", "EventuallyAlways") + (
+        "def actions(c, tank): return [1]\n"
+        "def step(c, tank, liters): return Tank((tank.level + liters) % 3)\n"
+        f"def properties(c): yield EventuallyAlways('settles', 'law', lambda c, tank: tank.{holds}, {fair})"
+    )
+    headline = f"Violated: settles (law). It is false {where}, and that state recurs forever."
+    for result in (check(source, "--save path.json --page page.html"), run("replay path.json --model queue.py")):
+        assert result.exit_code == 1, result.output
+        assert headline in result.stdout
+        assert ending in result.stdout
+    assert f"<h1>{headline}</h1>" in Path("page.html").read_text("utf-8")
+
+
 def test_path_file_alone_does_not_run_the_model_file():
     check(TANK, "--save path.json")
     result = run("replay path.json")

@@ -18,7 +18,7 @@ from model_checks.counterexamples.annotated_trace import Conclusion, Trace, buil
 from model_checks.counterexamples.notation import fields_of
 from model_checks.counterexamples.text import missed_lines
 from model_checks.explorer.result import Path
-from spec.language import Eventually, Sometimes, SometimesStep
+from spec.language import Liveness, Sometimes, SometimesStep
 
 MAX_LISTED = 20
 MAX_CHARACTERS = 600
@@ -26,7 +26,7 @@ MAX_CHARACTERS = 600
 
 ALONE = "each file was checked alone"
 
-NOT_CHECKED = Eventually | Sometimes | SometimesStep
+NOT_CHECKED = Liveness | Sometimes | SometimesStep
 """The kinds of properties that no finite log can violate."""
 
 

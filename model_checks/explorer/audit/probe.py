@@ -20,6 +20,7 @@ from spec.language import (
     EachServerStep,
     EachStep,
     Eventually,
+    Liveness,
     Property,
     Sometimes,
     Terminal,
@@ -86,9 +87,10 @@ class Probe:
         self.is_bounded = is_bounded
         self._step_invariants = [each for each in properties if isinstance(each, EachStep | EachServerStep)]
         self._terminal = [Always(*each) for each in properties if isinstance(each, Terminal)]
-        self._goals = [(each.name, each.holds) for each in properties if isinstance(each, Sometimes | Eventually)]
-        self._liveness = [each for each in properties if isinstance(each, Eventually)]
-        self._goals += [(f"the premise of {each.name}", each.after) for each in self._liveness]
+        self._goals = [(each.name, each.holds) for each in properties if isinstance(each, Sometimes | Liveness)]
+        self._liveness = [each for each in properties if isinstance(each, Liveness)]
+        with_premise = [each for each in properties if isinstance(each, Eventually)]
+        self._goals += [(f"the premise of {each.name}", each.after) for each in with_premise]
 
     def answers(self, state: Any, on_step: Callable[[Any], None] | None = None) -> Answers:
         """``on_step`` hears of each action after its step, in an order that does not depend on the hash seed."""
