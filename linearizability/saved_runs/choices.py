@@ -14,7 +14,7 @@ from linearizability.key_places import KeyPlace, named_place, place_in
 from linearizability.misreading.key_shapes import Evidence, Keys, find_keys
 from linearizability.misreading.misread_warnings import KEYED_MODELS, REGISTERS
 from linearizability.misreading.recorded_keys import keys_name_objects
-from linearizability.models import BUILT_IN, OTHER_GUARANTEES, WITH_LEVELS, WITH_SEQUENTIAL
+from linearizability.models import BUILT_IN, OTHER_GUARANTEES, WITH_LEVELS
 from linearizability.saved_runs.availability import SOME, TOTAL
 from linearizability.saved_runs.evident_model import NO_MODEL, listed, plausible_models, require_register, steps_in
 from linearizability.saved_runs.folders import LOG, REPLAY
@@ -94,8 +94,8 @@ def choose_options(given: Mapping[str, str], history: History, run: SavedRun | N
     _choose_by_shape(choices, operations, place_in(history, choices.value("partition")))
     if choices.value("model") in WITH_LEVELS and not choices.value("level"):
         _choose_level(choices, run.settings.levels if run else (), operations)
-    elif run is not None and not run.is_growing and set(run.settings.levels) == {"sequential"}:
-        _choose_sequential(choices, operations)
+    elif run is not None and "sequential" in run.settings.levels and not choices.value("level"):
+        choices.notes.append(f"{LOG} names sequential consistency; to check that, add --level sequential")
     if run is not None and (run.workload or run.settings.is_maelstrom):
         _choose_availability(choices, run, operations)
     return choices
@@ -176,18 +176,6 @@ def _choose_level(choices: Choices, names: Sequence[str], operations: Sequence[O
         f"according to {LOG}, the test required {' and '.join(names)}, and no single level checks exactly that. "
         f"Select one with --level: {KNOWN_LEVELS}"
     )
-
-
-def _choose_sequential(choices: Choices, operations: Sequence[Operation]) -> None:
-    from linearizability.models.sequential_registers import READS, WRITES
-
-    updates = [op for op in operations if op.input[0] not in READS]
-    unique_writes = {as_value([op.key, op.input[1]]) for op in updates if op.input[0] in WRITES}
-    is_supported = choices.value("model") in ("", *WITH_SEQUENTIAL) and choices.value("replies") in ("", "ack")
-    if is_supported and len(unique_writes) == len(updates):
-        choices.choose({"level": "sequential"}, f"{LOG} names it as the consistency model")
-    elif not choices.value("level"):
-        choices.notes.append("chose no --level, since sequential needs reads and writes of unique values")
 
 
 def _repeats_write(operations: Sequence[Operation]) -> bool:

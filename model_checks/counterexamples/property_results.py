@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum
 from inspect import unwrap
-from itertools import combinations
+from itertools import combinations, pairwise
 from types import FunctionType
 from typing import Any, NamedTuple
 
@@ -153,8 +153,10 @@ def _is_fair(specification: Any, constants: Any, checked: Liveness, path: Behavi
         return enabled - {exact(None)} - taken[class_of]
 
     states = path.states[path.loop :]
+    steps = zip(path.actions[path.loop :], pairwise(states), strict=True)
+    changes = [action for action, (before, after) in steps if exact(before) != exact(after)]
     taken = {
-        class_of: {exact(class_of(constants, action)) for action in path.actions[path.loop :]}
+        class_of: {exact(class_of(constants, action)) for action in changes}
         for class_of in (checked.fair, checked.strongly_fair)
     }
     if any(neglected_in(state, checked.strongly_fair) for state in states):

@@ -230,9 +230,9 @@ def test_the_report_reproduces_a_violation_across_keys(tmp_path):
     assert run(replace(arguments, history=copy, out=None)) == 1
 
 
-@pytest.mark.parametrize(("calls", "level"), [(STALE, "sequential"), ([*STALE, STALE[0]], None)])
-def test_a_jepsen_run_names_the_level(calls, level, tmp_path, capsys):
-    write_edn(tmp_path / "history.edn", calls)
+def test_jepsen_run_that_names_the_level_gets_advice(tmp_path, capsys):
+    write_edn(tmp_path / "history.edn", STALE)
     (tmp_path / "jepsen.log").write_text("INFO jepsen.core: Running test:\n {:consistency-models [:sequential]}\n")
-    assert run(Arguments(tmp_path, as_json=True)) == (0 if level else 1)
-    assert json.loads(capsys.readouterr().out).get("level") == level
+    assert run(Arguments(tmp_path)) == 1
+    assert "add --level sequential" in "".join(capsys.readouterr())
+    assert run(Arguments(tmp_path, level="sequential")) == 0

@@ -17,13 +17,16 @@ from typer.testing import CliRunner
 from model_checks.cli import model_app
 from model_checks.counterexamples import path_file
 from model_checks.counterexamples.notation import action_name, action_text
+from model_checks.counterexamples.property_results import evaluate_properties
 from model_checks.explorer import named_tuples
 from model_checks.explorer.encoding import canonical_bytes
 from model_checks.explorer.explore import explore
 from model_checks.explorer.limits import Limits
 from model_checks.explorer.named_tuples import confusable_classes, watching
+from model_checks.explorer.result import Path, to_behavior
 from model_checks.explorer.tests.test_model_audit import BASE, check
 from model_checks.explorer.transition_system import ExplorerError
+from spec.language import Eventually
 
 CLASSES = """
 import attrs, enum, msgspec, pydantic
@@ -263,6 +266,13 @@ def properties(c):
     assert "end: not evaluated" in page
     assert "step: holds" in page
     assert "server" not in page.partition("<footer>")[2].partition("</footer>")[0]
+
+
+def test_loop_of_a_step_that_changes_nothing_is_not_fair_to_its_class():
+    goal = Eventually("leaves", "", lambda c, state: True, lambda c, state: state == 1, lambda c, action: "any")
+    model = SimpleNamespace(actions=lambda c, state: [0, 1], step=lambda c, state, to: to, properties=lambda c: [goal])
+    (status,) = evaluate_properties(model, None, to_behavior(Path((0,), (0,), loop=0)))
+    assert status.outcome == "open"
 
 
 # --- saved runs ---
