@@ -147,7 +147,7 @@ def text_of(value: Any, select_fields: Callable[[Any], Mapping[str, Any] | None]
 
 def _object_text(value: Any) -> str:
     """Use ``repr``, unless it would show an address, or an order that depends on the hash seed."""
-    kind = type(value)
+    kind: Any = type(value)
     if isinstance(value, Hashable) and isinstance(value, Set | Mapping):
         return snapshot(value)
     if kind.__repr__ is not object.__repr__:

@@ -69,7 +69,7 @@ def canonical_bytes(value: Any) -> bytes:
 
 def _parts(value: Any) -> list[Any]:
     """Return all that ``==`` compares in a record, or in a value of the standard library."""
-    kind = type(value)
+    kind: Any = type(value)
     if kind in EXACT_FORMS:
         return [EXACT_FORMS[kind](value)]
 
@@ -79,6 +79,13 @@ def _parts(value: Any) -> list[Any]:
         extra = getattr(value, "__pydantic_extra__", None) or {}
         return [*fields.values(), *sorted(private.items()), *sorted(extra.items())]
     raise UnsupportedValue(kind.__qualname__)
+
+
+def has_encoding(value: Any) -> bool:
+    try:
+        return bool(canonical_bytes(value))
+    except UnsupportedValue:
+        return False
 
 
 def order_key(value: Any) -> bytes:

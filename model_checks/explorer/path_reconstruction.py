@@ -15,7 +15,7 @@ from typing import Any
 
 from linearizability.named_tuples import exact
 from model_checks.counterexamples.notation import action_name, text_of
-from model_checks.explorer.encoding import order_key
+from model_checks.explorer.encoding import has_encoding, order_key
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
 from model_checks.explorer.transition_system import Key, Successor, System
@@ -53,7 +53,10 @@ def _steps_into(system: System, key: Key, orbit: Key) -> list[Successor]:
 
 def _steps_to_a_copy(system: System, key: Key, target: Key) -> list[Successor]:
     """A step that creates an object without ``__eq__`` gives no equal state again, but one that looks the same."""
-    text = text_of(system.decode(target))
+    state = system.decode(target)
+    if has_encoding(state):
+        return []
+    text = text_of(state)
     return [step for step in system.steps(key) if step.bound is None and text_of(system.decode(step.key)) == text]
 
 

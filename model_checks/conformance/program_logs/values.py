@@ -68,7 +68,8 @@ def as_logged(value: Any) -> Any:
         return list(map(as_logged, value))
     if isinstance(value, frozenset | Mapping):
         return list(map(as_logged, sorted(value.items() if isinstance(value, Mapping) else value, key=text_of)))
-    return text_of(value) if type(value).__str__ is object.__str__ else str(value)
+    kind: Any = type(value)
+    return text_of(value) if kind.__str__ is object.__str__ else str(value)
 
 
 def matches_fields(logged: Mapping[str, Any], fields: Mapping[str, Any]) -> bool:

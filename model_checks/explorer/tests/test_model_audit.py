@@ -154,7 +154,8 @@ def initial(c): yield 0, Items()
 def step(c, s, a): s[1].extend([1] * (s[0] == FAR - 1)); return s[0] + 1, Items(s[1])
 """
     result = check(LONG + text)
-    assert (result.verdict, result.evidence) == ("unknown", ("after: (59, [1])",))
+    # The search for the path to the deadlock takes that step twice more.
+    assert (result.verdict, result.evidence) == ("unknown", ("after: (59, [1, 1, 1])",))
     assert "in place" in result.reason
 
 
