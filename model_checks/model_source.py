@@ -15,6 +15,9 @@ from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.explorer.callbacks import FUNCTIONS, check_functions
 from model_checks.explorer.transition_system import ExplorerError
 
+MISSPELLED = {"false": "False", "none": "None", "null": "None"}
+"""The constants of other languages that Python would take for their opposite."""
+
 
 def load_model(file: Path, constants_text: str | None = None) -> ModelInstance:
     """Run the file and return its model, with the given constants or else its own. Raises ``ExplorerError``."""
@@ -59,6 +62,9 @@ def _run(file: Path) -> ModuleType:
 def _constants(module: ModuleType, text: str | None) -> Any:
     if text is None:
         return default_constants(module)
+    meant = MISSPELLED.get(text.lower(), text)
+    if meant != text and isinstance(default_constants(module), bool):
+        raise ExplorerError(f"invalid --constants: {text} would be a string, which is true; write {meant}")
     try:
         return Vocabulary(module).value(text)
     except NotationError as error:

@@ -18,16 +18,17 @@ import dataclasses
 import difflib
 import hashlib
 import keyword
+import re
 import sys
-from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Set
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence, Set
 from enum import Enum
 from functools import lru_cache
 from math import isfinite
 from types import ModuleType
 from typing import Any
 
-from linearizability.named_tuples import SCALARS, compared_attributes
-from model_checks.explorer.audit.mistake import member_text, snapshot
+from linearizability.named_tuples import SCALARS, attributes, compared_attributes
+from model_checks.counterexamples.snapshot import member_text, snapshot
 
 TEXT_MAX_CHARACTERS = 100_000
 """Longer than any action, and short enough for Python's parser."""
@@ -52,6 +53,8 @@ TAG = "mtype"
 
 ARGUMENTS = "arguments"
 """The action field that holds a tuple of all parameters without a field of their own."""
+
+ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")
 
 _KEYWORDS = frozenset(keyword.kwlist)
 
@@ -83,10 +86,19 @@ def standard_fields_of(value: Any) -> Mapping[str, Any] | None:
 
 @lru_cache(maxsize=1024)
 def _library_field_names(kind: type) -> Collection[str] | None:
-    if (attributes := getattr(kind, "__attrs_attrs__", None)) is not None:
-        return [each.name for each in attributes]
+    if (declared := getattr(kind, "__attrs_attrs__", None)) is not None:
+        return [each.name for each in declared]
     names: Collection[str] | None = getattr(kind, "__struct_fields__", getattr(kind, "model_fields", None))
     return names
+
+
+def object_fields(value: Any) -> Mapping[str, Any] | None:
+    """Return the attributes that an object of another class compares, unless it has a ``str``, as numbers do."""
+    kind: Any = type(value)
+    if kind.__eq__ is object.__eq__ or kind.__str__ is not object.__str__ or isinstance(value, Collection):
+        return None
+    names = compared_attributes(value) or [name for name in attributes(value) if not name.startswith("_")]
+    return {name: getattr(value, name, None) for name in names} or None
 
 
 def non_default_fields(value: Any) -> Mapping[str, Any] | None:
@@ -124,37 +136,45 @@ def brief_text(value: Any) -> str:
     return text_of(value, non_default_fields)
 
 
-def text_of(value: Any, select_fields: Callable[[Any], Mapping[str, Any] | None] = written_fields) -> str:
-    """Format a specification value as ``repr``-like text that is the same in every process and can be parsed back."""
+def _object_text(value: Any) -> str:
+    """Use ``repr``, unless it would show an address, or an order that depends on the hash seed."""
+    if type(value) in SCALARS or isinstance(value, range):
+        return repr(value)
     if isinstance(value, Enum):
         return member_text(value)
+
+    if isinstance(value, Hashable) and isinstance(value, Set | Mapping):
+        return snapshot(value)
+    if isinstance(value, Hashable) and isinstance(value, Sequence):
+        return f"[{', '.join(map(text_of, value))}]"
+    if not ADDRESS.search(text := repr(value)):
+        return text
+    if fields := object_fields(value):
+        return f"{type(value).__name__}({', '.join(f'{name}={text_of(inner)}' for name, inner in fields.items())})"
+    return snapshot(value)
+
+
+def text_of(
+    value: Any,
+    select_fields: Callable[[Any], Mapping[str, Any] | None] = written_fields,
+    other: Callable[[Any], str] = _object_text,
+) -> str:
+    """Format a specification value as ``repr``-like text that is the same in every process and can be parsed back."""
+    if isinstance(value, Enum):
+        return other(value)
     if isinstance(value, str):
         return str(value) if _is_word(value) else repr(str(value))
     fields = select_fields(value)
     if fields is not None:
         kind = type(value).__name__
-        parts = (
-            f"{name}={text_of(inner, select_fields)}" for name, inner in fields.items() if (name, inner) != (TAG, kind)
-        )
-        return f"{kind}({', '.join(parts)})"
+        shown = ((name, inner) for name, inner in fields.items() if (name, inner) != (TAG, kind))
+        return f"{kind}({', '.join(f'{name}={text_of(inner, select_fields, other)}' for name, inner in shown)})"
     if isinstance(value, tuple):
-        texts = [text_of(inner, select_fields) for inner in value]
+        texts = [text_of(inner, select_fields, other) for inner in value]
         return f"({texts[0]},)" if len(value) == 1 else f"({', '.join(texts)})"
     if isinstance(value, frozenset | set):
-        return f"{{{', '.join(sorted(text_of(inner, select_fields) for inner in value))}}}"
-    return repr(value) if type(value) in SCALARS else _object_text(value)
-
-
-def _object_text(value: Any) -> str:
-    """Use ``repr``, unless it would show an address, or an order that depends on the hash seed."""
-    kind: Any = type(value)
-    if isinstance(value, Hashable) and isinstance(value, Set | Mapping):
-        return snapshot(value)
-    if kind.__repr__ is not object.__repr__:
-        return repr(value)
-    if names := compared_attributes(value):
-        return f"{kind.__name__}({', '.join(f'{name}={text_of(getattr(value, name, None))}' for name in names)})"
-    return snapshot(value)
+        return f"{{{', '.join(sorted(text_of(inner, select_fields, other) for inner in value))}}}"
+    return other(value)
 
 
 def _is_word(text: str) -> bool:

@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
+from enum import Enum
 from pathlib import Path as File
 from types import NoneType
 from typing import Any
@@ -24,9 +25,11 @@ from model_checks.counterexamples.disabled_actions import Enablement, explain_ac
 from model_checks.counterexamples.notation import (
     NotationError,
     Vocabulary,
+    action_name,
     action_parameters,
     action_text,
     digest_of,
+    fields_of,
     standard_fields_of,
     text_of,
     written_fields,
@@ -118,7 +121,7 @@ def write(file: File, model: ModelInstance, path: Path) -> None:
     file.write_text(dumps(model, path), encoding="utf-8")
 
 
-def _encode_constants(model: ModelInstance) -> dict[str, int | bool | str | None]:
+def _encode_constants(model: ModelInstance, text: Callable[[Any], str] = text_of) -> dict[str, int | bool | str | None]:
     constants = model.constants
     fields = standard_fields_of(constants)
     if model.specification_name() == MODEL_FILE and type(constants) is not type(default_constants(model.specification)):
@@ -127,14 +130,10 @@ def _encode_constants(model: ModelInstance) -> dict[str, int | bool | str | None
         fields = {} if constants is None else {"constants": constants}
     fixed = getattr(model.specification, "FIXED_BY_PROFILE", ())
     return {
-        name: value if type(value) in (NoneType, bool, int) else text_of(value, _constant_fields)
+        name: value if type(value) in (NoneType, bool, int) else text(value)
         for name, value in fields.items()
         if name not in fixed
     }
-
-
-def _constant_fields(value: Any) -> Mapping[str, Any] | None:
-    return None if standard_fields_of(value) is None else written_fields(value)
 
 
 def default_constants(module: Any) -> Any:
@@ -213,7 +212,7 @@ def _decode(data: bytes | str) -> PathRecord:
 
 def _decode_constants(record: PathRecord, model: ModelInstance) -> Any:
     """Return the file's constants. Constants added since it was written take the profile's values."""
-    if record.constants == _encode_constants(model):
+    if record.constants in (_encode_constants(model), _encode_constants(model, _former_text)):
         return model.constants  # a model file's constants may be of any type
     vocabulary = Vocabulary(model.specification)
     vocabulary.learn_classes(model.constants)
@@ -262,7 +261,7 @@ def _replay(record: PathRecord, model: ModelInstance) -> Path:
 def _find_enabled(model: ModelInstance, states: list[Any], actions: list[Any], text: str, number: int) -> Any:
     enabled = list(model.specification.actions(model.constants, states[-1]))
     named = [action for action in enabled if action_text(action) == text]
-    named = named or [action for action in enabled if _text_before_0_9(action) == text]
+    named = named or [action for action in enabled if _former_action_text(action) == text]
     if len(named) == 1:
         return named[0]
     if named:
@@ -277,10 +276,25 @@ def _find_enabled(model: ModelInstance, states: list[Any], actions: list[Any], t
     raise PathFileError(explanation.text(), number)
 
 
-def _text_before_0_9(action: Any) -> str:
-    """An action that a member of an enum names used to have the name of its class."""
-    parameters = [action] if type(action) is tuple else action_parameters(action).values()
-    return f"{type(action).__name__}({', '.join(map(text_of, parameters))})".removesuffix("()")
+def _former_text(value: Any) -> str:
+    """Before 0.9, only named tuples and dataclasses had fields, and any other object was written as its ``repr``."""
+    return text_of(
+        value,
+        lambda part: None if standard_fields_of(part) is None else written_fields(part),
+        lambda part: f"{type(part).__name__}.{part.name}" if isinstance(part, Enum) else repr(part),
+    )
+
+
+def _former_action_text(action: Any) -> str:
+    """Before 0.9, no member of an enum named an action, and the records of libraries had no parameters."""
+    parameters = list(action_parameters(action).values())
+    first = action[0] if type(action) is tuple and action else getattr(action, "name", None)
+    name = type(action).__name__ if isinstance(first, Enum) else action_name(action)
+    if type(action) is tuple and isinstance(first, Enum):
+        parameters = [action]
+    if fields_of(action) and standard_fields_of(action) is None:
+        parameters = []
+    return f"{name}({', '.join(map(_former_text, parameters))})".removesuffix("()")
 
 
 def _close_loop(record: PathRecord, states: list[Any], actions: list[Any]) -> Path:

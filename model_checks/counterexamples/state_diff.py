@@ -7,12 +7,12 @@ is one change. Positions count from 1, as in the Raft paper and TLA+.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Set
 from enum import StrEnum
 from typing import Any, NamedTuple
 
 from linearizability.named_tuples import exact
-from model_checks.counterexamples.notation import brief_text, fields_of, text_of
+from model_checks.counterexamples.notation import brief_text, fields_of, object_fields, text_of
 
 
 class ChangeKind(StrEnum):
@@ -62,16 +62,16 @@ def _difference(where: tuple[str | int, ...], before: Any, after: Any) -> Iterat
     if exact(before) == exact(after):
         return
     if type(before) is type(after):
-        old = fields_of(before)
-        new = fields_of(after)
-        if old is not None and new is not None:
+        old = _named_parts(before)
+        new = _named_parts(after)
+        if old and new and old.keys() == new.keys():
             for name, value in old.items():
                 yield from _difference((*where, name), value, new[name])
             return
         if isinstance(before, tuple):
             yield from _between_tuples(where, before, after)
             return
-        if isinstance(before, frozenset):
+        if isinstance(before, Set):
             for member in _only_in(before, after):
                 yield Change(where, ChangeKind.LEAVES, member, None)
             for member in _only_in(after, before):
@@ -80,7 +80,13 @@ def _difference(where: tuple[str | int, ...], before: Any, after: Any) -> Iterat
     yield Change(where, ChangeKind.BECOMES, before, after)
 
 
-def _only_in(one: frozenset[Any], other: frozenset[Any]) -> list[Any]:
+def _named_parts(value: Any) -> Mapping[str, Any] | None:
+    if isinstance(value, Mapping) and fields_of(value) is None:
+        return {text_of(key): value[key] for key in sorted(value, key=text_of)}
+    return fields_of(value) or object_fields(value)
+
+
+def _only_in(one: Set[Any], other: Set[Any]) -> list[Any]:
     shared = set(map(exact, other))
     return sorted((member for member in one if exact(member) not in shared), key=text_of)
 

@@ -60,7 +60,7 @@ def require_fingerprints(sample: Iterable[State]) -> None:
 def _refusal(value: UnsupportedValue) -> ExplorerError:
     return ExplorerError(
         f"a state contains a {value}, for which a memory limit has no exact fingerprint; search without that limit, "
-        "or use numbers, strings, None, tuples, frozen sets, enumerations and frozen records"
+        "or use numbers, strings, None, tuples, frozen sets, enumerations, dataclasses, attrs or pydantic"
     )
 
 

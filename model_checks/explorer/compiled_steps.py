@@ -131,16 +131,20 @@ class GroupedSystem:
         self._parts: list[list[Part]] = [[] for _ in positions]
         self._bounds: list[list[str | None]] = [[] for _ in positions]  # by id: the bound that the part exceeds
         self._fingerprints: list[list[int]] = [[] for _ in positions]  # by id; -1 until computed
-        self._tables = [MoveTable(group) for group in specification.groups(constants)] if states else []
-        for group in (table.group for table in self._tables):
-            if len(set(group.parts) & set(positions)) != len(group.parts):
-                expected = f"distinct positions from 0 to {self.positions - 1}"
-                raise ExplorerError(f"the group {group.name} has the parts {group.parts}; expected {expected}")
+        groups = specification.groups(constants) if states else []
+        self._tables = [MoveTable(self._checked(group)) for group in groups]
         self._passes = plan_passes(self._tables)
         self.on_miss: Callable[[int], None] = lambda key: None  # hears of each state whose steps are not all cached
         self._shifted_parts = [(parts, position * WIDTH) for position, parts in enumerate(self._parts)]
         self._orbits = Orbits(specification, constants, WIDTH, self._ids, self._assign_id) if symmetry else None
         self.servers = self._count_servers(states[0]) if states else 0
+
+    def _checked(self, group: Group) -> Group:
+        parts = group.parts
+        if not isinstance(parts, Collection) or len(set(parts) & set(range(self.positions))) != len(parts):
+            expected = f"a tuple of distinct positions from 0 to {self.positions - 1}"
+            raise ExplorerError(f"the group {group.name} has the parts {parts}; expected {expected}")
+        return group
 
     def _count_servers(self, state: State) -> int:
         """Return the number of servers, or 0 unless ``split`` puts them first, as per-server checking requires."""
@@ -277,6 +281,14 @@ class GroupedSystem:
             known = table.moves[key] = self._compile_moves(table, key, outcomes)
         return known
 
+    def _cached_keys(self, table: MoveTable, states: Collection[int]) -> set[int]:
+        """Return the keys that these states have in a table, whose steps are then cached."""
+        keys = set(map(table.mask.__and__, states))
+        if not keys <= table.moves.keys():
+            for state in states:
+                self._moves(table, state)
+        return keys
+
     def predecessors(self, keys: list[int], target: int) -> list[int]:
         """Bisect, because expanding many states at once is far cheaper than one at a time."""
         if target not in self.canonical(set().union(*self.expand(keys).values())):
@@ -289,8 +301,7 @@ class GroupedSystem:
     def without_actions(self, keys: Collection[int]) -> list[int]:
         for table in self._tables:
             mask = table.mask
-            examples = dict(zip(map(mask.__and__, keys), keys, strict=True))
-            idle = {bits for bits, key in examples.items() if not self._moves(table, key)}
+            idle = {bits for bits in self._cached_keys(table, keys) if not table.moves[bits]}
             keys = [key for key in keys if key & mask in idle] if idle else []
         return list(keys)
 
@@ -334,10 +345,10 @@ class GroupedSystem:
         the group reads; ``done`` records the keys already handled, so that each is handled only once."""
         for k, table in enumerate(self._tables):
             seen = done.setdefault(k, set())
-            fresh = set(map(table.mask.__and__, frontier)) - seen
+            fresh = self._cached_keys(table, frontier) - seen
             seen |= fresh
             for key in fresh:
-                for move in self._moves(table, key):
+                for move in table.moves[key]:
                     yield table, key, move
 
 

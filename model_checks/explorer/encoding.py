@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable
-from dataclasses import is_dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from fractions import Fraction
@@ -61,10 +60,13 @@ def canonical_bytes(value: Any) -> bytes:
         return b"{%b}" % b"".join(sorted(map(canonical_bytes, value)))
     if isinstance(value, enum.Enum):
         member = value.value if isinstance(value, enum.Flag) and not value.name else value.name
-        return b"e%b.%b;" % (kind.__qualname__.encode(), str(member).encode())
+        return b"e%b.%b;%b;" % (kind.__qualname__.encode(), str(member).encode(), kind.__module__.encode())
     if isinstance(value, bytes):
         return b"b%d:%b" % (len(value), value)
-    return b"d%b:%b)" % (kind.__qualname__.encode(), b"".join(map(canonical_bytes, _parts(value))))
+
+    # The name of a module differs between a checkout and the wheel. It comes last, so that it decides no order.
+    inner = b"".join(map(canonical_bytes, _parts(value)))
+    return b"d%b:%b)%b;" % (kind.__qualname__.encode(), inner, kind.__module__.encode())
 
 
 def _parts(value: Any) -> list[Any]:
@@ -74,7 +76,7 @@ def _parts(value: Any) -> list[Any]:
         return [EXACT_FORMS[kind](value)]
 
     fields = fields_of(value)
-    if fields is not None and (is_dataclass(value) or kind.__eq__ is not object.__eq__):
+    if fields is not None and kind.__eq__ is not object.__eq__:
         private = getattr(value, "__pydantic_private__", None) or {}
         extra = getattr(value, "__pydantic_extra__", None) or {}
         return [*fields.values(), *sorted(private.items()), *sorted(extra.items())]

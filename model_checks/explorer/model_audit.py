@@ -19,9 +19,10 @@ from typing import Any, NamedTuple, TypeVar
 
 from linearizability.named_tuples import exact
 from model_checks.counterexamples.notation import action_name, action_text
+from model_checks.counterexamples.snapshot import TOO_LARGE, snapshot
 from model_checks.explorer.audit.discarded_results import discarded_result
 from model_checks.explorer.audit.loop_variables import late_binding
-from model_checks.explorer.audit.mistake import TOO_LARGE, Mistake, snapshot
+from model_checks.explorer.audit.mistake import Mistake
 from model_checks.explorer.audit.probe import MODEL_ERRORS, Answers, Probe, Step
 from model_checks.explorer.limits import never_interrupted
 from model_checks.explorer.named_tuples import confusable_classes, watching
@@ -66,6 +67,7 @@ class Audit:
         self.probe = probe
         self.classes = confusable_classes(probe.specification, probe.constants)
         self.examined: dict[Any, Examined] = {}  # the first of all equal states
+        self.gap = ""  # what a valid verdict must say that it does not cover
         self._is_over = is_over
         self._found: dict[str, Mistake | str] = {}
         self._queue: deque[Any] = deque()

@@ -10,6 +10,8 @@ concerns only the user's classes, and of these only the ones that have as many f
 
 from __future__ import annotations
 
+import inspect
+import re
 import sys
 import threading
 from collections import Counter, defaultdict
@@ -18,7 +20,7 @@ from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from pathlib import Path
 from types import FunctionType, ModuleType
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from linearizability.named_tuples import class_identity
 
@@ -28,6 +30,8 @@ OUR_FOLDERS = [Path(__file__).parents[2] / name for name in ("spec", "impl", "mo
 """Only in a checkout are these top-level packages. Beside an installation, a user's modules may have those names."""
 
 STANDARD_LIBRARY = Path(threading.__file__).parent
+
+IMPORT = re.compile(r"\bfrom +([\w.]+) +import\b|\bimport +([\w., ]+)")
 
 T = TypeVar("T")
 
@@ -66,10 +70,10 @@ def confusable_classes(specification: Any, constants: Any) -> set[type]:
     """
     home = specification if isinstance(specification, ModuleType) else sys.modules.get(type(specification).__module__)
     members = [*getattr(home, "__dict__", {}).values(), *getattr(specification, "__dict__", {}).values()]
-    imported = _packages_behind([*members, constants])
+    imported = _packages_behind(home, [*members, constants])
 
     def may_be_used(kind: type) -> bool:
-        package = _package_of(kind)
+        package = kind.__module__.partition(".")[0]
         if kind.__module__ == getattr(home, "__name__", None):
             return True
         return _is_foreign(package) and (package in imported or not _is_installed(package))
@@ -83,42 +87,58 @@ def _of_equal_size(classes: Collection[Any]) -> set[Any]:
     return {kind for kind in classes if counts[len(kind._fields)] > 1}
 
 
-def _packages_behind(members: Iterable[Any]) -> set[str]:
-    """Return the packages from which these values come, and all that those import in turn."""
+def _packages_behind(home: Any, members: Iterable[Any]) -> set[str]:
+    """Return the packages that a module imports or that these values come from, and all that those import in turn."""
     modules = defaultdict(list)
     for name, module in sys.modules.copy().items():
         modules[name.partition(".")[0]].append(module)
 
     found: set[str] = set()
-    pending = list(members)
+    pending = {*_imports_of(home), *map(_package_of, members)}
     while pending:
-        packages = set(_mentioned_packages(pending.pop())) - found
-        for package in filter(_is_foreign, packages & modules.keys()):
+        package = pending.pop()
+        if package in modules and package not in found and _is_foreign(package):
             found.add(package)
-            pending += [member for module in modules[package] for member in getattr(module, "__dict__", {}).values()]
+            pending.update(*map(_imports_of, modules[package]))
     return found
 
 
-def _mentioned_packages(member: Any) -> Iterator[str]:
-    """Yield the package of a value. The names in the code of a function or a class include their own imports."""
-    yield _package_of(member)
-    for function in vars(member).values() if issubclass(type(member), type) else [member]:
-        if type(function) is FunctionType:
-            yield from (name.partition(".")[0] for name in function.__code__.co_names)
+def _imports_of(module: Any) -> set[str]:
+    """Only its source shows the imports within functions, and where a table of classes comes from."""
+    file = _globals_of(module).get("__file__")
+    return _imports_in(file) if isinstance(file, str) and file.endswith(".py") else set()
+
+
+def _imports_in(file: str) -> set[str]:
+    try:
+        source = Path(file).read_text("utf-8-sig", "replace")
+    except OSError:
+        return set()
+    lists = (source_package or names for source_package, names in IMPORT.findall(source))
+    return {re.split(r"[. ]", name.strip())[0] for names in lists for name in names.split(",")}
+
+
+def _globals_of(module: Any) -> dict[str, Any]:
+    """Any ordinary access would load a module that was imported lazily."""
+    try:
+        return cast("dict[str, Any]", object.__getattribute__(module, "__dict__"))
+    except AttributeError:
+        return {}
 
 
 def _package_of(value: Any) -> str:
-    """It asks only classes, functions and modules. Any attribute of another object, such as a proxy, may raise."""
+    """It runs no code of the value. Any attribute of a proxy may raise."""
     kind = type(value)
     if issubclass(kind, ModuleType):
-        return str(vars(value).get("__name__")).partition(".")[0]
-    owner = value if issubclass(kind, type | FunctionType) else kind
-    return str(getattr(owner, "__module__", "")).partition(".")[0]
+        name = _globals_of(value).get("__name__")
+    else:
+        name = value.__module__ if kind is FunctionType else inspect.getattr_static(value, "__module__", "")
+    return str(name).partition(".")[0]
 
 
 def _location(package: str) -> Path | None:
-    module = sys.modules.get(package)
-    file = getattr(module, "__file__", None) or next(iter(getattr(module, "__path__", ())), None)
+    names = _globals_of(sys.modules.get(package))
+    file = names.get("__file__") or next(iter(names.get("__path__") or ()), None)
     return Path(file) if file else None
 
 

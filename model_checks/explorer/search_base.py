@@ -10,6 +10,7 @@ from itertools import islice
 from typing import Any, NamedTuple
 
 from linearizability.named_tuples import exact
+from model_checks.explorer.encoding import has_encoding
 from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback
 from model_checks.explorer.path_reconstruction import smallest
 from model_checks.explorer.property_checker import NO_PROPERTY, Finding, PropertyChecker
@@ -90,8 +91,14 @@ class BaseSearch(ABC):
 
     def record_deadlock(self, keys: list[Key]) -> None:
         """Keep the path to one of these deadlocks, unless there is one already."""
-        if keys and self.deadlock is None:
-            self.deadlock = self.path_to(Finding(NO_PROPERTY, smallest(self.system, keys)))
+        if not keys or self.deadlock is not None:
+            return
+        key = smallest(self.system, keys)
+        try:
+            self.deadlock = self.path_to(Finding(NO_PROPERTY, key))
+        except AssertionError:
+            if has_encoding(self.system.decode(key)):  # other states may never be equal, and can still be counted
+                raise
 
     def _check(self, keys: list[Key], *, are_new: bool = True) -> bool:
         """Check these states and the steps from them. Return True if a property is violated."""

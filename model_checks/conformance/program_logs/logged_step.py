@@ -7,7 +7,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from model_checks.conformance.program_logs.values import converted, matches_fields, resolve
-from model_checks.counterexamples.notation import action_parameters, defaults_of, fields_of, with_parameters
+from model_checks.counterexamples.notation import (
+    action_parameters,
+    defaults_of,
+    fields_of,
+    standard_fields_of,
+    with_parameters,
+)
 
 
 class LoggedStep(NamedTuple):
@@ -23,6 +29,9 @@ class LoggedStep(NamedTuple):
 
     def denotes(self, action: Any) -> bool:
         """Return whether the arguments are those of an action, whatever its name."""
+        has_arguments = self.positional or self.named or self.arguments_among_others(action)
+        if not has_arguments and standard_fields_of(action) is None and fields_of(action):
+            return True  # before 0.9, a log could give no arguments for such a record
         return any(matches_fields(given, parameters) for given, parameters in self.bindings(action))
 
     def bindings(self, action: Any) -> Iterator[tuple[dict[str, Any], Mapping[str, Any]]]:

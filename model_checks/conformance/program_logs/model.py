@@ -6,7 +6,6 @@ import ast
 import difflib
 import inspect
 from collections.abc import Collection, Iterable, Iterator
-from enum import Enum
 from pathlib import Path
 from typing import Any
 
@@ -92,9 +91,6 @@ class LogModel:
     def learn(self, actions: Iterable[Any]) -> None:
         """Note that the model has these actions."""
         for action in actions:
-            field = getattr(action, "name", "")
-            if isinstance(field, Enum) and not isinstance(field, str):
-                raise ExplorerError(f"the name of an action is {field}; it must be a string or a member of a StrEnum")
             name = action_name(action)
             self.names.add(name)
             self.examples[name] = action

@@ -12,7 +12,7 @@ from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.parts import Parts
 from model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates
 from model_checks.counterexamples.notation import action_text
-from model_checks.explorer.audit.mistake import snapshot
+from model_checks.counterexamples.snapshot import snapshot
 from model_checks.explorer.audit.probe import MODEL_ERRORS
 
 MAX_REMEMBERED_ENDS = 100_000

@@ -6,12 +6,12 @@ JSON has no sets, enums or records, so the model's value decides how a logged on
 from __future__ import annotations
 
 from base64 import b64encode
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
 from enum import Enum, Flag
 from math import isfinite
 from typing import Any
 
-from model_checks.counterexamples.notation import fields_of, text_of
+from model_checks.counterexamples.notation import fields_of, object_fields, text_of
 
 ANY = "_"
 """Stands for a value that the program does not know."""
@@ -46,8 +46,12 @@ def matches(logged: Any, value: Any) -> bool:
         return logged in (value, b64encode(value).decode())
     if (fields := fields_of(value)) is not None:
         return _matches_record(logged, value, fields)
-    if isinstance(value, tuple | frozenset | Mapping):
+    if isinstance(value, str):
+        return bool(logged == value)
+    if isinstance(value, Sequence | Set | Mapping):
         return _matches_collection(logged, value)
+    if isinstance(logged, dict) and (fields := object_fields(value)):
+        return matches_fields(logged, fields)
     return bool(logged == value) or logged == as_logged(value)
 
 
@@ -62,11 +66,14 @@ def as_logged(value: Any) -> Any:
     if isinstance(value, bytes):
         return b64encode(value).decode()
 
-    if (fields := fields_of(value)) is not None:
+    fields = fields_of(value)
+    if fields is not None or (fields := object_fields(value)):
         return {name: as_logged(inner) for name, inner in fields.items()}
-    if isinstance(value, tuple):
+    if isinstance(value, Sequence):
         return list(map(as_logged, value))
-    if isinstance(value, frozenset | Mapping):
+    if isinstance(value, Mapping) and all(type(key) is str for key in value):
+        return {key: as_logged(value[key]) for key in sorted(value)}
+    if isinstance(value, Set | Mapping):
         return list(map(as_logged, sorted(value.items() if isinstance(value, Mapping) else value, key=text_of)))
     kind: Any = type(value)
     return text_of(value) if kind.__str__ is object.__str__ else str(value)
@@ -109,7 +116,7 @@ def _matches_collection(logged: Any, value: Collection[Any]) -> bool:
             return _matches_in_any_order(list(logged.items()), elements)
         members = _set_members(logged)
         return members is not None and _matches_in_any_order(members, elements)
-    if isinstance(value, tuple):
+    if isinstance(value, Sequence):
         return _matches_in_order(logged, elements)
     return isinstance(logged, list | tuple | frozenset) and _matches_in_any_order(list(logged), elements)
 

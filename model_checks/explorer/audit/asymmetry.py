@@ -12,7 +12,8 @@ from random import Random
 from typing import Any
 
 from model_checks.counterexamples.notation import action_text
-from model_checks.explorer.audit.mistake import Mistake, snapshot
+from model_checks.counterexamples.snapshot import snapshot
+from model_checks.explorer.audit.mistake import Mistake
 from model_checks.explorer.audit.probe import Answers, Probe
 from model_checks.explorer.direct_system import DirectSystem
 from model_checks.explorer.state_orbits import StateOrbits

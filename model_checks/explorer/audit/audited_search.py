@@ -12,17 +12,19 @@ from itertools import filterfalse, islice
 from typing import Any
 
 from model_checks.counterexamples.notation import action_text
+from model_checks.counterexamples.snapshot import snapshot
 from model_checks.explorer.audit.asymmetry import ADVICE, SymmetryCheck
 from model_checks.explorer.audit.exception_path import with_path
-from model_checks.explorer.audit.mistake import Mistake, snapshot
+from model_checks.explorer.audit.mistake import Mistake
 from model_checks.explorer.audit.probe import MODEL_ERRORS, Probe
 from model_checks.explorer.audit.sampler import ASYMMETRY, IMAGES_PER_ORBIT, Sampler
 from model_checks.explorer.audit.wrong_groups import (
+    ONLY_SAMPLED,
     WRONG_GROUPS,
     GroupSampler,
     lost_initial_state,
     unused_groups,
-    wrong_steps,
+    wrong_steps_in,
 )
 from model_checks.explorer.bounded_memory import require_fingerprints
 from model_checks.explorer.breadth_first import BreadthFirst
@@ -125,15 +127,18 @@ class AuditedSearch:
     def _examine_groups(self, search: BaseSearch) -> None:
         self.audit.note("unused groups", unused_groups(self._specification))
         system = search.system
-        if not isinstance(system, GroupedSystem):
+        if not isinstance(system, GroupedSystem) or not isinstance(search.observer, GroupSampler):
             return
         with suppress(*MODEL_ERRORS):
+            is_complete = search.violated is None and search.stopped is None
+            if is_complete and not search.observer.compare_all(search.distinct):
+                self.audit.gap = ONLY_SAMPLED
             self.audit.note(WRONG_GROUPS, lost_initial_state(system))
             for sample in search.observer.samples.values():
-                self.audit.note(WRONG_GROUPS, wrong_steps(system, system.encode(sample.state)))
+                self.audit.note(WRONG_GROUPS, wrong_steps_in(system, sample.state))
 
             path = search.path or search.deadlock
-            on_path = [wrong_steps(system, system.encode(state)) for state in path.states] if path else []
+            on_path = [wrong_steps_in(system, state) for state in path.states] if path else []
             if mistake := next(filter(None, on_path), None):
                 self.audit.note(WRONG_GROUPS, mistake)
                 if path and path.loop is not None:  # a missing step may be what makes the loop fair

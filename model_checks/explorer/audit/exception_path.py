@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from model_checks.counterexamples.notation import action_text
-from model_checks.explorer.audit.mistake import snapshot
+from model_checks.counterexamples.snapshot import snapshot
 from model_checks.explorer.audit.probe import MODEL_ERRORS, Failure, Probe
 from model_checks.explorer.direct_system import DirectSystem, ExactSystem
 from model_checks.explorer.result import Path

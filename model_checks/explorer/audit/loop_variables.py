@@ -17,7 +17,8 @@ from io import IOBase
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
-from model_checks.explorer.audit.mistake import Mistake, snapshot
+from model_checks.counterexamples.snapshot import snapshot
+from model_checks.explorer.audit.mistake import Mistake
 from spec.language import Property
 
 MAX_WRAPPERS = 4

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from linearizability.named_tuples import exact
 from model_checks.counterexamples.notation import action_text
-from model_checks.explorer.audit.mistake import snapshot
+from model_checks.counterexamples.snapshot import snapshot
 from model_checks.explorer.property_checker import holds, step_holds
 from spec.language import (
     Always,

@@ -12,8 +12,8 @@ from collections.abc import Collection, Iterable
 from functools import lru_cache
 
 from model_checks.counterexamples.notation import action_name
+from model_checks.counterexamples.snapshot import snapshot
 from model_checks.explorer.audit.asymmetry import SymmetryCheck
-from model_checks.explorer.audit.mistake import snapshot
 from model_checks.explorer.audit.probe import MODEL_ERRORS
 from model_checks.explorer.direct_system import DirectSystem, ExactSystem
 from model_checks.explorer.model_audit import Audit

@@ -1,9 +1,9 @@
 """Compares the steps of a model's ``groups``, which a search takes, with those of ``actions`` and ``step``.
 
-Comparing every state would cost more than the groups save. But a group's steps depend only on the values of its parts,
-so a wrong one shows in any state with those values. The sample therefore has the first states, and then each state
-in which the parts of some group have new values. A group that lacks a part which its actions use may be right in that
-state, and wrong in others. For those, the sample also has a fixed share of all states.
+A small model is compared in every state. For a large one, that would cost more than the groups save. But a group's
+steps depend only on the values of its parts, so a wrong one shows in any state with those values. The sample therefore
+has each state in which the parts of some group have new values. A group that lacks a part which its actions use may be
+right in that state, and wrong in others. For those, the sample also has a fixed share of all states.
 """
 
 from __future__ import annotations
@@ -13,14 +13,15 @@ from itertools import islice
 from typing import Any
 
 from model_checks.counterexamples.notation import action_text
-from model_checks.explorer.audit.mistake import Mistake, snapshot
+from model_checks.counterexamples.snapshot import snapshot
+from model_checks.explorer.audit.mistake import Mistake
 from model_checks.explorer.audit.probe import MODEL_ERRORS
 from model_checks.explorer.compiled_steps import GroupedSystem
 from model_checks.explorer.search_base import Observer, Sample
-from model_checks.explorer.specification import Grouped
-from model_checks.explorer.transition_system import DeadlineCheck, all_initial_states, no_deadline
+from model_checks.explorer.specification import Grouped, State
+from model_checks.explorer.transition_system import DeadlineCheck, Successor, all_initial_states, no_deadline
 
-FIRST_STATES = 2000
+SMALL_MODEL_STATES = 20_000
 STATES_PER_SAMPLE = 256
 
 MAX_STEPS = 100_000
@@ -29,6 +30,8 @@ STATES_PER_FURTHER_STEP = 16
 
 WRONG_GROUPS = "groups"
 ADVICE = "correct the groups, or search with --direct"
+
+ONLY_SAMPLED = "the groups were compared with `actions` and `step` only in a sample of the states"
 
 FUNCTIONS = [name for name in vars(Grouped) if not name.startswith("_")]
 
@@ -54,12 +57,21 @@ def lost_initial_state(system: GroupedSystem) -> Mistake | None:
     return None
 
 
-def wrong_steps(system: GroupedSystem, key: int) -> Mistake | None:
+def wrong_steps_in(system: GroupedSystem, state: State) -> Mistake | None:
     """Return a mistake if the groups and the plain functions differ in this state."""
+    key = system.encode(state)
+    return _wrong_steps(system, key, system.steps(key))
+
+
+def _wrong_steps(system: GroupedSystem, key: int, steps: Iterable[Successor]) -> Mistake | None:
     state = system.decode(key)
-    grouped = {
-        (action, system.decode(after) if after is not None else BEYOND) for action, after, _ in system.steps(key)
-    }
+    grouped = set()
+    for action, after, _ in steps:
+        if after is None:
+            grouped.add((action, BEYOND))
+        else:
+            grouped.add((action, state if after == key else system.decode(after)))
+
     try:
         plain = _plain_steps(system.specification, system.constants, state)
     except MODEL_ERRORS as error:
@@ -91,6 +103,7 @@ class GroupSampler(Observer):
     def __init__(self, system: GroupedSystem) -> None:
         super().__init__()
         self._system = system
+        self._first: list[int] = []  # all states of a small model
         self._with_new_parts: list[int] = []
         system.on_miss = self._with_new_parts.append
         self._level = 0
@@ -98,22 +111,31 @@ class GroupSampler(Observer):
         self._steps = 0
 
     def expanded(self, keys: Collection[int], names: Iterable[str], check: DeadlineCheck = no_deadline) -> None:
-        first = islice(keys, max(FIRST_STATES - self._states, 0))
+        self._first += islice(keys, SMALL_MODEL_STATES - len(self._first))
         regular = islice(keys, -self._states % STATES_PER_SAMPLE, None, STATES_PER_SAMPLE)
-        chosen = dict.fromkeys([*first, *self._with_new_parts, *regular])
+        chosen = dict.fromkeys([*self._with_new_parts, *regular])
         self._with_new_parts.clear()
         self._states += len(keys)
         self._level += 1
-        if not self.samples:
-            self._compare(chosen, check)
 
-    def _compare(self, keys: Iterable[int], check: DeadlineCheck) -> None:
-        system = self._system
-        for key in keys:
+        for key in () if self.samples else chosen:
             check()
             if self._steps > MAX_STEPS + self._states // STATES_PER_FURTHER_STEP:
                 return
-            self._steps += len(system.steps(key)) + 1
-            if wrong_steps(system, key):
-                state = system.decode(key)
-                self.add(WRONG_GROUPS, Sample(self._level, snapshot(state), state))
+            self._compare(key)
+
+    def compare_all(self, distinct: int) -> bool:
+        """After a search of that many states, compare each of them if they are few. Return whether they are."""
+        if distinct > len(self._first):
+            return False
+        for key in self._first:
+            if not self.samples:
+                self._compare(key)
+        return True
+
+    def _compare(self, key: int) -> None:
+        steps = self._system.steps(key)
+        self._steps += len(steps) + 1
+        if _wrong_steps(self._system, key, steps):
+            state = self._system.decode(key)
+            self.add(WRONG_GROUPS, Sample(self._level, snapshot(state), state))

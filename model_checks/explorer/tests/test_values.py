@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 from collections import namedtuple
+from dataclasses import make_dataclass
 from datetime import timedelta
 from decimal import Decimal
 from enum import Enum, Flag
@@ -29,7 +30,7 @@ from model_checks.explorer.transition_system import ExplorerError
 from spec.language import Eventually
 
 CLASSES = """
-import attrs, enum, msgspec, pydantic
+import attrs, collections, enum, msgspec, pydantic
 from datetime import timedelta
 from decimal import Decimal
 
@@ -40,11 +41,20 @@ NAMES = frozenset("abcdef")
 class Attrs: count: int; names: frozenset = NAMES
 class Model(pydantic.BaseModel, frozen=True): count: int; names: frozenset = NAMES
 class Struct(msgspec.Struct, frozen=True): count: int
+class Table(collections.UserDict):
+    def __hash__(self): return 0
+class Members(collections.abc.Set):
+    def __init__(self, members): self.members = members
+    def __contains__(self, member): return member in self.members
+    def __iter__(self): return iter(self.members)
+    def __len__(self): return len(self.members)
+    def __hash__(self): return 0
+class Named(NamedTuple): name: Kind
 class Plain:
     def __init__(self, count): self.count = count
 class Own:
     def __init__(self, count): self._count = count
-    def __eq__(self, other): return isinstance(other, Own) and self._count == other._count
+    def __eq__(self, other): return self._count == other._count
     def __hash__(self): return 0
 """
 
@@ -55,7 +65,9 @@ VALUES = {
     "Decimal(n) / 4": "Decimal('0.25') -> Decimal('0.5')",
     "timedelta(n)": "timedelta(days=2)",
     "Rights(n)": "Rights(0) -> Rights.READ",
-    "Own(n)": "Own(_count=1) -> Own(_count=2)",
+    "Own(n)": "[2]._count: 1 -> 2",
+    "Table(count=n)": "[2].count: 1 -> 2",
+    "Members({n, 9})": "[2]: + 2",
 }
 
 
@@ -81,7 +93,10 @@ def command(tmp_path, monkeypatch):
     return command
 
 
-@pytest.mark.parametrize(("value", "change"), [*VALUES.items(), ("Plain(n)", "Plain(count=1) -> Plain(count=2)")])
+@pytest.mark.parametrize(
+    ("value", "change"),
+    [*VALUES.items(), ("Plain(n)", "Plain(count=1) -> Plain(count=2)"), ("n, lambda: n", "<lambda>")],
+)
 def test_violation_is_shown_and_replayed(command, value, change):
     for line in ("check model.py --jobs 1 --save path.json --html page.html", "replay path.json --model model.py"):
         done = command(line, holding(value))
@@ -118,6 +133,8 @@ def test_fingerprints_tell_apart_all_that_equality_does():
         Decimal(f"1.{'0' * 40}1"),
         timedelta(1),
     ]
+    values += [make_dataclass("Message", [])() for _ in range(2)]
+    values[-1].__class__.__module__ = "other"
     assert len(set(map(canonical_bytes, values))) == len(values)
     assert canonical_bytes(Decimal("1.0")) == canonical_bytes(Decimal("1.00"))
 
@@ -134,25 +151,27 @@ def test_memory_limit_refuses_an_inexact_fingerprint_before_the_search():
 # --- named tuples ---
 
 
-@pytest.mark.parametrize("uses", ["from rules import step", "def step():\n import rules"])
+@pytest.mark.parametrize("uses", ["from rules import step", "from rules import KINDS", "def step(): import sys, rules"])
 def test_classes_of_an_installed_package_are_watched_if_the_model_leads_to_them(tmp_path, monkeypatch, uses):
     folder = tmp_path / "site-packages"
     folder.mkdir()
     pair = "from collections import namedtuple\nOne = namedtuple('One', 'a')\nOther = namedtuple('Other', 'a')"
-    sources = {
-        "payments": pair,
-        "unrelated": pair,
-        "rules": "from payments import One\ndef step(): pass",
-        "model": uses,
-    }
+    rules = "from payments import One\nKINDS = [One]\nstep = repr"
     modules = {}
-    for name, source in sources.items():
+    for name, source in {"payments": pair, "unrelated": pair, "rules": rules, "model": uses}.items():
+        (folder / f"{name}.py").write_text(source)
         module = modules[name] = type(sys)(name)
         module.__file__ = str(folder / f"{name}.py")
         monkeypatch.setitem(sys.modules, name, module)
         exec(source, vars(module))
 
-    watched = confusable_classes(modules["model"], None)
+    class Lazy(type(sys)):
+        def __getattribute__(self, name):
+            raise ImportError
+
+    with monkeypatch.context() as patch:
+        patch.setitem(sys.modules, "rules.optional", Lazy("rules.optional"))
+        watched = confusable_classes(modules["model"], None)
     assert {modules["payments"].One, modules["payments"].Other} <= watched
     assert modules["unrelated"].One not in watched
 
@@ -226,6 +245,21 @@ def test_path_of_an_earlier_release_finds_an_action_that_an_enum_names(action, t
     assert path_file._find_enabled(model, [0], [], text, 1) is action
 
 
+def test_path_and_log_of_an_earlier_release_keep_working(command, tmp_path, monkeypatch):
+    model = (
+        f"{CLASSES}CONSTANTS = Rights(0), Attrs(1)\ndef actions(c, s): return [Attrs(1)]\ndef good(s): return s[0] < 1"
+    )
+    with monkeypatch.context() as patch:
+        patch.setattr(path_file, "action_text", lambda action: "Attrs")
+        patch.setattr(path_file._encode_constants, "__defaults__", (path_file._former_text,))
+        command("check model.py --save path.json", model)
+    assert "Rights.None" in (tmp_path / "path.json").read_text()
+    assert command("replay path.json --model model.py").exit_code == 1
+
+    (tmp_path / "log.jsonl").write_text('{"action": "Attrs"}')
+    assert command("trace log.jsonl --model model.py", f"{model} + 1").exit_code == 0
+
+
 @pytest.mark.parametrize("name", ["Crash", "('Crash', 1)"])
 def test_weight_applies_under_the_name_and_the_former_one(name):
     assert [each.name for each in check(CRASHES).actions] == ["Crash", "Write"]
@@ -275,6 +309,11 @@ def test_loop_of_a_step_that_changes_nothing_is_not_fair_to_its_class():
     assert status.outcome == "open"
 
 
+def test_false_of_another_language_is_not_taken_for_true(command):
+    assert "write False" in command("check model.py --constants false", "CONSTANTS = True").output
+    assert command("check model.py --constants False").exit_code == 0
+
+
 # --- saved runs ---
 
 
@@ -286,7 +325,9 @@ def test_saved_runs_follow_their_model_and_no_other(command, value):
     assert command("trace runs --model model.py", model + "def step(c, s, a): return s[0] + 1, value(0)").exit_code == 1
 
 
-@pytest.mark.parametrize("action", ["'Tick(1)'", "3", "(Kind.TICK, 1)", "Kind.TICK", "Yes(1)", "Attrs(1)", "(1, 2)"])
+@pytest.mark.parametrize(
+    "action", ["'Tick(1)'", "3", "(Kind.TICK, 1)", "Kind.TICK", "Yes(1)", "Named(Kind.TICK)", "Attrs(1)", "(1, 2)"]
+)
 def test_saved_runs_have_any_kind_of_action(command, action):
     command("check model.py --simulate 1 --save-runs runs", f"{CLASSES}def actions(c, s): return [{action}][s[0] :]")
     done = command("trace runs --model model.py")

@@ -24,7 +24,7 @@ MISSING_LAST_STEP = "def enabled(i, count): return count < 12 + i"
 
 @pytest.fixture(autouse=True)
 def small_sample(monkeypatch):
-    monkeypatch.setattr(wrong_groups, "FIRST_STATES", 3)
+    monkeypatch.setattr(wrong_groups, "SMALL_MODEL_STATES", 3)
 
 
 @pytest.mark.parametrize("options", SEARCHES)
@@ -54,10 +54,37 @@ def test_right_groups_are_valid(options):
         assert (result.verdict, result.compilation, result.warnings) == ("valid", "grouped", ())
 
 
+@pytest.mark.parametrize("options", SEARCHES)
+def test_only_reachable_states_are_compared(options):
+    model = """
+class State(NamedTuple): servers: tuple
+def initial(c): yield State((0, 0))
+def actions(c, s): return [("Add", i) for i, n in enumerate(s.servers) if n == 0] + ["Both"] * (s.servers == (1, 1))
+def step(c, s, a): return State((2, 2) if a == "Both" else tuple(n + (i == a[1]) for i, n in enumerate(s.servers)))
+def properties(c): yield EachServerStep("grows", "", lambda c, i, before, action, after: after >= before)
+def within(c, s): assert s.servers.count(2) != 1
+def split(c, s): return s.servers
+def join(c, parts): return State(parts)
+def groups(c): return [Group("0", (0,)), Group("1", (1,)), Group("both", (0, 1))]
+def group_steps(c, g, parts): return {(1, 1): [("Both", (2, 2))], (0,): [(("Add", g.parts[0]), (1,))]}.get(parts, [])
+def part_within(c, position, part): return None
+"""
+    assert check(model, **options).verdict == "valid"
+
+
 @pytest.mark.long
 @single_threaded
 def test_wrong_groups_are_found_by_any_worker():
     assert "groups differ" in check(COUNTERS + MISSING_LAST_STEP, workers=2, fork_threshold=1).reason
+
+
+@pytest.mark.parametrize("options", SEARCHES)
+def test_small_model_is_compared_in_every_state_and_a_large_one_says_that_it_is_not(monkeypatch, options):
+    model = f"{COUNTERS}grouped = actions\ndef actions(c, s): return grouped(c, s) + [('Rare', 0)] * (s == (7, 5))"
+    assert "only in a sample" in check(model, **options).reason
+    monkeypatch.setattr(wrong_groups, "SMALL_MODEL_STATES", 13 * 13)
+    assert "Rare(0)" in check(model, **options).evidence[1]
+    assert "sample" not in check(COUNTERS, **options).reason
 
 
 def test_group_that_lacks_a_part_is_found_in_the_regular_sample(monkeypatch):
@@ -88,6 +115,7 @@ def test_incomplete_groups_get_a_warning():
     ("mistake", "error"),
     [
         ("def groups(c): return [Group('all', (0, 2))]", "distinct positions from 0 to 1"),
+        ("def groups(c): return [Group('one', 0)]", "a tuple of distinct positions"),
         ("def group_steps(c, group, parts): return [('Add', 1)]", "a tuple with the 1 parts"),
     ],
 )
