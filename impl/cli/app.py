@@ -166,7 +166,8 @@ NEEDS_POSIX = (
 
 LISTED = {
     "linearizability.cli:register": {
-        "check": "Check a recorded history for linearizability, an isolation level or eventual consistency.",
+        "check": "Check a recorded history for linearizability, sequential consistency, an isolation level or eventual "
+        "consistency.",
     },
     "telegraft.harness.cli:register": {
         "demo": "Run a chat workload on a local cluster under random faults, and check its history.",

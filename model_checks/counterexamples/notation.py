@@ -143,8 +143,10 @@ def _object_text(value: Any) -> str:
     if isinstance(value, Enum):
         return member_text(value)
 
-    if isinstance(value, Hashable) and isinstance(value, Set | Mapping):
-        return snapshot(value)
+    if isinstance(value, Hashable) and isinstance(value, Mapping):
+        return f"{{{', '.join(sorted(f'{text_of(key)}: {text_of(value[key])}' for key in value))}}}"
+    if isinstance(value, Hashable) and isinstance(value, Set):
+        return text_of(frozenset(value))
     if isinstance(value, Hashable) and isinstance(value, Sequence):
         return f"[{', '.join(map(text_of, value))}]"
     if not ADDRESS.search(text := repr(value)):

@@ -104,7 +104,9 @@ class DirectSystem:
             check_deadline()
             name = None
             for action in actions(constants, key):
-                name = action_name(action)
+                name = getattr(action, "name", action)  # most need no call, which would add 5% to a search
+                if type(name) is not str:
+                    name = action_name(action)
                 after = step(constants, key, action)
                 bound = within(constants, after)
                 if bound is None:

@@ -15,6 +15,7 @@ from spec.language import (
     EachServerStep,
     EachStep,
     Eventually,
+    EventuallyAlways,
     Sometimes,
     SometimesStep,
     Terminal,
@@ -26,6 +27,7 @@ UNMET_GOALS = (
     Sometimes("goal", "", lambda *arguments: False),
     SometimesStep("step goal", "", lambda *arguments: False),
     Eventually("liveness", "", lambda *arguments: True, lambda *arguments: False),
+    EventuallyAlways("convergence", "", lambda *arguments: False),
 )
 """No log can violate these, because it may end anywhere."""
 
