@@ -11,6 +11,7 @@ concerns only the user's classes, and of these only the ones that have as many f
 from __future__ import annotations
 
 import inspect
+import os
 import re
 import sys
 import threading
@@ -18,6 +19,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
+from functools import lru_cache
 from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any, TypeVar, cast
@@ -106,15 +108,19 @@ def _packages_behind(home: Any, members: Iterable[Any]) -> set[str]:
 def _imports_of(module: Any) -> set[str]:
     """Only its source shows the imports within functions, and where a table of classes comes from."""
     file = _globals_of(module).get("__file__")
-    return _imports_in(file) if isinstance(file, str) and file.endswith(".py") else set()
-
-
-def _imports_in(file: str) -> set[str]:
+    if not isinstance(file, str) or not file.endswith(".py"):
+        return set()
     try:
-        source = Path(file).read_text("utf-8-sig", "replace")
+        return _imports_in(file, os.stat(file).st_mtime_ns)
     except OSError:
         return set()
-    lists = (source_package or names for source_package, names in IMPORT.findall(source))
+
+
+@lru_cache(maxsize=4096)
+def _imports_in(file: str, modified_ns: int) -> set[str]:
+    lines = Path(file).read_text("utf-8-sig", "replace").splitlines()
+    statements = IMPORT.findall("\n".join(line for line in lines if "import " in line))
+    lists = (source_package or names for source_package, names in statements)
     return {re.split(r"[. ]", name.strip())[0] for names in lists for name in names.split(",")}
 
 
