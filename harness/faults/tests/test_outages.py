@@ -243,6 +243,20 @@ async def test_faults_that_a_file_overlaps_do_not_wait_for_the_workers(autojump_
     assert second_s - first_s < 1
 
 
+async def test_slow_kill_does_not_overlap_the_next_drawn_fault(autojump_clock, monkeypatch):
+    start = Kill.start
+
+    async def slow_start(*arguments):
+        await trio.sleep(5)
+        return await start(*arguments)
+
+    monkeypatch.setattr(Kill, "start", slow_start)
+    application = Application()
+    await application.run([drawn(kill(DB)), drawn(kill(WORKERS, 1))])
+    (first_s, _), (second_s, _) = application.starts
+    assert second_s - first_s > 5
+
+
 async def test_fault_counts_if_one_of_its_workers_had_begun(autojump_clock):
     assert await Application((0, math.inf)).run([kill(WORKERS)]) == ["tested"]
 
