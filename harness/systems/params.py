@@ -266,8 +266,9 @@ def params_for(
     fields |= {"faults": faults, "fault_s": adapter.fault_s, "has_leader": adapter.has_leader, "tiers": tiers}
     if "operation_timeout_s" not in params.model_fields_set:
         fields["operation_timeout_s"] = adapter.operation_timeout_s
-    fields["is_rate_fixed"] = "rate_per_client" in params.model_fields_set
     described = SystemParams(**fields)
+    if described.has_jobs and "rate_per_client" not in params.model_fields_set:
+        described = described.model_copy(update={"is_rate_fixed": False})
     try:
         described.check_targets()
     except ValueError as error:

@@ -240,7 +240,7 @@ def print_lassos() -> None:
 
 @pytest.mark.long
 def test_the_lasso_does_not_depend_on_the_hash_seed() -> None:
-    command = [sys.executable, "-c", f"from {__name__} import print_lassos; print_lassos()"]
+    command = [sys.executable, "-P", "-c", f"from {__name__} import print_lassos; print_lassos()"]
     outputs = {subprocess.check_output(command, env={**os.environ, "PYTHONHASHSEED": seed}) for seed in "123"}
     assert len(outputs) == 1
     assert b"loop=" in outputs.pop()

@@ -107,7 +107,7 @@ def test_violation_is_shown_and_replayed(command, value, change):
 @pytest.mark.long
 def test_saved_path_and_runs_do_not_depend_on_the_hash_seed(tmp_path):
     (tmp_path / "model.py").write_text(BASE + holding("Attrs(n), Model(count=n), Own(n)"))
-    program = [sys.executable, "-c", "from model_checks.cli import model_app; model_app()", "check", "model.py"]
+    program = [sys.executable, "-P", "-m", "impl", "model", "check", "model.py"]
     saved = set()
     for seed in "12":
         options = ["--simulate", "1", "--save", seed, "--save-runs", "runs"]

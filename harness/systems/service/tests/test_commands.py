@@ -6,7 +6,10 @@ import os
 import pytest
 import trio
 
+from harness.chat.params import ChatParams
 from harness.run.adapter_error import AdapterError
+from harness.run.params import DEFAULT_RATE
+from harness.systems.params import params_for
 from harness.systems.service.adapter import adapter_for
 from harness.systems.service.commands import KEPT_BYTES, Call, Invocation, Output
 from harness.systems.service.tests.local_service import Ending, http_response, http_table, local_service
@@ -122,3 +125,12 @@ async def test_missing_program_is_a_mistake(tmp_path):
 async def test_star_selects_a_field_of_each_record(tmp_path, path, body, reply):
     async with local_service(tmp_path, "set", http_table("read", reply=path)) as service:
         await service.expect("read", http_response(200, json.dumps(body)), reply)
+
+
+@pytest.mark.parametrize(
+    ("model", "given", "is_paced"),
+    [("eventual-set", {}, True), ("eventual-set", {"rate_per_client": DEFAULT_RATE}, False), ("set", {}, False)],
+)
+def test_adds_are_paced_only_for_workers_and_without_a_rate(tmp_path, model, given, is_paced):
+    adapter(tmp_path, f'model = "{model}"\nclient = "cat"\n[tier.worker]\ncommand = "true"')
+    assert params_for(ChatParams(seed=1, faults=(), **given), str(tmp_path / "app.toml"), "", []).paces_adds == is_paced
