@@ -20,6 +20,7 @@ import hashlib
 import keyword
 import re
 import sys
+from collections import UserString
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence, Set
 from enum import Enum
 from functools import lru_cache
@@ -138,7 +139,7 @@ def brief_text(value: Any) -> str:
 
 def _object_text(value: Any) -> str:
     """Use ``repr``, unless it would show an address, or an order that depends on the hash seed."""
-    if type(value) in SCALARS or isinstance(value, range):
+    if type(value) in SCALARS or isinstance(value, range | UserString):
         return repr(value)
     if isinstance(value, Enum):
         return member_text(value)

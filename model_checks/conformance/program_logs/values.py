@@ -6,6 +6,7 @@ JSON has no sets, enums or records, so the model's value decides how a logged on
 from __future__ import annotations
 
 from base64 import b64encode
+from collections import UserString
 from collections.abc import Collection, Mapping, Sequence, Set
 from enum import Enum, Flag
 from math import isfinite
@@ -46,7 +47,7 @@ def matches(logged: Any, value: Any) -> bool:
         return logged in (value, b64encode(value).decode())
     if (fields := fields_of(value)) is not None:
         return _matches_record(logged, value, fields)
-    if isinstance(value, str):
+    if isinstance(value, str | UserString):
         return bool(logged == value)
     if isinstance(value, Sequence | Set | Mapping):
         return _matches_collection(logged, value)
@@ -59,7 +60,7 @@ def as_logged(value: Any) -> Any:
     """Return the JSON value that ``matches`` a value of the model, and is the same in every process."""
     if isinstance(value, Enum):
         return value.value if isinstance(value, Flag) else value.name
-    if isinstance(value, float) and not isfinite(value):
+    if isinstance(value, UserString) or (isinstance(value, float) and not isfinite(value)):
         return str(value)
     if value is None or isinstance(value, int | float | str):
         return value

@@ -63,6 +63,7 @@ VALUES = {
     "Model(count=n)": "[2].count: 1 -> 2",
     "Struct(n)": "[2].count: 1 -> 2",
     "Decimal(n) / 4": "Decimal('0.25') -> Decimal('0.5')",
+    "collections.UserString(n)": "'1' -> '2'",
     "timedelta(n)": "timedelta(days=2)",
     "Rights(n)": "Rights(0) -> Rights.READ",
     "Own(n)": "[2]._count: 1 -> 2",
