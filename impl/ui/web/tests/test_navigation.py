@@ -109,6 +109,7 @@ def test_people_are_found_by_username_first_and_then_by_any_part_of_a_name(typed
 def test_the_list_of_mentions_follows_new_and_deleted_messages(event, counts):
     node, mentions = FakeNode(listed(1) | {"read": 1}), []
     node.routes["GET /v1/users/me/mentions"] = lambda _: page_of(mentions)
+    node.routes["GET /v1/chats/5/timeline"] = lambda _: page_of(mentions)
     node.go_to("mentions")
     mentions.append(entry(2, "@ann, tea?"))
     node.chats[0] = listed(2) | {"read": 1} | counts
@@ -117,6 +118,40 @@ def test_the_list_of_mentions_follows_new_and_deleted_messages(event, counts):
     mentions.clear()
     node.receive(entry(3, "", kind="delete", about=2))
     assert "@ann, tea?" not in node.text("all.pane")
+
+
+def mentions_page(timeline):
+    """Return a node that lists the original entries 2 and 3 as mentions, while its page of mentions is shown."""
+    node = FakeNode(listed(3))
+    originals = [entry(3, "@ann, at three", kind="reply", about=1), entry(2, "@ann, tea?")]
+    node.routes["GET /v1/users/me/mentions"] = lambda _: page_of(originals)
+    node.routes["GET /v1/chats/5/timeline"] = timeline
+    node.go_to("mentions")
+    return node
+
+
+def test_mentions_show_the_latest_edit_with_a_mark():
+    items = {2: entry(2, "@ann, tea?"), 3: entry(3, "@ann, at five", kind="reply", about=1) | {"edited": True}}
+    node = mentions_page(lambda query: page_of([items[seq] for seq in sorted(map(int, query["seqs"].split(",")))]))
+    assert re.findall(r"\(edited\)|at three|at five|tea\?", node.text("all.pane")) == ["(edited)", "at five", "tea?"]
+    assert node.requests.count("GET /v1/chats/5/timeline") == node.requests.count("GET /v1/users/me/mentions")
+
+    items[3]["text"] = "at six"
+    node.receive(entry(4, "at six", kind="edit", about=3))
+    assert re.findall(r"at (?:three|five|six)", node.text("all.pageList.list")) == ["at six"]
+
+
+@pytest.mark.parametrize(
+    "timeline", ["not-a-member", "unknown-chat", page_of([entry(seq, "") | {"deleted": True} for seq in (2, 3)])]
+)
+def test_mentions_that_went_after_they_were_listed_are_left_out(timeline):
+    assert mentions_page(lambda _: timeline).text("all.pageList.status").startswith("Messages that contain @ann")
+
+
+def test_mentions_show_a_failure_of_the_timeline_instead_of_outdated_texts():
+    text = mentions_page(lambda _: "out-of-scope").text("all.pane")
+    assert "Try again" in text
+    assert "at three" not in text
 
 
 def test_a_list_that_failed_can_be_loaded_again():
