@@ -4,6 +4,15 @@
 
 Checks every run below the folder without options. Prints a line for each disagreement, and then the counts. The exit
 code is 1 if a run is valid here but was saved as invalid, 2 if there is no run to compare, and else 0.
+
+The known causes of a disagreement with Maelstrom (model-labelled):
+
+    Maelstrom  here     cause
+    unknown    valid    Maelstrom failed to draw its plots, or its checker gave no verdict.
+    valid      invalid  One node's final read lacks acknowledged messages. Maelstrom checks only the last read.
+    valid      invalid  A transaction read a value that nobody wrote.
+    valid      unknown  No poll returned a message, no add changed the counter, or no final read was answered.
+    invalid    unknown  No final read was answered. Maelstrom counts as lost what an earlier, maybe stale, read lacked.
 """
 
 from __future__ import annotations

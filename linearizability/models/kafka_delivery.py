@@ -5,6 +5,8 @@ The polls of a failed operation are rolled back, so they deliver nothing.
 Consumers may lag, so the last messages of a key are due only in a final poll: the last poll of a consumer that was
 assigned every key after all sends were acknowledged. In a history without assignments, the poll itself must begin that
 late.
+
+A message of unknown outcome is due only in a final poll that began after its commit was seen.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """Checks that each client of a ``kafka`` history sends and polls in the order of the logs.
 
 Offsets may have gaps, so a consumer has skipped a message only if a send or another poll shows one in between.
+
+A consumer may jump between operations if it uses ``subscribe``. A ``rebalance-log`` lets it jump on the listed keys, in
+that operation and at the start of their next poll. So does an ``assign`` with ``seek-to-beginning?``, at the start of
+each key's next poll. After an ``info`` operation, the consumer may continue before or after its polls.
 """
 
 from __future__ import annotations

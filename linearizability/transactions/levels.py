@@ -4,6 +4,10 @@ A level has a strength and a form. The form says which order of transactions it 
 dependencies: none, that of each client (strong session), or also real time (strong). At every strength, the
 commits keep that order. From read atomic on, a transaction also sees the earlier ones of its client. From snapshot
 isolation on, it sees all that precede it in that order.
+
+At read uncommitted and read committed, the forms mean what they do in Elle: they forbid G0 and G1c cycles with process
+or real-time edges. Elle has no forms of the two atomic levels. Strong session read atomic is what the literature with
+sessions calls read atomic.
 """
 
 from __future__ import annotations

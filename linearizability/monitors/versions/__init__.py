@@ -11,6 +11,9 @@ The search never uses the two hooks, so they cannot make a history valid. They c
 Both rest on a user's promise. So every step here tests it (``hooks``), and a refutation counts only after an attempt to
 break the promise has failed (``evidence``). The best test is an order that explains the real replies, which is why this
 monitor, unlike the others, works beside a search.
+
+A refutation always names its calls. It also names the ``offending`` one if that is certainly the first impossible
+reply: the search has explained every earlier reply, and the refutation needs no later one.
 """
 
 from __future__ import annotations

@@ -69,6 +69,8 @@ class PartRuns:
 
     A log does not say when a part began or ended. So only the shared lines between its own are binding. It starts
     either before the earlier ones or after them, and it takes those of the later ones that the model allows.
+
+    The log is unknown if the model refuses a binding shared line, or allows a shared line in no part.
     """
 
     def __init__(self, model: LogModel, parts: Parts, count: StepCounter) -> None:

@@ -11,7 +11,8 @@ record that fails does so in every interleaving, and each record is visited once
 If validation stops early, the next record of each node (the *frontier*) is diagnosed. The trace is invalid if one is
 not a specification step, is out of order, or receives a message that was never sent. The verdict is unknown if the
 sender's trace is missing or has ended, if a power loss could explain the frontier (see ``truncation``), or if no leader
-was ever elected.
+was ever elected. It is also unknown if a new incarnation starts with entries that the traces do not explain, or if a
+node that never had a peer starts with a shorter log.
 """
 
 from __future__ import annotations
