@@ -8,6 +8,10 @@ peers of their own cluster, and they pass their pins on. So the pins identify a 
   inherit the pins, so two established nodes of one cluster know a common directory.
 - Any other node is new. It belongs to the first cluster that lists it, unless their initial members differ.
 
+Foreign peers refuse each other, but only one that is provably *superseded* stops serving (``is_superseded_by`` and
+``is_outvoted``). Nodes that were formatted without ``--join`` under new ids, or restored from different backups, prove
+nothing against each other, so each side serves its own data if it has a majority.
+
 In all functions, ``ours`` is this node's ``Hello`` to a peer, and ``theirs`` is that peer's to this node.
 """
 
