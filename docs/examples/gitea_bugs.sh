@@ -2,6 +2,10 @@
 # Repeats a race and a deadlock of Gitea 1.25.5 on PostgreSQL, without the harness and without faults.
 # The control sends the same requests one after the other.
 #
+# The causes are inferred from PostgreSQL's log. Gitea recounts a label's closed issues in a subquery of its UPDATE,
+# which at READ COMMITTED does not see a concurrent close. In the deadlock, two transactions update `label` and
+# `milestone` in opposite orders.
+#
 # Usage: bash gitea_bugs.sh [PORT]
 # It needs gitea, git, curl and PostgreSQL, and a user other than root. Gitea listens at PORT on loopback.
 set -eu

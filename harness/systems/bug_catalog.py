@@ -1,6 +1,13 @@
 """Reads a TOML file that lists known bugs, and installs the versions that it names.
 
 ``docs/examples/published_bugs.toml`` is an example. The harness's runs know nothing of this file.
+
+Each table ``[software.NAME]`` is a ``Software``, and each ``[bugs.NAME]`` a ``Bug``, whose ``control`` is a
+``Control``. A row is not run unless the adapter's ``version`` begins with that of its software.
+
+``anomalies`` are glob patterns for the keys of ``violations`` in ``verdict.json``. A campaign that ends with any other
+violation is a miss. ``processing-stopped`` matches a hang, but not single lost jobs. A finding of crash images is
+matched as ``STATE ANOMALY after LAST_CALL: REASON``. A pattern that begins with "!" must match nothing.
 """
 
 from __future__ import annotations

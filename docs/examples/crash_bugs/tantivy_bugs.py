@@ -1,4 +1,8 @@
-"""tantivy 0.27.0 loses its last commit in a power loss, and cannot repeat a commit that a kill interrupted."""
+"""tantivy 0.27.0 loses its last commit in a power loss, and cannot repeat a commit that a kill interrupted.
+
+The docstring of `commit` says that the documents are persisted, and that indexing can resume there after a crash or a
+hardware failure. After the kill, a leftover `.del` file makes the update fail until `garbage_collect_files` is called.
+"""
 
 from pathlib import Path
 

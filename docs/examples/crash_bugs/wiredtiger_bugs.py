@@ -1,4 +1,7 @@
-"""WiredTiger 3.2.1 acknowledges the commit that fills a log before syncing it. Needs cc and libwiredtiger-dev."""
+"""WiredTiger 3.2.1 acknowledges the commit that fills a log before syncing it. Needs cc and libwiredtiger-dev.
+
+`wiredtiger.h` says that `transaction_sync` syncs the log on every commit.
+"""
 
 import ctypes
 import signal

@@ -1,4 +1,8 @@
-"""Xapian 1.4.22 (Debian's python3-xapian) loses its last commit in a power loss, or becomes corrupt."""
+"""Xapian 1.4.22 (Debian's python3-xapian) loses its last commit in a power loss, or becomes corrupt.
+
+Its administrator's guide says that a database stays valid through a power cut. After a power loss in the second of two
+commits (`commit`), `iamglass` refers to overwritten blocks. Between commits (`power`), only the last one is lost.
+"""
 
 import xapian
 from crash import Crash, main

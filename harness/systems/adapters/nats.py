@@ -7,6 +7,10 @@ any replica responds, which is the default for key-value clients.
 The ``set`` model uses a plain stream with one subject per key. An add is an acknowledged publish. A read publishes a
 marker and consumes the subject up to it, so it is never stale. A power loss can erase the stream itself, so a read
 that finds no stream creates it again, and later reads show what is gone.
+
+By default, JetStream syncs every two minutes, so a power loss on all nodes loses acknowledged messages. In 2.9.10, a
+stream younger than that is lost entirely. If single nodes lose power first, the stream may never elect a leader, and
+the run is *unknown*.
 """
 
 from __future__ import annotations

@@ -2,6 +2,25 @@
 
 Every operation, including a read, goes through the log. All errors of the library count as unknown outcomes, because a
 command that failed with ``LEADER_CHANGED`` may still commit.
+
+Runs have shown three bugs that lose acknowledged writes. For each, a copy with the cause patched keeps the writes.
+
+*A partial snapshot* (0.3.15 and 0.3.17). ``SyncObj.__onMessageReceived`` advances the commit index after a part of a
+snapshot, although nothing has shown that the logs match. One fault is enough:
+
+1. The leader is cut off or paused for more than 3.5 s, so its connections time out. It still appends writes.
+2. The other nodes elect a leader, commit other entries at the same indexes, and compact their logs.
+3. The fault heals, and the new leader sends a snapshot in chunks of 64 KiB. Each chunk carries the commit index.
+4. The old leader adopts that index, applies its own uncommitted entries, and reports success to their clients.
+5. The complete snapshot replaces its state. No node has the acknowledged writes.
+
+*A forgotten term* (0.3.15). The term and the vote are only in memory. After all nodes restart, two of them elect a
+leader in term 1 and commit writes. The third has a log with a higher term, so it wins the next election and
+overwrites them.
+
+*A kill in a compaction* (0.3.15 and 0.3.17). ``SyncObj.__loadDumpFile`` clears the journal unless it begins exactly at
+the snapshot. A node that is killed after writing a snapshot, but before trimming its journal, therefore loses all later
+entries. Acknowledged writes are lost if this happens to a majority.
 """
 
 from __future__ import annotations
