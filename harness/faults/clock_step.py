@@ -1,6 +1,10 @@
 """Steps the wall clocks of some nodes, and steps them back on healing.
 
 This exposes leases, locks and TTLs that depend on wall time, and last-write-wins conflict resolution.
+
+A wait or a timer with a deadline on the wall clock follows the stepped clock. That includes condition variables, locks,
+semaphores, message queues, ``clock_nanosleep``, ``timerfd``, and futexes through ``syscall``. In a statically linked Go
+program, C code that waits until a time of day is early or late by the step.
 """
 
 from __future__ import annotations

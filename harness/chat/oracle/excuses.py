@@ -1,4 +1,17 @@
-"""Names the replies of a valid history that are right only given something that the history does not record."""
+"""Names the replies of a valid history that are right only given something that the history does not record.
+
+Such a reply is still a violation if the history rules its excuse out:
+
+* A user count must not be below the history's own count, differ in a retry, or come before the directory opens.
+* ``registration-closed`` must not come before the directory opens.
+* A retry must not be executed again if the ids and the number of writes show that no day has passed.
+* A chat's length must not be told to a non-member once a write that the first release lacks has taken effect.
+* No reply may follow an old rule after an earlier reply has needed a newer one.
+
+The directory *opens* at the lookup with ``open_directory``, which every run of real nodes has recorded since 0.3.0.
+With that lookup, only today's rules apply. Without it, the rules may become newer at any point, as in a rolling
+upgrade, but never older.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Implements the checker's ``Model`` for the chat. Its step is the specification's, and its input a ``Request``."""
+"""Implements the checker's ``Model`` for the chat. Its step is the specification's, and its input a ``Request``.
+
+A run ends by reading every chat, which shows what the calls without a reply did. If a history lacks those reads, a
+wrong reply after many such calls can be *unknown*, with that reply as the suspect.
+"""
 
 from __future__ import annotations
 

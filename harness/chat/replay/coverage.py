@@ -1,4 +1,8 @@
-"""Lists the commands and queries of the specification, and counts how often each was checked."""
+"""Lists the commands and queries of the specification, and counts how often each was checked.
+
+Some types have no request of their own: ``FindAccount`` counts verified passwords, and ``FindSession`` each node's
+first response to a token. ``CorrectClock`` occurs only with ``--faults clock-step --targets all``.
+"""
 
 from __future__ import annotations
 

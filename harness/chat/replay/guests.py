@@ -2,6 +2,10 @@
 
 The history lacks the writes of guests, so a search for its order would blame their effects on the cluster. Only the log
 shows those writes. A run therefore ends its history with their ``Influence``, for the case that it is checked alone.
+
+The search covers the whole history up to the first write of a guest. After that it leaves out the calls about a chat
+that guests changed, and its entry in chat lists; the users whom they registered or acted as, in lookups; the calls
+about a name that they took; and the calls by and about a user whose account they closed, with that user's chats.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Pairs the requests of clients with the committed writes that they ask for."""
+"""Pairs the requests of clients with the committed writes that they ask for.
+
+Apart from the writes of guests, only the entries that nodes add by themselves need no request. They require logins,
+offer a claim, correct the clock, expire uploads, or keep sessions and log time current.
+"""
 
 from __future__ import annotations
 

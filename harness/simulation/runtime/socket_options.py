@@ -1,4 +1,7 @@
-"""The socket options that the simulated network honors, with the defaults and valid ranges of Linux."""
+"""The socket options that the simulated network honors, with the defaults and valid ranges of Linux.
+
+An option that is not simulated makes the run *unknown*.
+"""
 
 from __future__ import annotations
 

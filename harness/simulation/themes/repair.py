@@ -1,4 +1,8 @@
-"""Draws plans that damage one node after another, amid membership changes, moves and crashes."""
+"""Draws plans that damage one node after another, amid membership changes, moves and crashes.
+
+The damage hits logs and snapshots, with or without the database, and two of five nodes at once. A rollback may reach
+back to before an earlier repair. Some plans run embedded nodes, and repeat their faults on a restored cluster.
+"""
 
 from __future__ import annotations
 

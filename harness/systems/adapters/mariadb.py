@@ -2,6 +2,9 @@
 
 In a cluster, a statement first waits until its node has applied all earlier commits. The option ``stale-reads`` turns
 that off, which is Galera's default.
+
+Galera gets shorter failure timeouts and smaller logs than by default. ``galera_node`` does an operator's work, and
+``galera_transfer`` copies full states.
 """
 
 from __future__ import annotations
