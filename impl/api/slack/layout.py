@@ -3,6 +3,9 @@
 The reader gets the payload's visible fields, or all but its credentials if those have no text. It removes each value as
 it formats it, and then lists whatever is left, except for settings. An exceeded limit thus only costs formatting.
 Rejecting the payload would lose an alert, because senders do not retry a 4xx.
+
+A ``fallback``, a ``summary``, or a ``text`` beside ``blocks`` stands for other content, and is left out if it adds no
+word. So is a ``fallback`` that has the link of its attachment's title, if the attachment has a text or fields.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Each request is charged its price in ``docs/chat/http_protocol.md``, and counts as in flight while it runs."""
+"""Each request is charged its price in ``impl.api.costs``, and counts as in flight while it runs."""
 
 import json
 from collections import Counter

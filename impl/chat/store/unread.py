@@ -22,7 +22,8 @@ SEGMENT_SHIFT: Final = 7
 """A segment has 128 sequence numbers. Files store this value in the index, so it must not change."""
 
 MAX_SEGMENTS: Final = 512
-"""The most segments with texts that are searched in one chat, newest first."""
+"""The most segments with texts that are searched in one chat, newest first. The count can therefore be too low
+if tens of thousands of the member's own messages follow the marker."""
 
 _SEGMENT: Final = f"seq >> {SEGMENT_SHIFT}"
 
