@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 
-from harness.tools.reference import commands, configuration, metrics, python, routes, verdict
+from harness.tools.reference import commands, configuration, metrics, python, routes, system_file, verdict
 
 FOLDER = Path(__file__).parents[2] / "docs" / "reference"
 
@@ -21,6 +21,7 @@ PAGES: dict[str, Callable[[], Iterable[str]]] = {
     "configuration.md": configuration.blocks,
     "metrics.md": metrics.blocks,
     "routes.md": routes.blocks,
+    "system_file.md": system_file.blocks,
     "verdict.md": verdict.blocks,
     "python_client.md": python.client_blocks,
     "python_harness.md": partial(python.blocks, python.HARNESS),

@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from functools import cached_property
 from itertools import islice
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
 
@@ -42,14 +42,32 @@ from impl.runtime.config import ConfigError, read_toml_text
 HEALTHY = "healthy"
 LEADER = "leader"
 
-REQUEST_VARIABLES = {
-    **dict.fromkeys((HEALTHY, LEADER), ()),
-    **dict.fromkeys(("read", "get", "dequeue"), ("key",)),
-    **dict.fromkeys(("write", "put", "add", "enqueue"), ("key", "value")),
-    "cas": ("key", "value", "old"),
-    "transfer": ("from", "to", "amount"),
+
+class RequestKind(NamedTuple):
+    variables: tuple[str, ...]  # a request that left one out would make a correct service look wrong
+    meaning: str
+
+
+REQUESTS = {
+    HEALTHY: RequestKind((), "Succeeds once the node can serve clients. Only a file with ``load`` may omit it."),
+    LEADER: RequestKind((), "Tells whether the node is the leader. Omit it if the service elects none."),
+    "read": RequestKind(
+        ("key",),
+        "Returns the number in a register or a counter, or the list of a set's numbers. "
+        "With ``bank-total``, it has no variable, and returns the balance of each account.",
+    ),
+    "get": RequestKind(("key",), "Returns the text of a key, for the model ``kv``."),
+    "dequeue": RequestKind(("key",), "Removes any number from a queue, and returns it."),
+    "write": RequestKind(("key", "value"), "Replaces the number in a register."),
+    "put": RequestKind(("key", "value"), "Replaces the text of a key, for the model ``kv``."),
+    "add": RequestKind(("key", "value"), "Adds a number to a set or to a counter."),
+    "enqueue": RequestKind(("key", "value"), "Adds a number to a queue."),
+    "cas": RequestKind(("key", "value", "old"), "Replaces the value if it is ``$old``, and tells whether it did."),
+    "transfer": RequestKind(("from", "to", "amount"), "Moves money between two accounts, and refuses an overdraft."),
 }
-"""By operation. A request that left one out would make a correct service look wrong."""
+"""The keys of ``[http]``."""
+
+REQUEST_VARIABLES = {f: kind.variables for f, kind in REQUESTS.items()}
 
 HTTP_OPERATIONS = sorted(REQUEST_VARIABLES)
 
@@ -68,6 +86,8 @@ ADVICE_FOR_KEYS = {
     "depends_on": "all nodes start at once. If one exits without its database, give it restart = true",
     "port": "only the top level has one, before the first table. Nodes reach all ports of each other",
 }
+
+SEE_REFERENCE = "See `telegraft manual reference/system_file`"
 
 MAX_OCCURRENCES = 50
 """How many places with a key's name are examined to find its line."""
@@ -103,7 +123,7 @@ def _matching(pattern: str, expected: str) -> AfterValidator:
 
 
 Text = Annotated[str, BeforeValidator(_as_text), _matching(r"[^\0]*", "text without a null character")]
-Words = Annotated[list[Text], BeforeValidator(_split)]
+Words = Annotated[list[Text], BeforeValidator(_split, json_schema_input_type=str | list[str])]
 Seconds = Annotated[float, Field(gt=0, allow_inf_nan=False)]
 
 
@@ -113,12 +133,34 @@ class _Table(BaseModel):
 
 class HttpOperation(_Table):
     request: Annotated[str, _matching(r"[A-Z]+ /[!-~]*", 'a method and a path, as in "GET /keys/$key"')]
+    """The method and the path, as in ``"GET /keys/$key"``. The path, ``headers`` and ``body`` together must use all
+    variables of the operation. Values in the path are URL-encoded."""
+
     headers: dict[str, Text] = {}
-    body: Annotated[str | None, BeforeValidator(body_text)] = None
+    """Further headers, which may replace ``Host`` and ``Content-Type``. The values of variables are URL-encoded.
+    ``Content-Length``, ``Transfer-Encoding``, ``Accept-Encoding`` and ``Expect`` cannot be set."""
+
+    body: Annotated[str | None, BeforeValidator(body_text, json_schema_input_type=str | dict | list)] = None
+    """A table, an array, or a string that begins with ``{`` or ``[`` is sent as JSON; a string such as ``"n=$value"``
+    is sent as a form, and any other as plain text. Values are escaped for JSON, a form or XML, according to the
+    ``Content-Type``. In a table or an array, a variable that stands alone, as in ``{ n = "$value" }``, keeps its
+    type."""
+
     reply: str = ""
+    """Where a JSON response has the reply, as in ``items.0.value``. ``items.*.value`` gives a list with that field of
+    each record. Without this key, the reply is the whole body."""
+
     equals: str | bool | int | None = None
+    """Makes the reply true if it equals this value, and false otherwise. An update whose reply is false has an unknown
+    outcome, except for ``cas``. Reads do not take this key."""
+
     null: list[int] = []
+    """The statuses with which a read finds nothing, such as ``[404]``."""
+
     false: list[int] = []
+    """The statuses that mean *no* for ``cas``, ``healthy`` and ``leader``, or that another update certainly had no
+    effect. A status that is outside 200 to 299, and is in neither ``false`` nor ``null``, leaves the outcome
+    unknown."""
 
     @cached_property
     def template(self) -> RequestTemplate:
@@ -129,42 +171,117 @@ class NodeKeys(_Table):
     """The keys that say what a node runs. The top level and each tier have their own."""
 
     command: Words = []
+    """Runs one node in the foreground. Without an ``image``, it is required, and runs in a folder of its own that
+    begins empty and survives restarts. With one, it replaces the image's command, as with ``docker run``."""
+
     environment: dict[Annotated[str, _matching(r"[^=\0]+", "the name of a variable")], Text] = {}
+    """Environment variables, in addition to those of the image, or else to your own. A tier also gets those of the top
+    level."""
+
     files: dict[Text, Text] = {}
+    """The contents of files, by their paths, as in ``"/etc/store.conf" = "id = $id"``. They are written before the
+    first start, and each node sees only its own."""
+
     volumes: list[Annotated[str, _matching(r"/[^\0]+|\$(here|\{here\})(/[^\0]*)?", "an absolute path")]] = []
+    """Absolute paths at which each node gets a folder of its own. They need not exist on this machine. A power loss
+    rolls back these folders, the image's volumes and the node's own folder."""
+
     user: Text = ""
+    """The name or number of the user as which the node runs. A node has only one user, so if an entry point starts as
+    root and then switches, name the user that it switches to."""
+
     image: Text = ""
+    """A container image: an archive from ``docker save``, or an OCI layout or archive. The path is relative to the TOML
+    file, and ``$here`` is its only variable."""
+
     entrypoint: Words | None = None
+    """Replaces the entry point of the image, as with ``docker run``. The image's command is then ignored too."""
+
     peer: Text = "$name"
+    """The text that stands for one node in ``$peers``, as in ``"$name=http://$name:2380"``."""
+
     peer_separator: Text = ","
+    """The text between the nodes in ``$peers``. If it is white space, a word that is only ``$peers`` becomes one
+    argument for each node."""
+
     scratch_files: tuple[str, ...] = System.scratch_files
+    """Patterns for files outside the volumes that hold no data, such as ``"/var/log/*"``. A run is not *unknown*
+    because nodes share such a file, or because a power loss cannot roll it back. A tier also gets the patterns of the
+    top level."""
+
     restart: bool = False
+    """Whether a node that exits is started again, as a supervisor would do. It must still stay up once the faults are
+    over."""
 
 
 class Tier(NodeKeys):
     nodes: int = Field(default=1, ge=1, le=MAX_NODES)
+    """The number of nodes. A single node has the name of the tier as its host name, and several are numbered, as in
+    ``worker1``. All tiers together may have 24 nodes."""
 
 
 class Description(NodeKeys):
-    """The content of the file. The manual explains each key."""
+    """The content of the file. The docstrings of all its fields become ``docs/reference/system_file.md``."""
 
     tier: dict[str, Tier] = {}
+    """Each ``[tier.NAME]`` adds [nodes that run another program](docs/faults/tiers.md), such as a database. The name
+    begins with a letter, and has up to 32 lower-case letters, digits, dashes and underscores."""
 
     port: int = Field(ge=1, le=65_535)
+    """The TCP port at which the top-level nodes serve clients. They must listen at 0.0.0.0 or at their own address.
+    Faults also affect all other TCP and UDP ports."""
+
     model: str = System.models[0]
+    """The name of [a built-in workload](docs/faults/workloads.md), or a Python file with your own, relative to the TOML
+    file. If that file has several workloads, name one, as in ``"games.py:Games"``. Your own workload needs a
+    ``client``."""
+
     http: dict[str, HttpOperation] = {}
+    """The request for each operation of the model, and for ``healthy``. Redirects are not followed. A file cannot have
+    both this table and ``client``."""
+
     client: Words = []
+    """[A program that executes the operations](docs/faults/services.md#write-a-client), instead of ``[http]``. It runs
+    in the folder of the TOML file, outside any image."""
+
     protocol: Text | None = None
+    """A Python file with the model against which
+    [the logged steps](docs/faults/services.md#check-the-steps-of-a-protocol) are checked, relative to the TOML file.
+    Some node must then be given ``$steps``."""
+
     load: Words = []
+    """[A command that acts as a user](docs/faults/applications.md#use-your-own-script-and-query), which each client
+    repeats instead of the workload of ``model``. It runs in the folder of the TOML file, and may fail under faults. It
+    needs a ``check``."""
+
     check: Words = []
+    """A command that passes if it exits with 0 and prints nothing to stdout. It runs in the folder of the TOML file,
+    before the workload and after the faults."""
+
     check_always: bool = False
+    """Whether ``check`` also runs during the workload. Any output with the status 0 is then a violation, and other
+    statuses are ignored."""
 
     # Attributes of ``System``.
     has_leader: bool | None = None
+    """Whether the harness asks the nodes which of them leads. Without this key, it asks if ``[http]`` has ``leader``,
+    or if the file has a ``client`` and no tiers."""
+
     keeps_startup_names: bool = System.keeps_startup_names
+    """Whether the names and contents from [the first start](docs/faults/power_loss.md#the-first-start) survive a power
+    loss with every seed, and not only with even ones."""
+
     fault_s: tuple[Seconds, Seconds] = System.fault_s
+    """The shortest and the longest duration of a fault, in seconds. Both should exceed the time that a failover
+    takes."""
+
     operation_timeout_s: Seconds = Field(System.operation_timeout_s, le=MAX_OPERATION_TIMEOUT_S)
+    """The time limit of one operation, in seconds. With ``load``, it limits each call of that command, and the default
+    is 30."""
+
     patience_s: Seconds = System.patience_s
+    """How many seconds the nodes may take to become healthy, at the start and after the last fault. A run also waits
+    this long for [late updates](docs/faults/workloads.md#late-updates), and for ``check`` to pass in the end."""
 
     @property
     def variables(self) -> tuple[str, ...]:
@@ -255,7 +372,9 @@ def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
             if key not in known:
                 similar = get_close_matches(key, known, 1, 0.75)
                 advice = f"did you mean `{similar[0]}`?" if similar else f"expected any of {', '.join(known)}"
-                yield (*location, key), f"unknown key {key!r}; {ADVICE_FOR_KEYS.get(key, advice)}"
+                advice = ADVICE_FOR_KEYS.get(key, advice)
+                end = "" if advice.endswith("?") else "."
+                yield (*location, key), f"unknown key {key!r}; {advice}{end} {SEE_REFERENCE}"
 
 
 def _wrong_value(invalid: ValidationError) -> tuple[Location, str]:

@@ -13,9 +13,9 @@ from string import Template, punctuation
 from typing import Any, NamedTuple, NoReturn
 from urllib.parse import quote
 
-from harness.systems.service.variables import DOLLAR
+from harness.systems.service.variables import DOLLAR, OPERATION_VARIABLES
 
-VARIABLES = ("key", "value", "old", "from", "to", "amount")
+VARIABLES = tuple(OPERATION_VARIABLES)
 
 JSON = "application/json"
 FORM = "application/x-www-form-urlencoded"

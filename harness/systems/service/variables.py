@@ -12,13 +12,44 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 
-NAMES = ("name", "id", "address", "nodes", "peers", "here")
-
 STEPS = "steps"
 
-OF_CHECK = ("HOST", "PORT", "NODE_NAME", "NODE_DIR")
-OF_LOAD = ("HOST", "PORT", "NODE_NAME", "UNIQUE")
-"""These two commands get further variables, both in their words and in their environment."""
+NODE_VARIABLES = {
+    "name": "The node's host name, such as ``node1`` or ``db``.",
+    "id": "The node's number in its tier or at the top level, beginning with 1.",
+    "address": "The node's IP address, such as ``10.77.0.1``.",
+    "nodes": "The number of nodes in the same tier, or at the top level.",
+    "peers": "The text of ``peer`` for each of those nodes, joined by ``peer_separator``.",
+    "here": "The folder of the TOML file.",
+    STEPS: "The file to which nodes append their steps. It exists only with ``protocol``; a ``client`` cannot use it.",
+}
+"""This table and the next two appear in ``docs/reference/system_file.md``."""
+
+OPERATION_VARIABLES = {
+    "key": "A short text that names a register, a set, a counter or a queue.",
+    "value": "The value to write or to add. It is a number, or a text with the model ``kv``.",
+    "old": "The value that ``cas`` expects to find.",
+    "from": "The account that pays, named as ``read`` has named it.",
+    "to": "The account that is paid.",
+    "amount": "The amount of a transfer, which is an integer.",
+}
+
+COMMAND_VARIABLES = {
+    "HOST": "The address of the top-level node to call.",
+    "PORT": "The value of ``port``.",
+    "NODE_NAME": "The host name of that node.",
+    "NODE_DIR": "The folder of that node, as in ``sqlite3 -readonly $NODE_DIR/app.db``.",
+    "UNIQUE": "A number that no other call of the run gets.",
+}
+
+NAMES = tuple(name for name in NODE_VARIABLES if name != STEPS)
+
+OF_CLIENT = ("HOST", "PORT", "NODE_NAME")
+"""A client program gets these only in its environment."""
+
+OF_CHECK = (*OF_CLIENT, "NODE_DIR")
+OF_LOAD = (*OF_CLIENT, "UNIQUE")
+"""These two commands get their variables both in their words and in their environment."""
 
 LISTED = ", ".join(f"${name}" for name in NAMES)
 

@@ -49,6 +49,8 @@ def second_of_two():
         ("port = 80", "port = 80\ncolour = 1", "line 5: unknown key 'colour'; expected any of"),
         ("port = 80", '"prot" = 80', "line 4: unknown key 'prot'; did you mean `port`"),
         ("null =", "cookie =", "line 8: unknown key 'cookie'"),
+        ("null =", "cookie =", r"false\. See `telegraft manual reference/system_file`"),
+        ("null =", "nul =", r"`null`\? See `telegraft manual reference/system_file`"),
         ("write =", "wirte =", "line 9: unknown key 'wirte'; did you mean `write`"),
         ("[http]", "[https]", "line 6: unknown key 'https'"),
         ("[http]", "[environment]\nuser = 'x'\n[http]", "line 7: `user` must come before"),
