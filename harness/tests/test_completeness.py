@@ -1,6 +1,23 @@
 """Everything that a chat command needs exists. Each failure names the file to edit.
 
 The tests start from the declarations, so that one omission does not hide the next.
+
+A query is specified in ``spec/chat/user_views.py``; follow ``ListBans``. One with a ``chat_id`` goes into both
+``PersonalQuery`` and ``QueryOnChat``. To add a kind to an existing command, follow ``ban`` in ``Manage``. Leave
+``harness/chat/oracle`` alone, because ``harness/chat/replay`` checks new commands.
+
+These tests do not cover what only some commands need:
+
+- Without ``tokens=True``: ``DENIED_TO_TOKENS`` in ``spec/chat/types.py``.
+- A new type of reply: ``impl/chat/commands/replies.py``, ``impl/api/schemas/responses.py`` and
+  ``impl/library/telegraft/__init__.py``.
+- A new reason for a rejection: ``REASONS`` on both sides, ``impl/http/problems.py`` and ``impl/api/error_mapping.py``.
+- A new table: ``database.py`` and ``logical_state.py`` in ``impl/chat/store``, and
+  ``model_checks/conformance/chat_lockstep.py``.
+- A list in the request or response: its most expensive request in ``impl/api/tests/test_bounded_work.py``. A paged list
+  also needs an ``iter_`` method, and two items in ``impl/client/tests/test_results.py``.
+- Another command that must come first: ``harness/chat/workloads/scenarios.py`` and ``test_bounded_work.py``.
+- A branch that only some history reaches: ``model_checks/conformance/chat_rules/sequences.py``.
 """
 
 import ast
