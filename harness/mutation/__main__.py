@@ -1,5 +1,7 @@
 """Command line of mutation testing: ``python -m harness.mutation``.
 
+A sample is noisy: 80% of 60 mutants means 80 ± 5%. Editing a function can change which of its mutants a seed selects.
+
 Exit codes: 0 all mutants were tested, 1 a folder's kill rate is below the floor, 2 usage error, 3 out of time.
 """
 

@@ -1,7 +1,7 @@
 """Tests mutants with ``telegraft model chat`` alone, to measure its power.
 
 Only the verdict ``invalid`` kills a mutant. One that makes the check crash or hang survives, although ``verify`` would
-not pass either.
+not pass either. Mutants of ``is_short`` always survive, because the check does not schedule queries.
 """
 
 from __future__ import annotations

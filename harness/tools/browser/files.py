@@ -1,4 +1,8 @@
-"""A scripted session in which two users exchange files, and the leader is killed in mid-upload."""
+"""A scripted session in which two users exchange files, and the leader is killed in mid-upload.
+
+A pasted image must arrive byte for byte, and a photo upright and without its location. HTML and SVG files and names
+must stay inert.
+"""
 
 import base64
 import inspect

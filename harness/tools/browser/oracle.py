@@ -1,4 +1,9 @@
-"""Compares what a page shows, and what its user has marked read, with ``spec.chat``."""
+"""Compares what a page shows, and what its user has marked read, with ``spec.chat``.
+
+A message is *seen* once it has been on screen in a focused window. The read marker must pass no notification that was
+not seen, and no unread message after the newest one that was. It must not wait at an ordinary message above the screen.
+In a direct chat, it must pass every message once the end has been seen.
+"""
 
 from __future__ import annotations
 

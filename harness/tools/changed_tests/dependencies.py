@@ -2,6 +2,10 @@
 
 grimp finds the import statements, also those inside functions. The other edges are guessed from names, and err on the
 side of running a test. For example, a test that contains ``"kv.py"`` depends on every data file of that name.
+
+A ``conftest.py``, or a module that it imports, reaches the tests below it. A package's asset reaches the tests of any
+module in that package, and data in a ``tests`` folder reaches the tests in that folder. A file outside the packages
+reaches the tests that name it or a folder above it.
 """
 
 from __future__ import annotations
