@@ -1,4 +1,9 @@
-"""Starts a cluster at a distance, and measures it. A measurement that fails has a reason instead of a value."""
+"""Starts a cluster at a distance, and measures it. A measurement that fails has a reason instead of a value.
+
+No measured request is retried. A returning node must have all acknowledged writes in the end, and must have caught up
+in the way that its workload names: from the log, or from a snapshot. The latter takes a separate cluster that keeps
+only a short log. etcd's snapshot includes the free pages of its database, so compare the ratios, not the seconds.
+"""
 
 from __future__ import annotations
 

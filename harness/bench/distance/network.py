@@ -1,6 +1,10 @@
 """Runs the proxies between a cluster's nodes in a process of their own, so that the load generator cannot delay them.
 
 That process reads one command per line from its standard input, and answers each with the bytes that it has carried.
+
+The proxies differ from a real network. Each ends the TCP connection on both sides, so it hides slow start, congestion
+control and headers. Their timers add up to a millisecond in each direction, which matters on a short link. They also
+share the cores with the nodes. ``harness.cluster.network.wire`` has their limits on bytes in flight and in the queue.
 """
 
 from __future__ import annotations
