@@ -1,4 +1,7 @@
-"""Builds the sites, the links and the machines of a system whose nodes each have a network of their own."""
+"""Builds the sites, the links and the machines of a system whose nodes each have a network of their own.
+
+Each run unpacks its images into ``nodes/machines``, and deletes them at its end. After a SIGKILL, they stay there.
+"""
 
 from __future__ import annotations
 

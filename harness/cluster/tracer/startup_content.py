@@ -1,7 +1,10 @@
 """Tracks the content that a node has left unsynced at its first start, such as a line appended to its settings.
 
 Depending on ``keeps_startup_names``, a power loss spares that content or discards it. The run names the file in either
-case, unless the node has synced the content since.
+case, unless the node has synced the content since. For example, the entry point of the official PostgreSQL image
+appends a line to ``pg_hba.conf`` without a sync.
+
+What a node creates for its first client comes too late to be spared, such as the log of a standalone ZooKeeper 3.8.
 """
 
 from __future__ import annotations

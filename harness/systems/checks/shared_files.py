@@ -6,6 +6,10 @@ changes more often than the nodes start, and if it is read or mapped.
 
 Inotify does not say who has read a file, and people read logs. So a file that is named like a log must be read all the
 time, and no file counts that a program such as ``tail`` holds open.
+
+A file that nodes share makes a run with faults between them *unknown*. A violation still counts, with a warning, if it
+began after a fault, or if the nodes do not replicate their data. A seed that is a multiple of ``UNAIMED_EVERY`` traces
+the nodes only if a fault needs that, and otherwise sees just the files that they hold open.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Has the steps of a run checked against the model that ``protocol`` names."""
+"""Has the steps of a run checked against the model that ``protocol`` names.
+
+A violation in the history decides the verdict, whatever the log has. Each kill, power loss, exit or shutdown of a node
+may have lost one line, at that moment. An impossible step is only a doubt if such a line would explain it, or if the
+log was written through a buffer. An empty, damaged or overwritten log and a mistake in the model are doubts too.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Real storage engines survive power loss in their safe modes only, and any system gets disk faults.
 
-``pytest -m slow -rP`` on this file prints the figures of docs/faults/power_loss.md.
+``pytest -m slow -rP`` on this file prints each mode's verdicts and its number of faults.
 """
 
 import ctypes.util
