@@ -159,6 +159,8 @@ class Machine:
         """Whether a fault has damaged or finely torn the log on this disk, or has rolled it back."""
         self.awaits_repair = False
         """Whether its node has not been in service since the last of all those faults."""
+        self.damaged_snapshot: Path | None = None
+        """The last snapshot on this disk that a fault has damaged or removed."""
         self.rollbacks = 0
         self.may_diverge = False
         """Whether the other nodes have lost entries that this one has committed."""

@@ -40,6 +40,12 @@ def snapshots_of(disk: SimulatedDisk) -> list[Path]:
     return [folder / name for name in disk.list_directory(folder) if "." not in name]  # unfinished ones have a suffix
 
 
+def lacks_intact_snapshot(machine: Machine) -> bool:
+    """Return whether a fault has damaged a machine's snapshot, and no later one has taken its place."""
+    damaged = machine.damaged_snapshot
+    return damaged is not None and all(path <= damaged for path in snapshots_of(machine.disk))
+
+
 def damage_file(disk: SimulatedDisk, path: Path, random: Random, *, may_remove: bool) -> str:
     """Durably flip a bit in a file, truncate the file or remove it. Return a description of the damage."""
     content = disk.read_file(path).rstrip(b"\0")  # trailing zeros are preallocated space
@@ -138,19 +144,18 @@ def _is_repairable(injection: Injection) -> bool:
     return injection.target.node_id in injection.cluster.nodes and not injection.cluster.had_sole_voter
 
 
-async def choose_target(injection: Injection, *, may_fence: bool) -> bool:
+async def choose_target(injection: Injection) -> bool:
     """Aim a fault, and wait until the cluster can spare its target. Return whether the fault may strike."""
     model = injection.cluster.fault_model
     if not model.spreads_damage:
         aim_at_damaged_node(injection)
-    if may_fence or model.spreads_damage:
-        await wait_out(lambda: not model.can_spare(injection.target), math.inf)
+    await wait_out(lambda: not model.can_spare(injection.target), math.inf)
     return _is_repairable(injection)
 
 
 async def damage_log(injection: Injection) -> None:
     """Crash a node and damage its log, if the other nodes can repair that."""
-    if not await choose_target(injection, may_fence=True):
+    if not await choose_target(injection):
         return
 
     target = injection.target
@@ -179,14 +184,15 @@ async def damage_log(injection: Injection) -> None:
 
 async def damage_snapshot(injection: Injection, *, loses_database: bool = False) -> None:
     """Kill a node and damage its newest snapshot, if the other nodes can repair that."""
-    if not await choose_target(injection, may_fence=False) or not snapshots_of(injection.target.disk):
+    if not await choose_target(injection) or not snapshots_of(injection.target.disk):
         return
 
     target = injection.target
     with injection.supervisor.holding(target):
         target.kill()
         target.note_damage(may_fence=False)
-        damage = damage_file(target.disk, snapshots_of(target.disk)[-1], injection.random, may_remove=True)
+        target.damaged_snapshot = snapshots_of(target.disk)[-1]
+        damage = damage_file(target.disk, target.damaged_snapshot, injection.random, may_remove=True)
         if loses_database:
             target.remove_database()
             damage += ", and its database is lost"
@@ -195,7 +201,7 @@ async def damage_snapshot(injection: Injection, *, loses_database: bool = False)
 
 async def roll_back(injection: Injection) -> None:
     """Copy a node's files, let the node run on, and then restore the outdated copy."""
-    if not await choose_target(injection, may_fence=False):
+    if not await choose_target(injection):
         return
 
     machine = injection.target

@@ -63,7 +63,7 @@ async def _damage_received_part(injection: Injection) -> None:
 
 async def _spoil_snapshot(injection: Injection) -> None:
     """Remove the snapshot of a running node, or flip a bit in it, if the other nodes can repair that."""
-    if not await choose_target(injection, may_fence=False):
+    if not await choose_target(injection):
         return
 
     target = injection.target
@@ -75,6 +75,7 @@ async def _spoil_snapshot(injection: Injection) -> None:
         return  # a node stops if it cannot read the snapshot that is to replace its state
 
     target.note_damage(may_fence=False)
+    target.damaged_snapshot = snapshot.path
     if injection.random.random() < 0.5:
         target.disk.put(snapshot.path, None)
         damage = "loses"

@@ -18,6 +18,7 @@ import trio
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.faults.damaged_node import aim_at_damaged_node, damaged_node
+from harness.simulation.faults.file_damage import lacks_intact_snapshot
 from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import POLL_S, wait_out
 from impl.chat.node.data_directory import DATABASE
@@ -168,10 +169,15 @@ class StateDamage:
     def permits(self, action: str) -> bool:
         """Return whether an operator action may begin, and if so, lower ``cluster.fewest_voters`` accordingly.
 
-        An action is refused if it could leave a damaged node as the only voter.
+        An action is refused if it could leave a damaged node as the only voter. A node with a damaged snapshot may
+        serve without noticing, and lose its database later. Its repair then needs a majority of the others, so an
+        action is also refused if it could leave fewer than three voters.
         """
-        fewest = self._cluster.fewest_voters - LOST_VOTERS.get(action, 0)
+        lost = LOST_VOTERS.get(action, 0)
+        fewest = self._cluster.fewest_voters - lost
         if fewest < 2 and self._cluster.has_wrong_row:
+            return False
+        if lost and fewest < 3 and any(map(lacks_intact_snapshot, self._cluster.machines.values())):
             return False
         self._cluster.fewest_voters = fewest
         return True

@@ -68,6 +68,31 @@ def test_damage_waits_until_an_intact_majority_remains(voters, repairs):
     assert bool(outcome.coverage.get(OVERLAPPED)) == (voters == 5)
 
 
+def faults_and_actions(voters, *faults):
+    """Return the kinds of faults that strike a cluster with snapshots, and the actions of its operator."""
+    options = TICKS | {"snapshot_entries": 12, "keep_entries": 0}
+    plan = Plan(seed=1, duration_s=3.0, voters=voters, options=options, rate_per_client=1.0, faults=faults)
+    outcome = run_plan(plan)
+    assert outcome.failure is None
+    return set(outcome.faults), [event.text for event in outcome.events if event.kind == "operator"]
+
+
+@pytest.mark.parametrize(("voters", "struck"), [(2, set()), (3, {"damaged-snapshot"})])
+def test_a_snapshot_is_not_damaged_on_one_of_two_voters(voters, struck):
+    assert faults_and_actions(voters, Fault("damaged-snapshot", 1.0, 0.05, 2, seed=1))[0] == struck
+
+
+@pytest.mark.parametrize(
+    ("voters", "is_replaced", "is_demoted"), [(3, False, False), (3, True, True), (4, False, True)]
+)
+def test_three_voters_remain_while_a_snapshot_is_damaged(voters, is_replaced, is_demoted):
+    damage = Fault("damaged-snapshot", 1.0, 0.05, 2, seed=2)
+    demotion = Fault("change-role", 2.8 if is_replaced else 1.02, 0.05, 3, seed=2)
+    struck, actions = faults_and_actions(voters, damage, demotion)
+    assert "damaged-snapshot" in struck
+    assert ("the operator demotes node 3" in actions) == is_demoted
+
+
 def test_moved_voters_elect_a_leader_although_one_lacks_the_move_of_the_other():
     plan = draw_plan(830464, theme="repair")  # the leader's disk is full during the first move, and then it moves too
     assert run_plan(plan).failure is None
