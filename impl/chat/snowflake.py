@@ -24,6 +24,15 @@ EPOCH_MS: Final = 1_735_689_600_000
 
 TIME_BITS: Final = 41
 GROUP_BITS: Final = 10
+"""Leaves room for sharding, which does not exist. It would assign each chat to one of several Raft groups, and need:
+
+- a directory from chats to groups, and a way to move a chat;
+- a stream position per group instead of one message id, with no order between the chats of different groups;
+- accounts and sessions in one group, with a logout acknowledged only when every group rejects the session;
+- chat lists, mentions, search and account deletion that span groups;
+- a checker for several logs, since the log check assumes one.
+"""
+
 SEQUENCE_BITS: Final = 12
 
 TIME_SHIFT: Final = GROUP_BITS + SEQUENCE_BITS

@@ -1,6 +1,8 @@
 """Finds the nodes that restart after a kill or a power loss, but never serve again.
 
 Many stores open their files only at the first request. ``harness.systems.recovery`` has the rules of evidence.
+
+The control starts the node in an empty directory, because a copy before every power loss would slow all runs.
 """
 
 from __future__ import annotations

@@ -8,6 +8,9 @@ When the clock jumps forward, the leader lowers the offset again, as far as it c
 forth would use up the range of ids. Id time *skips* the rest of the jump: log time does not count it, so that stored
 responses and tokens do not expire early.
 
+The offset uses up the range of ids: ids that are ahead reach its end that much sooner, and dates and expiry then stand
+still.
+
 All times here count from the Snowflake epoch.
 """
 

@@ -1,4 +1,9 @@
-"""Interprets the responses of push services."""
+"""Interprets the responses of push services.
+
+404 and 410 delete the subscription, and 413 causes one more attempt without names and text. 406, 408, 429, 5xx and a
+timeout pause the subscription and are retried; a new leader does not know of the pause. A redirect or any other error
+abandons the notification, and keeps the subscription.
+"""
 
 from __future__ import annotations
 

@@ -7,6 +7,9 @@ a chunk without looking up its file first.
 
 The table ``messages`` does not say which messages have files, so that the others pay nothing when they are sent. A
 query looks up the files of all its messages with one statement (``impl.chat.store.message_details``).
+
+A node purges a few chunks per step in the background, more for each new chunk, and all of them before it overwrites the
+unused space of the database.
 """
 
 from __future__ import annotations

@@ -9,6 +9,8 @@ Concurrent writes share an entry, and thus the cost of stamping, replicating and
 the queue until the driver takes it, so each has its own deadline and outcome. One that times out or is cancelled in the
 queue is withdrawn and *not done*. One that times out in the log is *unknown*;
 ``impl.node.replication.admission_control`` rejects writes early to avoid that.
+
+Followers forward writes one by one. If the leader refuses a shared entry, each of its writes is proposed alone.
 """
 
 from __future__ import annotations

@@ -7,6 +7,9 @@ members depend on it.
 A state with much ``Bulk`` goes long without a snapshot. So that a node without peers finds damage no later for that,
 it *audits* its abridged state against a replay when a snapshot of that alone would be due, and then whenever the log
 has doubled.
+
+``snapshot_entries`` counts entries, not writes, because a starting node knows that number without decoding its log.
+Under load, ``snapshot_bytes`` is reached first, and bounds the log that a rebuild replays.
 """
 
 from __future__ import annotations
