@@ -127,16 +127,18 @@ class _Commands(PlainGroup):
 
 class _RunOptions(PlainCommand):
     sections: ClassVar = {
-        "System under test": "--system --option --list-systems --nodes --state-machine --bug",
-        "Workload": "--duration --model --clients --rate --shape --chats --sessions --secured",
+        "System under test": "--system --option --list-systems --nodes",
+        "Workload": "--duration --model --clients --rate --shape",
         "Faults": "--seed --faults --targets --fault-duration --fault-ports --schedule --lose-unsynced "
         "--unsynced-loss --file-system",
         "Campaign": "--seeds --minutes --jobs --scheduler --fixed-shape --keep-going --no-shrink",
-        "Run folder": "--out --name --trace --no-report",
+        "Run folder": "--out --name --no-report",
+        "Output": "--json --junit --markdown",
+        "Telegraft's own nodes, without --system": "--state-machine --trace --chats --sessions --secured --bug",
     }
 
 
-harness_app = Application(cls=_Commands, help="Run fault-injection tests on real or simulated clusters.")
+harness_app = Application(cls=_Commands, help="Test your own system or Telegraft under faults.")
 
 
 def register(app: typer.Typer) -> None:
@@ -349,7 +351,7 @@ def run_command(
     system: Annotated[
         str,
         typer.Option(
-            "--system", metavar="NAME|FILE", help="The system to test: its name, a TOML file, or an adapter (.py)."
+            "--system", metavar="FILE|NAME", help="A TOML file, an adapter (.py), or a built-in system's name."
         ),
     ] = "",
     option: Annotated[
@@ -377,16 +379,21 @@ def run_command(
 ) -> None:
     """Run a fault-injection test.
 
-    Starts real processes, runs clients while it injects faults, and checks their history. Without --system, it tests
-    Telegraft's chat. To test your own application, see `telegraft manual faults/applications`.
+    Describe your system in a TOML file, and pass it with --system. `telegraft harness new-system app.toml` writes one
+    to start from. `telegraft manual faults/applications` is the tutorial, and `telegraft manual reference/system_file`
+    lists the keys.
+
+    The run starts real processes, calls them while it injects faults, and checks the history of the calls. Without
+    --system, it tests Telegraft's chat.
 
     Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown.
 
     Examples:
-        telegraft harness run --faults kill,partition --duration 60
         telegraft harness run --system app.toml
+        telegraft harness run --system app.toml --minutes 5
         telegraft harness run --system etcd --seeds 1..20
         telegraft harness run --system my_service.py --faults none --duration 5
+        telegraft harness run --faults kill,partition --duration 60
     """
     from harness.systems.run_setup import check_shape, with_schedule_file, with_system
 

@@ -2,6 +2,8 @@
 
 import re
 import shlex
+import tomllib
+from pathlib import Path
 
 import pytest
 import typer
@@ -77,6 +79,20 @@ def test_sections_name_existing_entries_and_leave_none_over(commands):
         elif named:
             assert named <= {parameter.opts[0] for parameter in command.params}, name
             assert "Options" not in help_page(context).sections, name
+
+
+def test_the_help_of_a_run_begins_with_the_toml_file_and_ends_with_the_chats_bugs(commands):
+    page = help_page(commands["telegraft harness run"])
+    assert "TOML file" in page.paragraphs[1]
+    assert page.examples[0].endswith(".toml")
+    assert list(page.sections.values())[-1][-1].term == "--bug NAME"
+
+
+def test_the_help_the_readme_and_the_package_describe_the_project_alike(commands):
+    root = Path(__file__).parents[2]
+    description = tomllib.loads((root / "pyproject.toml").read_text("utf-8"))["project"]["description"]
+    assert help_page(commands["telegraft"]).paragraphs[0] == f"{description}."
+    assert f"Telegraft is a{description.removeprefix('A')}." in (root / "README.md").read_text("utf-8")
 
 
 def test_earlier_option_names_are_only_aliases(commands):

@@ -44,6 +44,17 @@ def test_commands_print_what_the_page_shows(name, installation, tmp_path):
 
 
 @pytest.mark.long
+def test_the_example_of_the_readme_finds_its_bug(installation, tmp_path):
+    readme = (DOCS.parent / "README.md").read_text("utf-8")
+    assert f"```toml\n{(DOCS / 'examples/stores/dbm.toml').read_text('utf-8')}```" in readme
+
+    if obstacle := private_network.describe_obstacle():
+        pytest.skip(obstacle)
+    shutil.copytree(DOCS / "examples", tmp_path / "docs/examples")
+    follow(readme, tmp_path, installation.variables(tmp_path))
+
+
+@pytest.mark.long
 @pytest.mark.nightly
 def test_harness_finds_the_bug_in_the_tutorial_on_protocols(installation, tmp_path):
     if obstacle := private_network.describe_obstacle():

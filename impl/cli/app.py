@@ -50,7 +50,9 @@ def telegraft(
         bool, typer.Option("--version", is_eager=True, callback=_print_version, help="Print the version and exit.")
     ] = False,
 ) -> None:
-    """A replicated chat service on its own Raft implementation, with tools to verify it.
+    """A chat service on its own Raft, its executable specification, and the tools that check it and your own system.
+
+    The tools inject faults, check histories for linearizability, and check models of protocols.
 
     Every command shows its options and examples with -h or --help.
 
@@ -172,13 +174,13 @@ LISTED = {
     "telegraft.harness.cli:register": {
         "demo": "Run a chat workload on a local cluster under random faults, and check its history.",
         "verify": "Check that the code conforms to the specification.",
-        "harness": "Run fault-injection tests on real or simulated clusters.",
+        "harness": "Test your own system or Telegraft under faults.",
     },
     "telegraft.harness.bench.cli:register": {
         "bench": "Run benchmarks and compare the results with their targets.",
     },
     "telegraft.model_checks.cli:register": {
-        "model": "Model-check the specification, and check the implementation against it.",
+        "model": "Check your protocol's model or Telegraft's, and a program against it.",
     },
 }
 """The commands of the other packages and their summaries, by entry point. This lets ``--help`` list them without

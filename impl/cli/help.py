@@ -134,7 +134,9 @@ def _parameter_sections(context: Any) -> dict[str, list[Row]]:
 
     sections = {title: _take(rows, names) for title, names in command.sections.items()}
     output = _take(rows, OUTPUT_OPTIONS) if has_many_options else []
-    return {"Arguments": arguments, **sections, "Options": list(rows.values()), "Output": output}
+    sections["Options"] = list(rows.values())
+    sections.setdefault("Output", output)  # a command may have placed that section itself
+    return {"Arguments": arguments, **sections}
 
 
 def _take(rows: dict[str, Row], names: str) -> list[Row]:

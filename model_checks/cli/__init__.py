@@ -26,7 +26,7 @@ class _Commands(PlainGroup):
     }
 
 
-model_app = Application(cls=_Commands, help="Model-check the specification, and check the implementation against it.")
+model_app = Application(cls=_Commands, help="Check your protocol's model or Telegraft's, and a program against it.")
 COMMANDS: dict[str, Callable[..., None]] = {
     "mutants": mutants_command,
     "replay": replay_command,
