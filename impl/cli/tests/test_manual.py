@@ -104,6 +104,12 @@ def test_name_of_a_page_is_not_searched_for():
     assert manual("log").stdout.startswith("One fsync")
 
 
+def test_every_released_name_still_means_one_page():
+    """Scripts and the messages of earlier releases use these names. Add those of each release to the file."""
+    names = Path(__file__).with_name("released_pages.txt").read_text("utf-8").split()
+    assert [name for name in names if len(command.matching_names(name)) != 1] == []
+
+
 def test_every_example_is_a_page():
     files = [path for path in (DOCS / "examples").rglob("*") if path.is_file() and "__pycache__" not in path.parts]
     assert {name for name in command.pages() if name.startswith("examples/")} == {
