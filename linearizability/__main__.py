@@ -19,7 +19,7 @@ def main(argv: Sequence[str] | None = None, *, owns_process: bool = False) -> in
         return run(parser.parse(sys.argv[1:] if argv is None else argv, PROGRAM), owns_process=owns_process)
     except Exception as error:  # the command guards itself, but memory may run out while it is imported
         cause = "out of memory" if isinstance(error, MemoryError) else f"{type(error).__name__}: {error}"
-    print(f"the checker crashed, no verdict: {cause}", file=sys.stderr)
+    print(f"error: the checker crashed, no verdict: {cause}", file=sys.stderr)  # as error_line, without the import
     return 3  # ExitCode.UNKNOWN; importing it may be what failed
 
 

@@ -28,6 +28,7 @@ from io import StringIO
 from pathlib import Path
 
 from linearizability.command import Arguments, run
+from linearizability.display.output import error_line
 from linearizability.saved_runs.folders import LINKS, RESULTS, history_files
 from linearizability.values import shorten
 from linearizability.verdict import ExitCode, Verdict
@@ -84,7 +85,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             print(f"{folder}\tsaved {saved}{f' ({causes})' if causes else ''}\there {ours}\t{shorten(reason)}")
 
     if not pairs:
-        print(f"error: no folder below {root} has both a history and a verdict in {RESULTS}", file=sys.stderr)
+        print(error_line(f"no folder below {root} has both a history and a verdict in {RESULTS}"), file=sys.stderr)
         return ExitCode.USAGE
     for (saved_verdict, ours), count in sorted(pairs.items()):
         print(f"{count:6,} saved {saved_verdict}, here {ours}")

@@ -24,7 +24,7 @@ import typer
 from harness.bench.framework import BenchmarkError, Figure, InputError, Table, figure_table, summary
 from impl.cli.help import Application, PlainGroup
 from impl.cli.options import JsonOption
-from impl.runtime.output import EXIT_FAILED, EXIT_USAGE
+from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_error, print_warning
 from impl.runtime.shutdown import sigterm_as_interrupt
 from linearizability.verdict import EXIT_CODES, ExitCode
 
@@ -131,7 +131,7 @@ def exit_on_error(*errors: type[Exception], code: int = EXIT_FAILED) -> Iterator
     try:
         yield
     except expected as error:
-        log(f"telegraft: {error}")
+        print_error(error)
         raise typer.Exit(EXIT_USAGE if isinstance(error, InputError) else code) from None
 
 
@@ -524,7 +524,7 @@ def require_disk(directory: Path | None) -> None:
 
     require_folder(directory, "--dir")
     if warning := tmpfs_warning(directory):
-        log(f"telegraft: {warning}")
+        print_warning(warning)
 
 
 def parse_loads(workloads: str, clients: str, rate: float, known: Collection[str]) -> list[Load]:
@@ -610,7 +610,7 @@ def core_command(
     from impl.storage.errors import StorageError
 
     if problem := slow_checksum_warning():
-        log(f"telegraft: {problem}, which affects all log benchmarks: {SLOW_CHECKSUM_ADVICE}.")
+        print_warning(f"{problem}, which affects all log benchmarks: {SLOW_CHECKSUM_ADVICE}.")
     if trials is None:
         trials = failover.QUICK_TRIALS if quick else failover.TRIALS
     require_folder(directory, "--dir")
@@ -878,7 +878,7 @@ def check_command(
     slow_rounds = min(rounds, scaling.ROUNDS)
     corpora: list[porcupine.Corpus] = []
     if porcupine_program is None and checkout is not None:
-        log(f"telegraft: --porcupine supplies only the test data, and compiles nothing.\n{porcupine.PROGRAM_HINT}")
+        print_warning(f"--porcupine supplies only the test data, and compiles nothing.\n{porcupine.PROGRAM_HINT}")
     elif porcupine_program is None and can_use_porcupine:
         log(porcupine.PROGRAM_HINT)
     if parts & {CheckPart.COMMAND, CheckPart.RECORDED, CheckPart.REASONS}:

@@ -18,7 +18,7 @@ from harness.report.counts import restart_counts
 from harness.run.wrappers import Wrapper, import_path, is_installed, write_wrapper
 from harness.simulation.service.definition import Service
 from harness.simulation.service.loading import import_file
-from impl.runtime.output import EXIT_USAGE
+from impl.runtime.output import ERROR_PREFIX, EXIT_USAGE
 from impl.runtime.shutdown import parent_death_hook
 
 
@@ -135,7 +135,8 @@ def _run_campaign(arguments: list[str], flags: Mapping[str, object]) -> dict[str
 
     done = subprocess.run(command, capture_output=True, text=True, check=False, preexec_fn=parent_death_hook())
     if done.returncode == EXIT_USAGE:
-        raise ValueError(done.stderr.split("Error: ", 1)[-1].strip())  # without the command's usage lines
+        message = f"\n{done.stderr}".split(f"\n{ERROR_PREFIX}", 1)[-1]  # without the command's usage lines
+        raise ValueError(message.strip())
     if done.returncode:
         raise AssertionError(done.stderr.strip())
     summary: dict[str, Any] = json.loads(done.stdout)

@@ -34,8 +34,8 @@ HOLD = signal.SIGUSR1
 """After this signal, the command's exit kills nothing until SIGTERM, so that the harness can see what it has left."""
 
 DAEMON_NOTE = (
-    b"telegraft: the command exited with status 0 while processes that it had started were running, so they were "
-    b"killed. Turn off the program's daemon mode, or use a wrapper that stays: sh -c 'server && exec sleep infinity'\n"
+    b"error: the command exited with status 0 while processes that it had started were running, so Telegraft killed "
+    b"them. Turn off the program's daemon mode, or use a wrapper that stays: sh -c 'server && exec sleep infinity'\n"
 )
 
 

@@ -50,7 +50,7 @@ from harness.systems.registry import (
 )
 from harness.systems.system import System
 from impl.cli.portable_paths import portable
-from impl.runtime.output import ERROR
+from impl.runtime.output import print_warning
 from linearizability.history import CheckError
 
 SYSTEM_FAULTS = tuple(name for name in DEFAULT_FAULTS if not FAMILIES[name].requires)
@@ -248,7 +248,7 @@ def params_for(
 
     adapter = load(system)
     for warning in (*misspellings(adapter), *file_warnings(adapter)):
-        ERROR.write_line(f"warning: {warning}")
+        print_warning(warning)
     check_attributes(adapter)
 
     model = model or adapter.models[0]

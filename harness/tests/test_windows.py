@@ -70,5 +70,5 @@ def test_commands_that_need_unix_report_it(tmp_path: Path) -> None:
     ]
     output = done.stderr.splitlines()
     assert output[-len(ELSEWHERE) :] == [output[-1]] * len(ELSEWHERE)
-    assert output[-1].startswith("telegraft: this command needs Linux or macOS")
+    assert output[-1].startswith("error: this command needs Linux or macOS")
     assert [path.name for path in tmp_path.iterdir()] == ["history.jsonl"]

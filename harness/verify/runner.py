@@ -27,7 +27,7 @@ from typing import Any, NamedTuple
 import trio
 
 from harness.run.run_folder import make_unique
-from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_result
+from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
 from impl.runtime.shutdown import sigterm_as_interrupt
 from impl.runtime.supervisor import describe_exit
 from linearizability.display.ci_report import CheckResult, overall_verdict, write_ci_reports
@@ -231,7 +231,7 @@ class Results:
             text = json.dumps(record)
         exit_code = print_result(text, EXIT_INTERRUPTED if self._interrupted else EXIT_CODES[verdict])
         for error in errors:
-            ERROR.write_line(f"telegraft: {error}")
+            print_error(error)
         return EXIT_USAGE if errors else exit_code
 
 

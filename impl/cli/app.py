@@ -18,7 +18,7 @@ from impl.cli.help import Application, PlainGroup
 from impl.cli.options import ConfigOption
 from impl.cli.pipes import drain
 from impl.cli.startup import run_node, run_state_machine
-from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, crash_guard, leaf_exceptions
+from impl.runtime.output import EXIT_INTERRUPTED, crash_guard, leaf_exceptions, print_error
 
 COMMANDS_GROUP = "telegraft.commands"
 
@@ -161,9 +161,7 @@ OWN_COMMANDS = frozenset(
 POSIX_MODULES = frozenset({"fcntl", "resource", "termios"})
 """Modules of the standard library that Windows lacks. All durable storage imports the first."""
 
-NEEDS_POSIX = (
-    "telegraft: this command needs Linux or macOS; on Windows, `telegraft check` and `telegraft model check` run"
-)
+NEEDS_POSIX = "this command needs Linux or macOS; on Windows, `telegraft check` and `telegraft model check` run"
 
 
 LISTED = {
@@ -235,8 +233,7 @@ def _run(inputs: list[str]) -> None:
     except ModuleNotFoundError as error:
         if sys.platform != "win32" or error.name not in POSIX_MODULES:
             raise
-        print(NEEDS_POSIX, file=sys.stderr)
-        sys.exit(EXIT_USAGE)
+        sys.exit(print_error(NEEDS_POSIX))
 
 
 if __name__ == "__main__":

@@ -43,7 +43,7 @@ from impl.plugin.process import ProcessFailed, running_plugin
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.entry_time import describe_entry
-from impl.runtime.output import ERROR, print_confirmation, print_error, report_errors
+from impl.runtime.output import ERROR, print_confirmation, print_error, print_warning, report_errors
 from impl.runtime.stall import run_until_stalled
 from impl.storage.disk import Disk, DiskFile, RealDisk
 from impl.storage.errors import (
@@ -206,12 +206,12 @@ def save(config: NodeConfig, file: Path, report: Report = lambda _: None) -> Sna
             raise CannotSave(f"{config.data_dir} holds no entries: back up another node")
         saved, recovered = save_inventories([inventory], folder, config, file, report, accepts_partial=False)
     if inventory.damage:
-        warning = f"warning: {config.data_dir} is damaged: {inventory.damage}. The backup holds its intact parts."
-        print(warning, *recovered.losses, sep="\n", file=sys.stderr)
+        warning = f"{config.data_dir} is damaged: {inventory.damage}. The backup holds its intact parts."
+        print_warning("\n".join([warning, *recovered.losses]))
     else:
         for loss in recovered.losses:
             if loss in PLUGIN_DOUBTS.values():
-                print(f"warning: {loss}", file=sys.stderr)
+                print_warning(loss)
     return saved
 
 

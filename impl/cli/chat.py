@@ -11,7 +11,7 @@ from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.node_selection import NodeSelector
 from impl.http.origins import is_among
-from impl.runtime.output import ERROR, print_error, report_errors
+from impl.runtime.output import print_error, print_warning, report_errors
 from impl.ui.terminal.login import ChatStartError
 from impl.ui.terminal.tty import chat
 
@@ -57,7 +57,7 @@ async def all_nodes(urls: list[str], timeout_s: float) -> list[str]:
                 if trio.current_time() >= give_up_s:
                     raise
                 if not is_reported:
-                    ERROR.write_line(f"{error}\ntrying again; --cluster URL names other nodes")
+                    print_warning(f"{error}\ntrying again; --cluster URL names other nodes")
                 is_reported = True
                 await trio.sleep(PAUSE_S)
             else:

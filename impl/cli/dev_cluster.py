@@ -36,7 +36,7 @@ from impl.cli.dev_cluster_layout import (
 from impl.cli.options import URL_VARIABLE
 from impl.cli.ownership import keeping_owner
 from impl.runtime.config import ConfigError, NodeConfig
-from impl.runtime.output import OUT, report_errors
+from impl.runtime.output import ERROR_PREFIX, OUT, report_errors
 from impl.runtime.supervisor import spawn, terminate, wait_for_exit
 from impl.storage.errors import StorageError
 
@@ -155,8 +155,8 @@ async def _first_line(stdout: trio.abc.ReceiveStream) -> bytes:
 def _exit_reason(log: Path, begin: int) -> str:
     """Extract a node's exit reason from its log, starting at byte offset ``begin``."""
     for line in reversed(log.read_bytes()[begin:].decode("utf-8", "replace").strip().splitlines()):
-        if line.startswith("telegraft: "):
-            return line.removeprefix("telegraft: ")
+        if line.startswith(ERROR_PREFIX):
+            return line.removeprefix(ERROR_PREFIX)
     return f"it exited unexpectedly, see {log}"
 
 

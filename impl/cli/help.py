@@ -18,6 +18,8 @@ from typing import Any, ClassVar, NamedTuple, TypeVar
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from impl.runtime.output import ERROR, EXIT_FAILED, print_error
+
 F = TypeVar("F", bound=Callable[..., Any])
 
 METAVARS = {"int": "N", "float": "NUMBER", "path": "FILE", "file": "FILE", "str": "NAME", "list[str]": "NAME"}
@@ -30,6 +32,9 @@ MAX_UNGROUPED_OPTIONS = 6
 
 MAX_TERM_COLUMNS = 24
 """The meaning of a longer term begins on the next line."""
+
+UNNAMED_VALUE = "Invalid value: "
+"""What Typer puts before the message of a ``BadParameter`` that names no option."""
 
 
 class Row(NamedTuple):
@@ -83,6 +88,39 @@ class PlainGroup(TyperGroup):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         formatter.write(_as_text(help_page(ctx), formatter.width))
+
+    def invoke(self, ctx: Any) -> None:
+        super().invoke(ctx)  # ``main`` must not mistake what a command returns for an exit code
+
+    def main(self, *arguments: Any, standalone_mode: bool = True, **options: Any) -> Any:
+        """Run a command line as Typer does, but print a usage error like any other error."""
+        options["standalone_mode"] = False
+        if not standalone_mode:
+            return super().main(*arguments, **options)
+
+        try:
+            exit_code = super().main(*arguments, **options)
+        except typer.TyperException as error:
+            _print_usage_error(error)
+            exit_code = error.exit_code
+        except typer.Abort:  # Ctrl-C or the end of the input, at a prompt
+            exit_code = print_error("aborted", EXIT_FAILED)
+        sys.exit(exit_code or 0)
+
+
+def _print_usage_error(error: typer.TyperException) -> None:
+    """Print the command's usage and then the error, which programs that run a command expect on the last line."""
+    message = error.format_message()
+    if type(error).__name__ == "NoArgsIsHelpError":  # its message is the help; Typer does not export that class
+        ERROR.write_line(message)
+        return
+
+    if context := getattr(error, "ctx", None):
+        ERROR.write_line(f"{context.get_usage()}\nTry '{context.command_path} --help' for help.\n")
+    if message.startswith(UNNAMED_VALUE):
+        print_error(message.removeprefix(UNNAMED_VALUE))
+    else:
+        print_error(message[:1].lower() + message[1:])
 
 
 class Application(typer.Typer):

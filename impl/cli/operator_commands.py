@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import os
-import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
@@ -26,7 +25,7 @@ from impl.cli.options import (
 )
 from impl.runtime.extras import missing_for_certificates, missing_for_push
 from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result
+from impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result, print_warning
 from impl.runtime.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
@@ -227,7 +226,7 @@ def check_health(
     group = operate(cluster, lambda api: health.check(api, timeout_s, wait_s))
     if not as_json:
         for warning in group["warnings"]:
-            print(f"warning: {warning}", file=sys.stderr)  # scripts read the table and the verdict
+            print_warning(warning)  # scripts read the table and the verdict
     raise typer.Exit(print_result(health.report(group, as_json=as_json), health.EXIT_CODES[group["status"]]))
 
 

@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from impl.runtime.output import ERROR
+from impl.runtime.output import ERROR, print_warning
 
 ROOT: Final = 0
 
@@ -67,10 +67,10 @@ def _hand_over(top: Path, owner: os.stat_result, earlier: dict[Path, int], exemp
             given.append(path)
 
     if given:
-        ERROR.write_line(f"telegraft: the new files in {top} now belong to {account}, not to root")
+        ERROR.write_line(f"the new files in {top} now belong to {account}, not to root")
     if kept:
         remedy = f"chown -R {account} {shlex.quote(str(top))}"
-        ERROR.write_line(f"telegraft: {min(kept)} belongs to root. If the node cannot use it, run: {remedy}")
+        print_warning(f"{min(kept)} belongs to root. If the node cannot use it, run: {remedy}")
 
 
 def _owned_by_root(top: Path) -> Iterator[tuple[Path, int]]:

@@ -20,7 +20,7 @@ def main(parent_id: int, command: list[str]) -> None:
 
         ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
         if os.getppid() != parent_id:
-            sys.exit("the parent process has exited")
+            sys.exit("error: the Telegraft node that started this program has exited")
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a request to reload may go to all processes of the service
     try:
         os.execvp(command[0], command)

@@ -93,11 +93,19 @@ EXIT_USAGE = 2
 EXIT_CRASHED = 3
 EXIT_INTERRUPTED = 130
 
+ERROR_PREFIX = "error: "
+"""Begins every error message. ``linearizability.display.output``, which ``impl`` cannot import, has the same."""
+
 
 def print_error(error: object, status: int = EXIT_USAGE) -> int:
     """Print an error message on standard error and return ``status``."""
-    ERROR.write_line(f"telegraft: {error}")
+    ERROR.write_line(f"{ERROR_PREFIX}{error}")
     return status
+
+
+def print_warning(warning: object) -> None:
+    """Print a warning on standard error."""
+    ERROR.write_line(f"warning: {warning}")
 
 
 def print_result(text: str, status: int = 0) -> int:
@@ -154,6 +162,6 @@ def crash_guard() -> Iterator[None]:
         try:
             sys.excepthook(type(error), error, error.__traceback__)
             cause = "out of memory" if isinstance(error, MemoryError) else "internal error"
-            print(f"telegraft: {cause}; the command ended without a result", file=sys.stderr)
+            print_error(f"{cause}; the command ended without a result")
         finally:  # printing can fail for the same reason as the command
             sys.exit(EXIT_CRASHED)

@@ -17,6 +17,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
+from impl.runtime.output import EXIT_FAILED, print_error
+
 PR_SET_PDEATHSIG = 1  # from <sys/prctl.h>
 
 PARENT_POLL_S = 0.5
@@ -82,7 +84,7 @@ def _set_parent_death_signal(expected: int) -> None:
         return
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
     if os.getppid() != expected:
-        sys.exit("telegraft: the parent process has exited")
+        sys.exit(print_error("the Telegraft process that started this one has exited", EXIT_FAILED))
 
 
 def _watch_parent(parent_id: int) -> None:

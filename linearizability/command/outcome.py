@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from linearizability.display.output import error_line
 from linearizability.history import CheckError, HistoryError
 from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
 
@@ -32,13 +33,23 @@ class Outcome(NamedTuple):
 
     def with_write_error(self, error: str) -> Outcome:
         """Return the outcome for a result that could not be written."""
-        messages = [*self.messages, f"error: {error}"]
+        messages = [*self.messages, error_line(error)]
         return self._replace(code=ExitCode.USAGE, reason=error, messages=messages, details="\n".join(self.text))
 
 
 def no_verdict(history: Path, why: str) -> Outcome:
     fields = {"verdict": str(Verdict.UNKNOWN), "complete": False, "history": str(history), "reason": why}
     return Outcome(ExitCode.UNKNOWN, why, fields, messages=[why])
+
+
+def crashed(history: Path, why: str) -> Outcome:
+    """Return the outcome of a check that an exception ended. ``why`` is its ``crash_reason``."""
+    return no_verdict(history, why)._replace(messages=[crash_message(why)])
+
+
+def crash_message(why: str) -> str:
+    """Return the line for standard error about a ``crash_reason``. An interrupt is not an error."""
+    return why if why == INTERRUPTED else error_line(why)
 
 
 def input_error(error: CheckError | OSError, history: Path, notes: Sequence[str] = ()) -> Outcome:
@@ -51,7 +62,7 @@ def input_error(error: CheckError | OSError, history: Path, notes: Sequence[str]
         message = f"{history}: {message}"
 
     fields = {"error": message, "history": str(history), "file": source or str(history), "line": line or None}
-    return Outcome(ExitCode.USAGE, message, fields, messages=[*notes, f"error: {message}"], details="\n".join(notes))
+    return Outcome(ExitCode.USAGE, message, fields, messages=[*notes, error_line(message)], details="\n".join(notes))
 
 
 def crash_reason(error: BaseException) -> str:

@@ -9,6 +9,13 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from linearizability.command.arguments import DESCRIPTION, HISTORY_HELP, OPTIONS, Arguments
+from linearizability.display.output import error_line
+from linearizability.verdict import ExitCode
+
+
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        self.exit(ExitCode.USAGE, f"{self.format_usage()}{error_line(message)}\n")
 
 
 class _SilentParser(argparse.ArgumentParser):
@@ -18,7 +25,7 @@ class _SilentParser(argparse.ArgumentParser):
 
 def parse(words: Sequence[str], program: str) -> Arguments:
     """Parse a command line. Raise ``SystemExit`` after printing the help or a usage error."""
-    return parse_plain(words, program) or _parse(argparse.ArgumentParser(program, description=DESCRIPTION), words)
+    return parse_plain(words, program) or _parse(_Parser(program, description=DESCRIPTION), words)
 
 
 def parse_plain(words: Sequence[str], program: str) -> Arguments | None:

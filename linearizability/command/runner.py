@@ -15,12 +15,12 @@ from linearizability.command.arguments import STANDARD_INPUT, Arguments
 from linearizability.command.heap import Heap, OwnedHeap
 from linearizability.command.inputs import Input
 from linearizability.command.one_history import check_history
-from linearizability.command.outcome import INTERRUPTED, Outcome, crash_reason, input_error, no_verdict
+from linearizability.command.outcome import INTERRUPTED, Outcome, crash_message, crash_reason, crashed, input_error
 from linearizability.command.printing import print_count, print_in_full, print_line, print_stderr
 from linearizability.command.usage import require_consistent
 from linearizability.display import progress
 from linearizability.display.ci_report import CheckResult, write_ci_reports
-from linearizability.display.output import OutputLost
+from linearizability.display.output import OutputLost, error_line
 from linearizability.history import CheckError
 from linearizability.values.packed_sets import packing_sets
 from linearizability.verdict import ExitCode
@@ -43,7 +43,7 @@ def run(arguments: Arguments, *, owns_process: bool = False) -> ExitCode:
     try:
         return _Runner(arguments, heap).run()
     except BaseException as error:  # Python's own exit code, 1, would mean invalid
-        print_stderr(crash_reason(error))
+        print_stderr(crash_message(crash_reason(error)))
         return ExitCode.UNKNOWN
     finally:
         heap.abandon()
@@ -71,7 +71,7 @@ class _Runner:
         except BaseException as error:
             why = crash_reason(error)
             for history in self._histories[len(self._finished) :]:
-                self._finish(history, no_verdict(history, why), 0.0)
+                self._finish(history, crashed(history, why), 0.0)
 
         codes = [code for code, _ in self._finished]
         if arguments.more_histories:
@@ -83,7 +83,7 @@ class _Runner:
             )
 
         for message in self._write_errors:
-            print_stderr(f"error: {message}")
+            print_stderr(error_line(message))
         return ExitCode.USAGE if self._write_errors else min(codes, key=WORST_FIRST.index)
 
     def _check_all(self) -> None:
@@ -107,7 +107,7 @@ class _Runner:
             with nullcontext() if _has_user_model(arguments) else packing_sets():
                 return check_history(replace(arguments, history=history), self._heap, is_brief=not needs_reason)
         except BaseException as error:  # also a model that calls sys.exit
-            return no_verdict(history, crash_reason(error))
+            return crashed(history, crash_reason(error))
 
     def _finish(self, history: Path, outcome: Outcome, seconds: float) -> None:
         """Print and record an outcome."""

@@ -18,6 +18,11 @@ class OutputLost(Exception):
     """The output could not be written; the message says why."""
 
 
+def error_line(message: str) -> str:
+    """Return an error message with the prefix that all commands use."""
+    return f"error: {message}"
+
+
 @contextmanager
 def writing_to(stream: TextIO) -> Iterator[None]:
     """Flush ``stream`` when the block ends. If a write fails, raise ``OutputLost`` and discard all later output."""

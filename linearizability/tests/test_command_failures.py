@@ -54,7 +54,7 @@ def test_a_crash_while_the_package_is_imported_exits_with_3():
     )
     command = [sys.executable, "-P", "-c", program]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert (ended.returncode, ended.stderr.partition(",")[0]) == (3, "the checker crashed")
+    assert (ended.returncode, ended.stderr.partition(",")[0]) == (3, "error: the checker crashed")
 
 
 @pytest.mark.long

@@ -20,12 +20,13 @@ import typer
 
 from impl.cli.help import PlainCommand
 from impl.cli.options import JsonOption
+from impl.runtime.output import ERROR, print_error
 from linearizability.display.closing_lines import closing_lines
 from linearizability.report.formatting import plural, visible
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.ci_options import Junit, Markdown
-from model_checks.cli.common import CiReports, parse_size, print_error, print_list, status_line
+from model_checks.cli.common import CiReports, parse_size, print_list, status_line
 from model_checks.cli.saved_paths import report_counterexample, running_model
 from model_checks.conformance.program_logs.saved_runs import save_runs
 from model_checks.counterexamples.notation import action_text, standard_fields_of, text_of
@@ -198,7 +199,7 @@ def check_command(
         text = "\n".join([text, "", *warning_lines(result), *closing[1:]])
     typer.echo(text, err=as_json)
     for problem in problems:
-        typer.echo(f"telegraft: {problem}", err=True)
+        print_error(problem)
     raise typer.Exit(ExitCode.USAGE if problems else exit_code)
 
 
@@ -297,7 +298,7 @@ def progress_printer() -> Iterator[ProgressCallback]:
         nonlocal next_s
         if progress.seconds >= next_s:
             next_s = progress.seconds + (0.1 if on_terminal else LINE_EVERY_S)
-            (show if on_terminal else print_error)(str(progress))
+            (show if on_terminal else ERROR.write_line)(str(progress))
 
     with status_line() as show:
         yield report

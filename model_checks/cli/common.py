@@ -14,7 +14,7 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import wraps
 from pathlib import Path as File
 from typing import Literal
@@ -23,6 +23,7 @@ import typer
 
 from impl.cli.arguments import given_arguments
 from impl.cli.portable_paths import portable
+from impl.runtime.output import ERROR, print_error
 from linearizability.display.ci_report import CheckResult, overall_verdict, write_ci_reports
 from linearizability.display.output import OutputLost, writing_to
 from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
@@ -50,16 +51,17 @@ def with_exit_codes(command: Callable[..., None]) -> Callable[..., None]:
                     command(*arguments, **options)
                 except CommandError as error:
                     ended = error
-                    print_error(f"telegraft: {error.message}")
+                    print_error(error.message)
                     if options.get("as_json"):
                         print(json.dumps({"verdict": "unknown", "error": error.message}))
                 except typer.Exit as raised:
                     ended = raised
         except OutputLost as lost:
-            print_error(f"telegraft: cannot write the output: {lost}")
+            print_error(f"cannot write the output: {lost}")
             ended = typer.Exit(ExitCode.USAGE)
         except Exception:
-            print_error(f"{traceback.format_exc()}telegraft: internal error in the checker; the verdict is unknown")
+            ERROR.write(traceback.format_exc())
+            print_error("internal error in the checker; the verdict is unknown")
             ended = typer.Exit(ExitCode.UNKNOWN)
         raise ended
 
@@ -93,7 +95,7 @@ class CiReports:
         title = f"telegraft {self._name}"
         errors = write_ci_reports(title, results, junit=self._junit, markdown=self._markdown, notes=notes)
         for message in errors:
-            print_error(f"telegraft: {message}")
+            print_error(message)
         return ExitCode.USAGE if errors else EXIT_CODES[overall_verdict(results)]
 
     def command(self, only: File | None = None) -> str:
@@ -122,12 +124,6 @@ def write_file(file: File, text: str) -> str:
     except OSError as error:
         return f"{file} cannot be written: {error.strerror or error}"
     return ""
-
-
-def print_error(message: str) -> None:
-    """Print to standard error, unless it is closed."""
-    with suppress(OutputLost), writing_to(sys.stderr):
-        print(message, file=sys.stderr)
 
 
 def print_list(about: Mapping[str, str], *, as_json: bool) -> None:

@@ -8,12 +8,13 @@ from pathlib import Path
 
 import typer
 
+from impl.runtime.output import print_error
 from linearizability.display.ci_report import CheckResult
 from linearizability.display.closing_lines import with_closing_lines
 from linearizability.report.formatting import visible
 from linearizability.verdict import ExitCode, Verdict
 from model_checks.ci_options import would_overwrite_input
-from model_checks.cli.common import CiReports, CommandError, print_error, status_line, write_file
+from model_checks.cli.common import CiReports, CommandError, status_line, write_file
 from model_checks.cli.saved_paths import running_model
 from model_checks.conformance.program_logs import report
 from model_checks.conformance.program_logs.model import LogModel
@@ -62,7 +63,7 @@ def check_logs(
     if page_problem:
         problems.append(page_problem)
     for problem in problems:
-        print_error(f"telegraft: {problem}")
+        print_error(problem)
     return ExitCode.USAGE if problems else exit_code
 
 

@@ -162,7 +162,7 @@ def test_assert_valid_rejects_invalid_arguments(tmp_path):
         assert_valid_under_faults(STORE, seeds=range(1, 9, 2), out=tmp_path)
     with pytest.raises(ValueError, match="expected a dictionary"):
         assert_valid_under_faults(STORE, options=["bug=cache"], out=tmp_path)
-    with pytest.raises(ValueError, match=r"^Invalid value: invalid fault duration 4\.\.2;"):
+    with pytest.raises(ValueError, match=r"^invalid fault duration 4\.\.2;"):
         assert_valid_under_faults(STORE, fault_duration=(4, 2), out=tmp_path)
     with pytest.raises(ValueError, match="top level of a module"):
         assert_valid_under_faults(type("Local", (), {"__qualname__": "test.Local"}), out=tmp_path)

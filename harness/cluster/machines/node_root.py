@@ -17,6 +17,7 @@ from harness.cluster.machines.confined_paths import ROOT, below, locate, remove_
 from harness.cluster.machines.image import Image, ImageError
 from harness.cluster.machines.namespaces import Namespace
 from harness.cluster.stop_signal import StopSignal
+from impl.runtime.output import ERROR_PREFIX
 
 __all__ = ["NodeRoot", "remove_tree"]
 
@@ -191,7 +192,8 @@ class NodeRoot:
                 namespaces.become_only_user(os.geteuid(), os.getegid())
             os.chdir(self._working_directory)  # only now can no link through /proc lead to the host's files
         except Exception as error:
-            os.write(STANDARD_ERROR, os.fsencode(f"telegraft: the node's files cannot be set up: {error}\n"))
+            message = f"{ERROR_PREFIX}Telegraft cannot set up the node's files: {error}\n"
+            os.write(STANDARD_ERROR, os.fsencode(message))
             os._exit(SETUP_FAILED)
 
     def _mount_host(self) -> None:

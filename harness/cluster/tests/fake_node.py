@@ -13,9 +13,9 @@ def main(manner: str) -> None:
     if manner == "mute":
         time.sleep(60)
     if manner == "broken":
-        sys.exit("telegraft: the port 4711 is in use")
+        sys.exit("error: the port 4711 is in use")
     if manner == "failing":
-        sys.exit("telegraft: the disk has failed")
+        sys.exit("error: the disk has failed")
     if manner == "stubborn":
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
     else:

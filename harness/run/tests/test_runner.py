@@ -172,7 +172,7 @@ async def test_start_is_retried_only_if_a_port_is_taken_whatever_the_node_prints
         if not is_taken:
             other_program.close()
         run = await stopped(manner, tmp_path, monkeypatch, address)
-    assert (run.folder.path / "1.log").read_text().count("telegraft: ") == starts
+    assert (run.folder.path / "1.log").read_text().count("error: ") == starts
     assert "node 1 exited unexpectedly (exit code 1)" in doubts(run)
 
 

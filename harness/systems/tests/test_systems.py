@@ -108,7 +108,7 @@ def test_an_option_that_would_have_no_effect_is_refused(chosen, option, output, 
     monkeypatch.setattr(cli, "execute_run", lambda *_, **__: 0)
     result = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"}).invoke(harness_app, ["run", *chosen])
     assert result.exit_code == 2
-    assert f"Invalid value for {option}" in result.output
+    assert f"error: invalid value for {option}" in result.output
     assert output in result.output
 
 

@@ -15,7 +15,7 @@ from impl.client.errors import NotDone
 def test_invalid_address_is_reported_in_one_line(url, capfd):
     assert chat.main([url], "ann", None) == 2
     (line,) = capfd.readouterr().err.splitlines()
-    assert line.startswith(f"telegraft: {url!r} is not a node URL")
+    assert line.startswith(f"error: {url!r} is not a node URL")
 
 
 class Client:
@@ -51,7 +51,7 @@ async def test_chat_waits_for_a_node_and_reports_that_once(monkeypatch, capfd, a
     Client.attempts = 0
     began_s = trio.current_time()
     assert await chat.all_nodes(["http://a"], timeout_s=60) == ["http://a", "http://b"]
-    assert capfd.readouterr().err == "no answer\ntrying again; --cluster URL names other nodes\n"
+    assert capfd.readouterr().err == "warning: no answer\ntrying again; --cluster URL names other nodes\n"
     assert trio.current_time() - began_s == 2 * chat.PAUSE_S
     Client.attempts = 0
     with pytest.raises(NotDone):

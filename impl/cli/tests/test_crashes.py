@@ -40,7 +40,7 @@ def test_a_crash_of_a_command_is_unknown(monkeypatch, capsys, error, message):
     assert exit_code(monkeypatch, app.main, "member", "list") == 3
     printed = capsys.readouterr().err
     assert type(error).__name__ in printed
-    assert f"telegraft: {message}" in printed
+    assert f"error: {message}" in printed
 
 
 def test_a_crash_of_a_node_is_unknown(monkeypatch):

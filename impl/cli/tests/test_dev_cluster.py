@@ -13,7 +13,7 @@ from impl.cli.connection_hints import ConnectionHints, connection_instructions
 from impl.cli.dev_cluster_layout import bootstrap, node_folder, resume
 
 SERVES = """echo '{"http": "127.0.0.1:1", "pid": 7}'; kill -9 $$"""
-FAILS = "echo 'telegraft: the log is damaged' >&2; exit 2"
+FAILS = "echo 'error: the log is damaged' >&2; exit 2"
 
 Supervise = Callable[..., Awaitable[None]]
 

@@ -71,5 +71,5 @@ def test_unwritable_output_exits_without_success_or_verdict(monkeypatch, capsys)
         monkeypatch.setattr("impl.runtime.output.OUT", Stream("stdout", pipe))
         assert print_result("healthy", 1) == EXIT_USAGE
         print_confirmation("formatted")
-    said = "telegraft: cannot write the result to standard output: Broken pipe\nformatted\n"
+    said = "error: cannot write the result to standard output: Broken pipe\nformatted\n"
     assert capsys.readouterr().err == said

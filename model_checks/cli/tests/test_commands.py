@@ -112,7 +112,7 @@ def test_a_file_that_does_not_fit_is_rejected_with_its_step(violating: File) -> 
         refused = run(*command)
         assert refused.exit_code == 2
         assert refused.stdout == ""
-        assert f"telegraft: {violating}: step 3: Use(1) leads to another state" in refused.stderr
+        assert f"error: {violating}: step 3: Use(1) leads to another state" in refused.stderr
 
 
 def test_a_file_that_is_not_there_is_reported(tmp_path: File) -> None:
@@ -288,7 +288,7 @@ def test_an_unwritable_file_is_reported(tmp_path: File) -> None:
         (
             IndexError("tuple index out of range"),
             3,
-            "tuple index out of range\ntelegraft: internal error in the checker",
+            "tuple index out of range\nerror: internal error in the checker",
         ),
     ],
 )

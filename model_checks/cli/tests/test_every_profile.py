@@ -99,5 +99,5 @@ def test_constants_that_the_specification_cannot_use_are_rejected(constant, valu
     file.write_bytes(msgspec.json.encode(record))
     refused = run("replay", file)
     assert (refused.exit_code, refused.stdout) == (2, "")
-    assert "telegraft: " in refused.stderr
+    assert "error: " in refused.stderr
     assert isinstance(refused.exception, SystemExit)

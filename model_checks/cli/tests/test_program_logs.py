@@ -121,7 +121,7 @@ def test_verdict_says_why(log, exit_code, message):
 def test_malformed_line_is_an_error_that_names_it(line):
     result = trace(FILL.encode() + b"\n" + line, "--junit junit.xml")
     assert result.exit_code == 2
-    assert result.stderr.startswith("telegraft: log.jsonl, line 3: ")
+    assert result.stderr.startswith("error: log.jsonl, line 3: ")
     assert "line 3" in ElementTree.parse("junit.xml").find(".//error").get("message")
 
 

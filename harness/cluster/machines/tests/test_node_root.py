@@ -147,7 +147,7 @@ def test_the_links_of_an_image_lead_no_mount_or_file_to_the_host(image, tmp_path
 def test_a_failure_to_enter_is_logged(image, tmp_path):
     node = Node(tmp_path, image)
     node.run("mv /app /moved; : > /app")
-    assert node.run(":").startswith("telegraft: the node's files cannot be set up: ")
+    assert node.run(":").startswith("error: Telegraft cannot set up the node's files: ")
 
 
 @pytest.mark.parametrize(
