@@ -157,12 +157,33 @@ def _sentence(model: Model[Any], reply: Operation, source: Operation, core: Sequ
 
     verb = "found" if reply.input[0] == "cas" else "returned"
     text = f"Operation {reply.index} {verb} " + ("the initial value" if is_initial else f"the value of {name}")
+    write = _overwrite(reply, source, core)
+    return text if write is None else f"{text}, which operation {write.index} had overwritten"
+
+
+def _overwrite(reply: Operation, source: Operation, core: Sequence[Operation]) -> Operation | None:
+    """Return a write of ``core`` that took effect after ``source`` and before ``reply``."""
     for op in core:
         access = register_access(op)
         is_write = op.outcome is OK and access.is_certain and access.wrote is not UNKNOWN
         if is_write and op.input[1:-1] == reply.input[1:-1] and source.precedes(op) and op.precedes(reply):
-            return f"{text}, which operation {op.index} had overwritten"
-    return text
+            return op
+    return None
+
+
+def overwritten_read(model: Model[Any], result: Result) -> tuple[Operation, Operation] | None:
+    """Return a read and the write that it missed, if they are the whole core, and the reason adds no doubt."""
+    if RULES.get(built_in_name(model)) is not _register or len(result.core) != 2 or len(result.sources) != 1:
+        return None
+    read = result.core[-1]
+    source = result.sources[0]
+    if read.input[0] not in ("read", "get") or source.input[0] == "append":
+        return None
+
+    write = _overwrite(read, source, result.core)
+    if write is None or not result.reason.endswith(_sentence(model, read, source, result.core)):
+        return None
+    return read, write
 
 
 def _register(model: Model[Any], reply: Operation) -> Iterator[View]:

@@ -16,7 +16,14 @@ from linearizability.command.heap import Heap
 from linearizability.command.inputs import Input, NothingRecorded, read_history, resolve_input
 from linearizability.command.outcome import Outcome, input_error, no_verdict
 from linearizability.command.printing import print_stderr
-from linearizability.command.summary import brief_summary, isolation_level, json_summary, text_summary, verdict_line
+from linearizability.command.summary import (
+    brief_summary,
+    isolation_level,
+    json_summary,
+    scope_line,
+    text_summary,
+    verdict_line,
+)
 from linearizability.contracts.subclass_overrides import own_methods
 from linearizability.display.closing_lines import closing_lines
 from linearizability.display.progress import report_phase
@@ -208,7 +215,7 @@ def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: boo
     """Describe a result in the forms that were requested."""
     model, recorded, result, _ = checked
     arguments = given.arguments
-    reason, *details = [result.reason] if is_brief else text_summary(*checked, explain=arguments.explain)[1:]
+    headline, reason, *details = ["", result.reason] if is_brief else text_summary(*checked, explain=arguments.explain)
     fields: dict[str, Any] = {}
     if arguments.as_json:
         fields = json_summary(*checked, partition=arguments.partition, explain=arguments.explain)
@@ -219,9 +226,13 @@ def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: boo
     write_error = _write_report(model, recorded, result, given)
 
     seconds = time.monotonic() - started_s  # measured last, to include the drawings and the report
-    headline = verdict_line(result, seconds)
+    if result.verdict is Verdict.INVALID and not is_brief:
+        details.append(scope_line(result, seconds))
+    else:
+        headline = verdict_line(result, seconds)
     text = [headline, reason, *details]
     if not arguments.more_histories:  # several end with their count
+        text += _next_step(result, arguments)
         text += _ending(text, None if write_error else arguments.out)
     outcome = Outcome(
         EXIT_CODES[result.verdict],
@@ -233,6 +244,15 @@ def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: boo
         warnings=result.warnings,
     )
     return outcome.with_write_error(write_error) if write_error else outcome
+
+
+def _next_step(result: Result, arguments: Arguments) -> list[str]:
+    """Return the line that says how to get a verdict, or how to see more of a violation."""
+    if result.reason.startswith(f"{NO_VERDICT}the deadline"):
+        return ["To allow more time, raise --deadline."]
+    if not result.core or arguments.explain or arguments.out:
+        return []
+    return ["Add --explain for a timeline, or --html FILE for a report."]
 
 
 def _ending(text: list[str], report: Path | None) -> list[str]:

@@ -12,7 +12,7 @@ from typing import Any
 from linearizability.command.arguments import Arguments
 from linearizability.command.outcome import Outcome
 from linearizability.command.summary import warning_lines
-from linearizability.display.output import OutputLost, writing_to
+from linearizability.display.output import OutputLost, escaped_line, writing_to
 from linearizability.verdict import ExitCode
 
 LABELS = {ExitCode.VALID: "valid", ExitCode.INVALID: "invalid", ExitCode.UNKNOWN: "unknown", ExitCode.USAGE: "unusable"}
@@ -39,10 +39,12 @@ def print_line(history: Path, outcome: Outcome, arguments: Arguments) -> None:
     result, *continued = result.split("\n")  # an error may list options
     below = warning_lines(outcome.warnings)
     if arguments.explain and outcome.code is not ExitCode.VALID:
-        below = "\n".join(outcome.text[1:] or [outcome.details]).splitlines()
+        is_headline_repeated = outcome.code is not ExitCode.INVALID  # that of a violation says what and where it is
+        text = outcome.text[1:] if is_headline_repeated else outcome.text
+        below = "\n".join(text or [outcome.details]).splitlines()
 
     lines = [f"{LABELS[outcome.code]:{len(INDENT)}}{name}: {result}", *(INDENT + line for line in continued + below)]
-    _print([_escaped(line).rstrip() for line in lines], outcome.fields, arguments)
+    _print([escaped_line(line).rstrip() for line in lines], outcome.fields, arguments)
 
 
 def print_count(codes: Sequence[ExitCode], arguments: Arguments) -> None:
@@ -68,10 +70,3 @@ def _print(text: Sequence[str], fields: dict[str, Any], arguments: Arguments) ->
     elif text:
         with writing_to(sys.stdout):
             print("\n".join(text))
-
-
-def _escaped(line: str) -> str:
-    """Escape line breaks and control characters, with which a file's name could pass for another line."""
-    if line.isprintable():
-        return line
-    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in line)

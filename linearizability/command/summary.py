@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from linearizability import formats
+from linearizability.display.output import escaped_line
 from linearizability.explaining.explanation import format_state
-from linearizability.history import History, Operation
-from linearizability.model import Model
+from linearizability.history import OK, PENDING, History, HistoryError, Operation, by_call, by_end
+from linearizability.model import INITIAL, Model
 from linearizability.report import contradiction_text
 from linearizability.report.headline import (
     MAX_WARNINGS,
@@ -17,7 +21,9 @@ from linearizability.report.headline import (
     found_sentences,
     invalid_partition,
     split_reason,
+    title,
 )
+from linearizability.values import literal, shorten
 from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines
 
 if TYPE_CHECKING:
@@ -25,6 +31,11 @@ if TYPE_CHECKING:
 
 MAX_COUNTED_OPERATIONS = 5_000
 """In a longer partition, only the HTML report counts the violations: that may take longer than the check."""
+
+MAX_REREAD_RECORDS = 20_000
+"""Only ``--explain`` reads further than this: line by line, that takes several times as long as the check."""
+
+MAX_LISTED_OPERATIONS = 8
 
 STOP_MESSAGES = {
     "violation": "followed up to the first violation",
@@ -141,6 +152,11 @@ def verdict_line(result: Result, seconds: float) -> str:
     return f"{result.verdict} ({describe_check(result)}, {seconds:.2f} s)"
 
 
+def scope_line(result: Result, seconds: float) -> str:
+    """Say what was checked in an invalid history, whose first line is about the violation."""
+    return f"The check ({describe_check(result)}, {seconds:.2f} s) may not have found every violation."
+
+
 def brief_summary(model: Model[Any], result: Result, seconds: float) -> str:
     """Return the line for one of several histories, after its verdict and name. It needs no explained result."""
     parts = [f"{describe_check(result)}, {seconds:.2f} s"]
@@ -163,16 +179,25 @@ def text_summary(
 
         reason = split_reason(reason, None)[0]
         more = ["", *cycle_lines(result.cycle, result.cases), ""]
+
+    headline = verdict_line(result, result.seconds)
+    counts = result.anomalies or _counts_in_partition(model, result)
+    if result.verdict is Verdict.INVALID:
+        places = Places(model, recorded, result, explain=explain)
+        anomaly = result.anomaly or next(iter(counts), "" if result.guarantee or result.evidence else UNCLASSIFIED)
+        headline = escaped_line(f"{result.verdict} {places.position()}: {title(anomaly)}")
+        plain_reason = places.stale_read_sentence()
+        reason = plain_reason or reason
+        if explain or not plain_reason:
+            more = [*places.listing("T" if isolation_level(model) else "operation "), *more]
+        if counts == {anomaly: 1}:  # the headline has said it
+            counts = {}
+
     where = invalid_partition(model, result)
     is_named = where is None or where in reason
-    text = [
-        verdict_line(result, result.seconds),
-        reason if is_named else f"in {where}: {reason}",
-        *warning_lines(result.warnings),
-        *more,
-    ]
+    text = [headline, reason if is_named else f"in {where}: {reason}", *warning_lines(result.warnings), *more]
 
-    text += found_sentences(result, result.anomalies or _counts_in_partition(model, result))
+    text += found_sentences(result, counts)
     if result.clock_error is not None:
         from linearizability.report.formatting import clock_of
 
@@ -236,3 +261,104 @@ def _format_operation(model: Model[Any], op: Operation, labels: Mapping[int, str
     call_s = op.call / NS_PER_S
     span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
     return f"operation {op.index}, process {op.process}, {span}: {labels.get(op.index) or model.describe_operation(op)}"
+
+
+class Lines(NamedTuple):
+    """Where an operation was called, and where it ended. ``end`` is ``call`` if it has one record."""
+
+    call: int
+    end: int
+
+
+class Places:
+    """The lines of the operations that an invalid result names. A pipe, for example, has none.
+
+    The readers keep no line numbers, which would slow every check, so the file is read again up to these operations.
+    """
+
+    def __init__(self, model: Model[Any], recorded: History, result: Result, *, explain: bool) -> None:
+        self._model = model
+        self._result = result
+        self._source = recorded.source
+
+        replies = [op for op in result.core if op.outcome is OK]
+        self._blamed = result.offending or max(replies, key=by_end, default=None)
+
+        named = [*result.core, *result.sources, *result.failed_writes]
+        if self._blamed is not None:
+            named.insert(0, self._blamed)
+        distinct = {op.index: op for op in named if op.process is not INITIAL}
+        self._operations = sorted(distinct.values(), key=by_call)
+
+        is_near = min(recorded.records, max(distinct, default=0)) <= MAX_REREAD_RECORDS
+        self._lines = _find_lines(recorded, self._operations) if explain or is_near else {}
+
+    def position(self) -> str:
+        """Return a phrase such as "at history.jsonl:8", with the line of the reply that completes the violation."""
+        if self._blamed is not None and self._blamed.index in self._lines:
+            return f"at {self._source}:{self._lines[self._blamed.index].end}"
+        if self._blamed is not None:
+            return f"at operation {self._blamed.index} of {self._source or 'the history'}"
+        return f"in {self._source or 'the history'}"
+
+    def stale_read_sentence(self) -> str:
+        """Return what can replace the reason if that says only that a read returned an overwritten value, or ""."""
+        from linearizability.causes.value_sources import overwritten_read
+
+        found = overwritten_read(self._model, self._result)
+        if found is None:
+            return ""
+        read, write = found
+        if read.index not in self._lines or write.index not in self._lines:
+            return ""
+
+        read_lines = self._lines[read.index]
+        return (
+            f"{read.input[0]} returned {shorten(literal(read.output))} (line {read_lines.end}), "
+            f"but {self._describe(write)} (line {self._lines[write.index].end}) had overwritten that value "
+            f"before the {read.input[0]} began (line {read_lines.call})"
+        )
+
+    def listing(self, noun: str) -> list[str]:
+        """Return a line for each operation. ``noun`` precedes its index, as in the reason."""
+        located = [op for op in self._operations if op.index in self._lines]
+        lines = []
+        for op in located[:MAX_LISTED_OPERATIONS]:
+            call, end = self._lines[op.index]
+            where = f"line {call}" if call == end else f"lines {call} and {end}"
+            lines.append(escaped_line(f"  {where} ({noun}{op.index}): {self._describe(op)}"))
+        if len(located) > MAX_LISTED_OPERATIONS:
+            lines.append(f"  and {len(located) - MAX_LISTED_OPERATIONS:,} more")
+        return lines
+
+    def _describe(self, op: Operation) -> str:
+        from linearizability.causes.failed_writes import describe_request
+
+        if op in self._result.failed_writes:
+            return f"{shorten(describe_request(op))}, recorded as failed"
+        try:
+            return shorten(self._result.labels.get(op.index) or self._model.describe_operation(op))
+        except Exception:  # the verdict stands, also if the model cannot describe an operation
+            return shorten(describe_request(op))
+
+
+def _find_lines(recorded: History, operations: Sequence[Operation]) -> dict[int, Lines]:
+    """Return the lines of those ``operations`` that the file has, by index."""
+    path = Path(recorded.source)
+    unfinished = {op.index: op for op in operations}
+    calls: dict[int, int] = {}
+    found: dict[int, Lines] = {}
+
+    with suppress(HistoryError, OSError):  # the file may have changed since it was checked
+        if not unfinished or not path.is_file():  # a pipe can be read only once
+            return {}
+        for line, op in formats._operations_by_line(path, recorded.format):
+            wanted = unfinished.get(op.index)
+            if wanted is None or (wanted.process, wanted.call) != (op.process, op.call):
+                continue
+            found[op.index] = Lines(calls.setdefault(op.index, line), line)
+            if op.outcome is not PENDING:
+                del unfinished[op.index]
+            if not unfinished:
+                break
+    return found

@@ -23,6 +23,13 @@ def error_line(message: str) -> str:
     return f"error: {message}"
 
 
+def escaped_line(line: str) -> str:
+    """Escape line breaks and control characters, with which a file's name could pass for another line."""
+    if line.isprintable():
+        return line
+    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in line)
+
+
 @contextmanager
 def writing_to(stream: TextIO) -> Iterator[None]:
     """Flush ``stream`` when the block ends. If a write fails, raise ``OutputLost`` and discard all later output."""

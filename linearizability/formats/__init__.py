@@ -72,12 +72,19 @@ def _read_moving_keys(path: Path, format: FormatName | None, is_evident: Callabl
 
 def line_of(path: Path, format: str | None, is_wanted: Callable[[Operation], bool]) -> int:
     """Return the first line that invokes or completes an operation for which ``is_wanted`` is true, or 0."""
+    return next((line for line, op in _operations_by_line(path, format) if is_wanted(op)), 0)
+
+
+def _operations_by_line(path: Path, format: str | None) -> Iterator[tuple[int, Operation]]:
+    """Yield each operation with the line that invokes it, as pending, and again with the line that completes it.
+
+    It is for the command, and not part of the public interface.
+    """
     with _opened_as(path, format) as (file, name):
         reader = FORMATS[name].reader(str(path))
         for line, text in numbered_lines(file, str(path), reader.decode_damaged):
-            if any(map(is_wanted, reader.take(line, text))):
-                return line
-    return 0
+            for op in reader.take(line, text):
+                yield line, op
 
 
 @contextmanager

@@ -69,9 +69,21 @@ def test_text_output_has_the_verdict_and_reason(run: Run, tmp_path: Path) -> Non
     outcome = run(history(tmp_path, 2, 1), "--model", "register", "--explain")
     assert outcome.exit_code == 1
     assert outcome.stderr == ""
-    assert outcome.stdout.splitlines()[0].startswith("invalid (4 operations, model register")
-    assert outcome.stdout.splitlines()[2:] == [
-        "Found at least 1 stale read.",
+    lines = re.sub(r"register, [\d.]+ s", "register, 0 s", outcome.stdout).splitlines()
+    opening = [
+        f"invalid at {tmp_path / 'history.jsonl'}:8: stale read",
+        "read returned 1 (line 8), but write 2 (line 4) had overwritten that value before the read began (line 7)",
+    ]
+    assert lines[:2] == opening
+    assert lines[-4:] == [
+        "The check (4 operations, model register, 0 s) may not have found every violation.",
+        "",
+        *opening,
+    ]
+    assert lines[2:-4] == [
+        "  lines 1 and 2 (operation 0): write 1",
+        "  lines 3 and 4 (operation 2): write 2",
+        "  lines 7 and 8 (operation 6): read 1",
         "conflicting operations:",
         "",
         "              0.000000000 s                                  0.000000008 s",
@@ -88,8 +100,6 @@ def test_text_output_has_the_verdict_and_reason(run: Run, tmp_path: Path) -> Non
         "    read 1",
         "#0 returned 1 ns before #2 was called.",
         "#2 returned 3 ns before #6 was called.",
-        "",
-        *outcome.stdout.splitlines()[:2],
     ]
 
 

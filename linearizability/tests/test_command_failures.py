@@ -71,7 +71,7 @@ def test_a_process_that_runs_out_of_memory_exits_with_3(tmp_path):
         timeout=60,
         check=False,
     )
-    assert (ended.returncode, ended.stderr.partition(":")[0]) == (3, "out of memory")
+    assert (ended.returncode, ended.stderr.split(": ")[:2]) == (3, ["error", "out of memory"])
 
 
 @pytest.mark.parametrize(

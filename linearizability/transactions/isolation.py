@@ -67,7 +67,7 @@ def decide_level(level: Level, operations: Sequence[Operation], infer: Infer) ->
         return vacuous
 
     decision = decide(analysis, level, operations)
-    warnings = [] if level.implies(FORBIDS_STALE_READS) else _lost_write_warnings(inference, level)
+    warnings = [] if level.implies(FORBIDS_STALE_READS) else _lost_write_warnings(inference, level, decision.verdict)
     if decision.verdict is Verdict.VALID and not inference.has_observed_writes:
         warnings.append(NOTHING_OBSERVED)
     return replace(decision, warnings=tuple(warnings))
@@ -169,14 +169,15 @@ def _no_violation(analysis: Analysis, level: Level, operations: Sequence[Operati
     return Decision(Verdict.VALID, reason, order=serial)
 
 
-def _lost_write_warnings(inference: Inference, level: Level) -> list[str]:
+def _lost_write_warnings(inference: Inference, level: Level, verdict: Verdict) -> list[str]:
     missing = list(inference.missing_writes())
     if not missing:
         return []
     writer, reader, key, value = missing[0]
     stricter = "" if level == SEQUENTIAL else f"; {FORBIDS_STALE_READS.name} and {DEFAULT_LEVEL} do not"
+    why_valid = f". This level allows stale reads{stricter}" if verdict is Verdict.VALID else ""
     return [
         f"{len(missing):,} of {inference.count_acknowledged_writes():,} acknowledged {inference.writes_noun} may be "
         f"lost: the last read of the key began later, and lacks them. For example, {inference.name(reader)} missed the "
-        f"{show(value)} of {inference.name(writer)} in key {show(key)}. This level allows stale reads{stricter}"
+        f"{show(value)} of {inference.name(writer)} in key {show(key)}{why_valid}"
     ]

@@ -41,7 +41,7 @@ def test_each_history_gets_a_line_a_test_case_and_a_row(run):
     assert count.startswith("4 histories: 1 valid, 1 invalid, 1 unknown, 1 unusable")
 
     assert junit_cases() == list(zip(ALL, ["error", "failure", "error", "system-out"], strict=True))
-    assert "was 1 again" in Path("r.xml").read_text()
+    assert "read returned 1 (line 8), but write 2 (line 4)" in Path("r.xml").read_text()
     assert re.findall(r"` telegraft check (\w+) ", Path("r.md").read_text()) == ALL
     assert re.findall(r"(\w+)\W+[\d.]+ s \|", Path("r.md").read_text()) == ALL
 

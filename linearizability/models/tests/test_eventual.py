@@ -385,9 +385,10 @@ def test_the_command_and_the_report_name_the_guarantee(
     ]
     file.write_text("".join(json.dumps(record) + "\n" for record in records))
     assert main([str(file), "--model", name, "--explain", "--out", str(page)]) == code
-    for text in (capsys.readouterr().out, page.read_text()):
-        assert words in text
-        assert "linearizable" not in text
+    printed = capsys.readouterr().out
+    assert words in page.read_text()
+    assert words.replace("1 lost", ":8: lost").replace("1 phantom", ":4: phantom") in printed  # in the headline
+    assert "linearizable" not in printed + page.read_text()
 
 
 def test_json_lists_the_allowed_anomalies(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -29,7 +29,7 @@ def test_a_stale_read_is_named_with_its_key_and_the_write_that_it_missed(model, 
     operations = [Operation(n, 0, 2 * n, 2 * n + 1, *call, Outcome.OK) for n, call in enumerate(calls)]
     text, html = text_and_page(model, operations)
 
-    assert "1 stale read" in text
+    assert text.startswith("invalid at operation 3 of h: stale read\n")
     assert f"({write} 1), which operation 1 had overwritten" in text
     assert "the register" not in text
     assert "Violation: stale read in key" in html

@@ -1,0 +1,81 @@
+"""An invalid verdict points at the right lines of the file, or at none."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from linearizability.__main__ import main
+from linearizability.command import summary
+from linearizability.models.register import Register
+from linearizability.tests.command_line import history
+
+STALE = "read returned 1 (line 8), but write 2 (line 4) had overwritten that value before the read began (line 7)"
+
+
+@pytest.fixture
+def printed(tmp_path, monkeypatch, capsys):
+    """Check a file of the working directory that is invalid, and return the lines of the verdict."""
+    monkeypatch.chdir(tmp_path)
+
+    def run(name: str, *options: str) -> list[str]:
+        assert main([name, "--model", "register", *options]) == 1
+        return re.sub(r"[\d.]+ s\)", "0 s)", capsys.readouterr().out).splitlines()
+
+    return run
+
+
+def test_a_stale_read_takes_four_lines(tmp_path, printed):
+    history(tmp_path, 2, 1)
+    assert printed("history.jsonl") == [
+        "invalid at history.jsonl:8: stale read",
+        STALE,
+        "The check (4 operations, model register, 0 s) may not have found every violation.",
+        "Add --explain for a timeline, or --html FILE for a report.",
+    ]
+
+
+def test_lines_are_those_of_the_file_whatever_the_indices(tmp_path, printed):
+    records = [json.loads(line) for line in history(tmp_path, 2, 1).read_text().splitlines()]
+    text = "".join(json.dumps(record | {"index": 100 + 3 * record["index"]}) + "\n\n" for record in records)
+    Path("spaced.jsonl.gz").write_bytes(gzip.compress(text.encode()))
+    assert printed("spaced.jsonl.gz")[:2] == [
+        "invalid at spaced.jsonl.gz:15: stale read",
+        "read returned 1 (line 15), but write 2 (line 7) had overwritten that value before the read began (line 13)",
+    ]
+
+
+def test_a_doubt_about_a_failed_write_stays_and_gets_its_lines(tmp_path, printed):
+    path = history(tmp_path, 2)
+    records = [json.loads(line) for line in path.read_text().splitlines()]
+    records[3]["type"] = "fail"
+    path.write_text("".join(json.dumps(record) + "\n" for record in records))
+
+    lines = printed("history.jsonl")
+    assert "is recorded as failed, and would explain this" in lines[1]
+    assert lines[2:4] == [
+        "  lines 3 and 4 (operation 2): write 2, recorded as failed",
+        "  lines 5 and 6 (operation 4): read 2",
+    ]
+
+
+def test_only_explain_reads_a_long_file_again(tmp_path, printed, monkeypatch):
+    history(tmp_path, 2, 1)
+    monkeypatch.setattr(summary, "MAX_REREAD_RECORDS", 3)
+    assert printed("history.jsonl")[0] == "invalid at operation 6 of history.jsonl: stale read"
+    assert printed("history.jsonl", "--explain")[:2] == ["invalid at history.jsonl:8: stale read", STALE]
+
+
+def test_the_verdict_stands_if_the_model_cannot_describe_an_operation(tmp_path, printed, monkeypatch):
+    history(tmp_path, 7)
+    monkeypatch.setattr(Register, "describe_operation", lambda self, op: 1 / 0)
+    assert printed("history.jsonl")[0].startswith("invalid at history.jsonl:6: ")
+
+
+def test_a_search_that_reaches_its_deadline_says_what_to_do(tmp_path, capsys):
+    assert main([str(history(tmp_path, 2, 1)), "--model", "register", "--deadline", "0"]) == 3
+    assert capsys.readouterr().out.endswith("To allow more time, raise --deadline.\n")
