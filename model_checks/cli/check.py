@@ -27,11 +27,12 @@ from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.ci_options import Junit, Markdown
 from model_checks.cli.common import CiReports, parse_size, print_list, status_line
-from model_checks.cli.saved_paths import report_counterexample, running_model
+from model_checks.cli.saved_paths import counterexample_trace, running_model, save_counterexample
 from model_checks.conformance.program_logs.saved_runs import save_runs
+from model_checks.counterexamples.annotated_trace import Trace
 from model_checks.counterexamples.notation import action_text, standard_fields_of, text_of
 from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.counterexamples.text import constants_text
+from model_checks.counterexamples.text import _counterexample_lines, _failure_sentence, as_text, constants_text
 from model_checks.explorer.explore import Search, explore
 from model_checks.explorer.limits import Limits, Progress, ProgressCallback
 from model_checks.explorer.result import Path, Result, Verdict
@@ -42,6 +43,8 @@ DEFAULT_PROFILE = "election"
 """Small enough to explore in a few seconds."""
 
 LINE_EVERY_S = 5.0
+
+MAX_NAMED_PROPERTIES = 5
 
 UNITS = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 
@@ -174,13 +177,17 @@ def check_command(
         if result.verdict is Verdict.VALID and not result.properties:
             result = replace(result, verdict=Verdict.UNKNOWN, reason="nothing was checked: the model has no properties")
 
-        lines = report_lines(chosen.name, constants, result)
-        problems: list[str] = []
+        model = ModelInstance(chosen.name, chosen.specification, constants)
         path = result.path or result.deadlock
-        if path is not None:
-            model = ModelInstance(chosen.name, chosen.specification, constants)
-            trace, problems = report_counterexample(model, path, save, page)
-            lines += trace
+        trace = None if path is None else counterexample_trace(model, path)
+        lines = report_lines(model, result, trace)
+        problems: list[str] = []
+        if path is not None and trace is not None:
+            next_steps, problems = save_counterexample(model, path, trace, save, page)
+            lines += next_steps
+        has_limit = bool(max_states or max_depth or memory) or deadline is not None
+        if result.verdict is Verdict.UNKNOWN and result.stopped and has_limit and not simulate:
+            lines.append("To get a verdict, raise the limit or check a smaller model.")
         if runs_folder is not None:
             has_one_start = len(all_initial_states(chosen.specification, constants)) == 1
             try:
@@ -351,15 +358,25 @@ def action_texts(path: Path) -> list[str]:
     return ["stays as it is" if action is None else action_text(action) for action in path.actions]
 
 
-def report_lines(name: str, constants: Any, result: Result) -> list[str]:
-    """Return the report of a model-checking run as lines of text."""
-    orbits = "orbits" if result.symmetry else "distinct states"
+def report_lines(model: ModelInstance, result: Result, trace: Trace | None) -> list[str]:
+    """Return the report of a model-checking run as lines of text. ``trace`` is its counterexample or deadlock."""
+    if trace is not None and result.verdict is Verdict.INVALID:
+        for status in trace.violated:
+            if status.checked.name == result.violated:
+                return [
+                    f"{result.verdict}: {_failure_sentence(trace, status)}",
+                    *warning_lines(result),
+                    *_counterexample_lines(trace, status),
+                    "",
+                    _search_line(model, result),
+                    *_undecided_lines(result, trace),
+                ]
+
     lines = [
         f"{result.verdict}: {result.reason}",
         *(f"  {visible(line)}" for line in result.evidence),
         *warning_lines(result),
-        f"{result.word}: {result.distinct:,} {orbits}, {result.generated:,} generated, depth {result.depth}, "
-        f"{result.seconds:.2f} s ({name} with {constants_text(constants)})",
+        _search_line(model, result),
     ]
     if result.stopped is not None:
         lines.append(f"ended early at {result.stopped}")
@@ -376,7 +393,28 @@ def report_lines(name: str, constants: Any, result: Result) -> list[str]:
     if result.deadlock is not None:
         lines += ["", "Possible deadlock: no action is enabled at the end of the path below."]
         lines.append("Add a Terminal property to accept the intended ends and make all others violations.")
+    if trace is not None:
+        lines += as_text(trace).splitlines()
     return lines
+
+
+def _search_line(model: ModelInstance, result: Result) -> str:
+    orbits = "orbits" if result.symmetry else "distinct states"
+    return (
+        f"{result.word}: {result.distinct:,} {orbits}, {result.generated:,} generated, depth {result.depth}, "
+        f"{result.seconds:.2f} s ({model.profile} with {constants_text(model.constants)})"
+    )
+
+
+def _undecided_lines(result: Result, trace: Trace) -> Iterator[str]:
+    """Yield a line with the properties that are left open, because the check ends at the first violation."""
+    decided = {status.checked.name for status in trace.violated}
+    decided |= {situation.name for situation in result.sometimes if situation.reached}
+    undecided = [name for name in result.properties if name not in decided]
+    if len(undecided) > MAX_NAMED_PROPERTIES:
+        yield f"The check ends at the first violation, so {len(undecided)} other properties are not decided."
+    elif undecided:
+        yield f"The check ends at the first violation, so it has not decided: {'; '.join(undecided)}"
 
 
 def warning_lines(result: Result) -> list[str]:

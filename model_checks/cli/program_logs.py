@@ -54,6 +54,8 @@ def check_logs(
     if details := checks[first.file].details:
         lines += [details, ""]
     lines += [*report.other_failures(results), *coverage]
+    if first.verdict is Verdict.INVALID and page is None:
+        lines.append("Add --html FILE to step through the states.")
     if not all(result.is_unusable for result in results):
         typer.echo(with_closing_lines("\n".join(lines), None if page_problem else page), err=as_json)
     elif warnings:

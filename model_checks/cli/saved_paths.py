@@ -141,20 +141,24 @@ def why_command(
     raise typer.Exit(ExitCode.VALID)
 
 
-def report_counterexample(
-    model: ModelInstance, path: Path, save: File | None, page: File | None
-) -> tuple[list[str], list[str]]:
-    """Save a counterexample as requested, and return its text lines and any write errors.
-
-    A write error does not suppress the text, because the search may have taken hours.
-    """
+def counterexample_trace(model: ModelInstance, path: Path) -> Trace:
+    """Return the trace of a path that a search has found."""
     trace = build_trace(model.specification, model.constants, path, model.profile)
     if not trace.violated:
         # The search says which goals were reached. That a possible deadlock misses one would seem to contradict it.
         statuses = tuple(each for each in trace.statuses if each.outcome is not Outcome.NOT_REACHED)
         trace = replace(trace, statuses=statuses)
+    return trace
 
-    lines = as_text(trace).splitlines()
+
+def save_counterexample(
+    model: ModelInstance, path: Path, trace: Trace, save: File | None, page: File | None
+) -> tuple[list[str], list[str]]:
+    """Save a counterexample as requested, and return the lines that say what to do next, and any write errors.
+
+    A write error does not end the command, because the search may have taken hours.
+    """
+    lines = []
     contents = dumps(model, path)
     problems = []
     if page is not None:

@@ -1,18 +1,20 @@
 """Formats a trace as plain text: the violated properties, the initial state, and each step's messages and changes.
 
 The output does not depend on the terminal width. The parameter name ``story`` is part of the public API.
+``_failure_sentence`` and ``_counterexample_lines`` are for ``telegraft model check``, and are not part of it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
-from linearizability.report.formatting import visible
+from linearizability.report.formatting import plural, visible
 from model_checks.counterexamples.annotated_trace import Step, Trace
 from model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
 from model_checks.counterexamples.property_results import Outcome, Status
-from spec.language import Eventually, EventuallyAlways
+from spec.language import Eventually, EventuallyAlways, Terminal
 
 INDENT = " " * 6
 
@@ -57,6 +59,30 @@ def opening(story: Trace) -> list[str]:
     return [line for status in story.violated for line in (_violation(status), *missed_lines(status))]
 
 
+def _failure_sentence(story: Trace, status: Status) -> str:
+    """Say which property fails and when, such as ``"agreement" fails after 7 steps``."""
+    fails = f'"{status.checked.name}" fails'
+    steps = plural(len(story.steps), "step")
+    if story.path.loop is not None:
+        return f"{fails} on an infinite path, shown in {steps}"
+    if isinstance(status.checked, Terminal):
+        fails += " in a deadlock"
+    return f"{fails} after {steps}" if story.steps else f"{fails} in the initial state"
+
+
+def _counterexample_lines(story: Trace, status: Status) -> list[str]:
+    """Return what follows the ``_failure_sentence`` of a property, without naming that property again."""
+    lines = [sentence] if (sentence := _liveness_sentence(status)) else []
+    lines += missed_lines(status)
+    for other in story.violated:
+        if other is not status:
+            lines += [_violation(other), *missed_lines(other)]
+
+    name = status.checked.name
+    steps = (replace(step, violated=tuple(each for each in step.violated if each != name)) for step in story.steps)
+    return [*lines, "", *path_lines(replace(story, steps=tuple(steps)))]
+
+
 def missed_lines(status: Status) -> list[str]:
     return [f"  {visible(status.details)}"] if status.details else []
 
@@ -64,14 +90,21 @@ def missed_lines(status: Status) -> list[str]:
 def _violation(status: Status) -> str:
     name = status.checked.name
     source = status.checked.source
-    if isinstance(status.checked, Eventually):
-        since = "from the beginning" if status.since == 0 else f"since step {status.since}"
-        return f"Violated: {name} ({source}). It is required {since}, and never happens."
-    if isinstance(status.checked, EventuallyAlways):
-        return f"Violated: {name} ({source}). It is false {_at(status.since)}, and that state recurs forever."
+    if sentence := _liveness_sentence(status):
+        return f"Violated: {name} ({source}). {sentence}"
     if status.since == 0:
         return f"Violated: {name} ({source}), in the initial state."
     return f"Violated: {name} ({source}), at step {status.since}."
+
+
+def _liveness_sentence(status: Status) -> str:
+    """Say how a liveness property is violated. Return "" for any other."""
+    if isinstance(status.checked, Eventually):
+        since = "from the beginning" if status.since == 0 else f"since step {status.since}"
+        return f"It is required {since}, and never happens."
+    if isinstance(status.checked, EventuallyAlways):
+        return f"It is false {_at(status.since)}, and that state recurs forever."
+    return ""
 
 
 def constants_text(constants: Any) -> str:

@@ -112,8 +112,7 @@ def test_a_violation_exits_with_1(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(raft_tla, "properties", lambda c: (NO_LEADER,))
     result = run(*RAFT_TLA, "--max-messages", "2")
     assert result.exit_code == 1
-    assert "Violated: NoLeader (" in result.stdout
-    assert ", at step 9." in result.stdout
+    assert result.stdout.startswith('invalid: "NoLeader" fails after 9 steps\n')
     assert "server 1: BecomeLeader(1)" in result.stdout
     found = answer(*RAFT_TLA, "--max-messages", "2", "--symmetry")
     assert found["violated"] == "NoLeader"

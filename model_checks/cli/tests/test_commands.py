@@ -240,15 +240,16 @@ def test_a_counterexample_is_printed_saved_and_replayed(tmp_path: File) -> None:
     checked = run("check", "--profile", "lock", "--workers", "1", "--save", file, "--page", page, "--junit", junit)
     assert '<failure type="invalid"' in junit.read_text()
     assert checked.exit_code == 1
-    assert "\nViolated: OneToken (this specification), at step 2.\n" in checked.stdout
+    assert checked.stdout.startswith('invalid: "OneToken" fails after 2 steps\n')
     assert f"The path is in {file}: telegraft model replay {file}" in checked.stdout
     assert len(Document(page.read_text(encoding="utf-8")).of("article")) == 3
     replayed = run("replay", file)
     assert replayed.exit_code == 1
     trace, _, result = replayed.stdout.rpartition("\n\n")
-    assert trace in checked.stdout
+    steps = trace[trace.index("  0  initial state") : trace.index("      violates OneToken")]
+    assert steps in checked.stdout
     assert result == "Violated: OneToken (this specification), at step 2.\n"
-    assert checked.stdout.endswith(f"\ninvalid: OneToken is violated\nreport: {page}\n")
+    assert checked.stdout.endswith(f'\ninvalid: "OneToken" fails after 2 steps\nreport: {page}\n')
 
 
 @pytest.mark.long
@@ -269,8 +270,8 @@ def test_an_unwritable_file_is_reported(tmp_path: File) -> None:
     checked = run("check", "--profile", "lock", "--workers", "1", "--save", tmp_path / "nowhere" / "path.json")
     assert checked.exit_code == 2
     assert "path.json cannot be written: No such file or directory" in checked.stderr
-    assert "OneToken is violated" in checked.stdout, "what was found is told all the same"
-    assert "Violated: OneToken" in checked.stdout, "and how"
+    assert '"OneToken" fails' in checked.stdout, "what was found is told all the same"
+    assert "\n  2  " in checked.stdout, "and how"
     file = tmp_path / "path.json"
     checked = run("check", "--profile", "lock", "--workers", "1", "--page", tmp_path, "--save", file)
     assert checked.exit_code == 2

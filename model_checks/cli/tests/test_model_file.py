@@ -81,6 +81,22 @@ def test_counterexample_is_saved_and_replayed_by_the_printed_command(source, opt
     assert "int(1) is enabled" in run("why path.json 'int(1)' --at 0 --model queue.py").stdout
 
 
+def test_a_violation_is_named_at_most_twice_and_other_properties_are_left_open():
+    source = TANK + (
+        "def properties(c):\n"
+        "    yield Always('low', '', lambda c, tank: tank.level == 0)\n"
+        "    yield Always('harmless', '', lambda c, tank: tank.level >= 0)\n"
+    )
+    printed = check(source).stdout
+    assert printed.startswith('invalid: "low" fails after 1 step\n')
+    assert printed.count("low") <= 2
+    assert "so it has not decided: harmless\n" in printed
+
+
+def test_a_search_that_ends_at_a_limit_says_what_to_do():
+    assert "raise the limit" in check(TANK, "--max-depth 1").stdout
+
+
 def test_report_names_the_properties_that_were_checked():
     assert "properties: no <overflow>\n" in check(TANK).stdout
     assert "properties: NONE" in check(TANK.replace("[Always", "[Sometimes")).stdout
@@ -109,10 +125,15 @@ def test_lasso_of_eventually_always_names_the_false_state_and_is_replayed(holds,
         "def step(c, tank, liters): return Tank((tank.level + liters) % 3)\n"
         f"def properties(c): yield EventuallyAlways('settles', 'law', lambda c, tank: tank.{holds}, {fair})"
     )
-    headline = f"Violated: settles (law). It is false {where}, and that state recurs forever."
-    for result in (check(source, "--save path.json --page page.html"), run("replay path.json --model queue.py")):
+    sentence = f"It is false {where}, and that state recurs forever."
+    headline = f"Violated: settles (law). {sentence}"
+    checked = check(source, "--save path.json --page page.html")
+    replayed = run("replay path.json --model queue.py")
+    assert checked.stdout.startswith('invalid: "settles" fails on an infinite path')
+    assert headline in replayed.stdout
+    for result in (checked, replayed):
         assert result.exit_code == 1, result.output
-        assert headline in result.stdout
+        assert sentence in result.stdout
         assert ending in result.stdout
     assert f"<h1>{headline}</h1>" in Path("page.html").read_text("utf-8")
 
