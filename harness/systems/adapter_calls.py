@@ -33,7 +33,7 @@ from harness.run.recorded_calls import Completion
 from harness.run.recorder import EndType, Value
 from harness.run.words import words_of
 from harness.run.workload import FINAL_READ, READS, Request
-from harness.systems.system import Aborted, NotConnected, NotDone, Site, System
+from harness.systems.system import Aborted, NotConnected, NotDone, Site, System, UnknownOutcome
 
 MAX_THREADS = 10_000
 """An abandoned thread lives as long as its library blocks. The most clients abandon this many in a few minutes."""
@@ -141,8 +141,11 @@ async def _finish(closing: Awaitable[object]) -> None:
 
 def describe_error(error: BaseException, method: object = None, max_chars: int | None = None) -> str:
     """Format an error as ``KeyError: 'value' (my_service.py, line 41)``. The location is omitted for ``NotDone``,
-    network errors, and errors that passed through neither an adapter file nor the module of ``method``."""
-    message = summarize(error)[:max_chars]
+    network errors, and errors that passed through neither an adapter file nor the module of ``method``.
+
+    The names of the harness's own errors would mean nothing to the author of a TOML file, so they are left out."""
+    has_plain_message = type(error) in (NotDone, NotConnected, UnknownOutcome) and str(error)
+    message = (str(error) if has_plain_message else summarize(error))[:max_chars]
     return message if isinstance(error, NotDone | ConnectionError | TimeoutError) else message + locate(error, method)
 
 

@@ -233,7 +233,7 @@ class Recovery:
             await trio.sleep(pause_s)
             pause_s = min(2 * pause_s, 10 * RETRY_PAUSE_S)  # each update of unknown outcome makes the check harder
             self._require_running(verb)
-            error = visible(str(done.value["detail"])).removeprefix("UnknownOutcome: ")
+            error = visible(str(done.value["detail"]))
             now_s = trio.current_time()
             if is_refusal(done.value) and not self._context.params.has_load:  # a script may trip over its own leftovers
                 errors += 1

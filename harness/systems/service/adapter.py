@@ -38,8 +38,8 @@ from harness.systems.service.description import (
 from harness.systems.service.http_client import HttpClient, SeenStatuses
 from harness.systems.service.load_client import LoadClient
 from harness.systems.service.node_program import NodeProgram
-from harness.systems.service.replies import UnknownOutcome, typed_reply
-from harness.systems.system import NotDone, Site, System
+from harness.systems.service.replies import typed_reply
+from harness.systems.system import NotDone, Site, System, UnknownOutcome
 
 Client: TypeAlias = ClientProgram | HttpClient
 

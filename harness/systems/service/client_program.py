@@ -23,8 +23,7 @@ from harness.cluster.process_tree import ProcessTree
 from harness.run.adapter_error import AdapterError
 from harness.systems.service.commands import Invocation
 from harness.systems.service.description import HEALTHY, LEADER
-from harness.systems.service.replies import UnknownOutcome
-from harness.systems.system import NotDone
+from harness.systems.system import NotDone, UnknownOutcome
 
 MAX_LINE_BYTES = 16 * 1024 * 1024
 

@@ -14,8 +14,8 @@ import httpx2
 from harness.systems.http_pool import HttpPool, Response
 from harness.systems.service.description import HEALTHY, LEADER, HttpOperation
 from harness.systems.service.http_request import request_values
-from harness.systems.service.replies import READS, UnknownOutcome, parsed
-from harness.systems.system import NotConnected, NotDone
+from harness.systems.service.replies import READS, parsed
+from harness.systems.system import NotConnected, NotDone, UnknownOutcome
 
 QUOTED_CHARS = 120
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from harness.systems.service.commands import Call, Invocation
-from harness.systems.service.replies import UnknownOutcome
+from harness.systems.system import UnknownOutcome
 
 _LOG = logging.getLogger("load")  # a run sends it to client.log, whose size is bounded
 

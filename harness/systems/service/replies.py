@@ -12,10 +12,6 @@ from harness.systems.service.workload_file import names_file
 READS = ("read", "get", "dequeue")
 
 
-class UnknownOutcome(ConnectionError):
-    """An operation may or may not have taken effect."""
-
-
 def parsed(value: Any) -> Any:
     """Return what a text denotes in JSON. Anything else stays as it is, so that the checker sees a damaged value."""
     try:

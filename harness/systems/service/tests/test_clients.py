@@ -12,8 +12,8 @@ from harness.systems.http_pool import Response
 from harness.systems.service.client_program import ClientProgram, ProgramSettings
 from harness.systems.service.description import HttpOperation
 from harness.systems.service.http_client import interpret
-from harness.systems.service.replies import UnknownOutcome, typed_reply
-from harness.systems.system import NotDone
+from harness.systems.service.replies import typed_reply
+from harness.systems.system import NotDone, UnknownOutcome
 
 
 @pytest.mark.parametrize(
