@@ -12,7 +12,7 @@ import shlex
 import sys
 import time
 from collections.abc import Mapping
-from contextlib import redirect_stdout, suppress
+from contextlib import redirect_stdout
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
@@ -49,7 +49,7 @@ from harness.shape import Shape, part_name
 from impl.cli.help import Application, PlainCommand, PlainGroup
 from impl.cli.options import JsonOption
 from impl.runtime.extras import missing_for_certificates
-from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
+from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, print_error
 from linearizability.display.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 from model_checks.ci_options import Junit, Markdown
@@ -722,8 +722,7 @@ def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
         else:
             path = write_report(run_dir)
     except (ReportError, NotARunFolder, OSError) as error:
-        typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(EXIT_USAGE) from None
+        raise typer.Exit(print_error(error)) from None
     typer.echo(msgspec.json.encode({"report": str(path)}).decode() if json else str(path))
 
 
@@ -794,13 +793,12 @@ def execute_run(
             partial(run, params, out, display, run_class(params), report=report, schedule=schedule, command=command)
         )
     except KeyboardInterrupt:
-        typer.echo("telegraft: interrupted before the run's verdict was written", err=True)
+        typer.echo("interrupted before the run's verdict was written", err=True)
         return EXIT_INTERRUPTED
     except SystemUnusable as error:  # a replay whose adapter is gone
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
     except OSError as error:
-        typer.echo(f"telegraft: the run cannot be recorded: {error}. Choose another folder with --out", err=True)
-        return EXIT_USAGE
+        return print_error(f"the run cannot be recorded: {error}. Choose another folder with --out")
     finally:
         display.close()
 
@@ -811,7 +809,7 @@ def execute_run(
     check = CheckResult(params.name, Verdict(result.verdict), seconds, result.replay, headline, details)
     errors = write_ci_reports(f"telegraft harness {suite}", [check], junit=junit, markdown=markdown)
     for message in errors:
-        typer.echo(f"telegraft: {message}", err=True)
+        print_error(message)
 
     try:
         with writing_to(sys.stdout):
@@ -820,10 +818,8 @@ def execute_run(
             else:
                 show(result, command, Console())
     except OutputLost as lost:
-        with suppress(OutputLost), writing_to(sys.stderr):
-            typer.echo(f"telegraft: the verdict cannot be written to standard output ({lost}): ", err=True, nl=False)
-            typer.echo(f"it is in {outcome.folder.verdict}", err=True)
-        return EXIT_USAGE
+        problem = f"the verdict cannot be written to standard output ({lost})"
+        return print_error(f"{problem}: it is in {outcome.folder.verdict}")
     return EXIT_USAGE if errors else outcome.exit_code
 
 

@@ -134,7 +134,7 @@ class CodeFinder:
     def warn_if_unused(self) -> None:
         """Say so if ``--code`` has no effect. Call this after ``file``."""
         if self._chosen and not self._has_code and not self._code.option_paths:
-            ERROR.write_line("ignoring --code: the run has no service, plug-in or adapter of yours")
+            ERROR.write_line("warning: ignoring --code: the run has no service, plug-in or adapter of yours")
 
     def _option_path(self, path: str) -> str:
         saved = self._code.option_paths.get(path)
