@@ -8,7 +8,7 @@ import random
 import re
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -131,18 +131,32 @@ def labeled(rows: Mapping[str, str]) -> Iterator[str]:
 
 
 def conclude(
-    command: str, summary: BaseSummary, details: str, *, json: bool, junit: Path | None, markdown: Path | None
+    command: str,
+    summary: BaseSummary,
+    notes: Sequence[str],
+    details: str,
+    *,
+    json: bool,
+    junit: Path | None,
+    markdown: Path | None,
 ) -> int:
-    """Write the CI reports of ``telegraft harness COMMAND``, print the verdict, and return the exit code."""
-    result = CheckResult(command, summary.verdict, summary.duration_s, summary.replay, summary.reason, details)
+    """Write the CI reports of ``telegraft harness COMMAND``, print the verdict, and return the exit code.
+
+    ``notes`` follow the verdict directly: the warnings, the line on what was checked, and the next step.
+    """
+    if summary.interrupted and summary.failures:  # the reason is the failure
+        notes = ["warning: the campaign was interrupted", *notes]
+    body = "\n".join([*notes, "", details])
+    result = CheckResult(command, summary.verdict, summary.duration_s, summary.replay, summary.reason, body)
     errors = write_ci_reports(f"telegraft harness {command}", [result], junit=junit, markdown=markdown)
     for message in errors:
         print_error(message)
     page = Path(summary.run_dir, "report.html")
     report = page if page.exists() else page.with_name("verdict.json")
-    verdict = f"{summary.verdict.upper()}: {summary.headline()}"
-    text = f"{verdict}\n\n{details}"
-    text = "\n".join([text, *closing_lines(text, verdict, summary.explanation(), report)])
+    first, *explanation = summary.headline()
+    verdict = f"{summary.verdict.upper()}: {first}"
+    text = "\n".join([verdict, *explanation, body])
+    text = "\n".join([text, *closing_lines(text, verdict, report=report)])
     if json:
         ERROR.write_line(text)
         text = msgspec.json.encode(summary).decode()

@@ -72,7 +72,7 @@ def _banner(
         *([("injected bug", summary.bug)] if summary.bug else []),
     ]
     repeat = '<p class="more">Repeat the campaign:</p>' + sections.copyable("", "repeat", summary.replay)
-    return sections.banner(summary.verdict, headline, [summary.headline()], facts, repeat, warnings)
+    return sections.banner(summary.verdict, headline, [summary.statement()], facts, repeat, warnings)
 
 
 def _failures(summary: BaseSummary) -> str:

@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from harness.campaign.processes import NoResult, P, R, Results, RunnerError
+from harness.report.violation_headline import first_sentence
 from harness.run.run_folder import NotARunFolder, RunFolder
 from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
@@ -95,12 +96,24 @@ class BaseSummary(msgspec.Struct, kw_only=True):
     def failed(self) -> int:
         return sum(self.failures_by_property.values())
 
-    def headline(self) -> str:
-        return self.reason
+    def headline(self) -> list[str]:
+        """Return the verdict in one sentence, followed by its explanation if it needs one."""
+        if self.verdict is Verdict.VALID:
+            return [self._describe_passed()]
+        return list(filter(None, first_sentence(self.reason)))
 
-    def explanation(self) -> str:
-        """Return what went wrong, if the headline leaves that out."""
-        return ""
+    def _describe_passed(self) -> str:
+        has_faults = self.faults_tested or self.has_crash_images
+        faults = f"under {self.describe_survived()}" if has_faults else "without faults"
+        return f"{plural(self.seeds, 'seed')} passed, with {plural(self.operations, 'operation')} {faults}"
+
+    def remedy(self) -> str:
+        """Return the next step after an unknown verdict."""
+        return "run it again" if self.interrupted else "fix what is named above, and run again"
+
+    def statement(self) -> str:
+        """Return the verdict's reason for the banner of the report."""
+        return self.reason
 
     @property
     def faults_tested(self) -> int:

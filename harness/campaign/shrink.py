@@ -23,6 +23,8 @@ T = TypeVar("T")
 ATTEMPTS = (1, 2, 4)
 """How many attempts each candidate gets, by round."""
 
+INTERRUPTED = "Shrinking was interrupted."
+
 
 def without_chunks(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
     """Yield ``items`` without all of them, then without each half, each quarter and so on, as in delta debugging."""

@@ -182,10 +182,11 @@ def crash_moment(finding: CrashFinding) -> str:
     """Return a phrase such as "a kill between `openat manifest.2` and `write manifest.2`"."""
     # The cause of a power loss's damage is a missing sync, which may be long before the last calls.
     lost = f" ({SIZES.sub('', finding.lost)})" if finding.lost else ""
-    return f"{_crash(finding)} {_place(finding)}{lost}"
+    return f"{_crash(finding)} {crash_place(finding)}{lost}"
 
 
-def _place(finding: CrashFinding) -> str:
+def crash_place(finding: CrashFinding) -> str:
+    """Return a phrase such as "before `write manifest.2`"."""
     if not finding.next_call:
         return "at the end of the workload"
     if not finding.calls:

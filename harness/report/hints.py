@@ -6,6 +6,11 @@ from harness.cluster.topology import FRONT
 from harness.report.remarks import Command, Hint
 
 
+def tier_label(tier: str) -> str:
+    """Return what a sentence calls a tier. The first one has no name in the user's file."""
+    return "the nodes that clients reach" if tier == FRONT else tier
+
+
 class MachineBusy(Hint, code="machine-busy"):
     """Other load slowed the run down by the factor ``slowdown``. On an idle machine, an unknown run may be valid."""
 
@@ -26,10 +31,13 @@ class FaultsNotTried(Hint, code="faults-not-tried"):
 
     def sentence(self, command: Command) -> str:
         text = f"Faults that were not tried: {', '.join(self.families)}."
-        if "power-loss" in self.families:
-            advice = f"use --faults all,power-loss{command.redirect('--faults')}"
+        if advice := self.advice(command):
             text += f" A missing fsync shows only in a power loss, which `all` omits; {advice}."
         return text
+
+    def advice(self, command: Command) -> str:
+        """Say how to try a power loss, if that is among the families."""
+        return f"use --faults all,power-loss{command.redirect('--faults')}" if "power-loss" in self.families else ""
 
 
 class TierFaultsLeftOut(Hint, code="tier-faults-left-out"):
@@ -83,7 +91,7 @@ class ProcessingStopped(Hint, code="processing-stopped"):
 
     @property
     def suspects(self) -> str:
-        return " and ".join("the top-level nodes" if tier == FRONT else tier for tier in self.tiers)
+        return " and ".join(map(tier_label, self.tiers))
 
     def sentence(self, command: Command) -> str:
         when = "" if self.at_s is None else f" at about {self.at_s:.1f} s"

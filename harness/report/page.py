@@ -268,7 +268,9 @@ def operations(run: RecordedRun) -> str:
     counts = sections.operations_table(run)
     tables = f'<div class="side-by-side"><div>{counts}</div><div>{families(run)}</div></div>'
     rate = "".join(note(sentence(limit)) for limit in run.verdict.hint_sentences(NO_COMMAND, RateLimited))
-    return warning + tables + rate + coverage(run)
+    busy = run.verdict.hint_sentences(NO_COMMAND, MachineBusy) if run.verdict.verdict != "unknown" else []
+    load = "".join(note(sentence(text)) for text in busy)  # in an unknown run, the banner has it
+    return warning + tables + rate + load + coverage(run)
 
 
 def differs_from_verdict(run: RecordedRun) -> bool:

@@ -2,12 +2,29 @@
 
 from __future__ import annotations
 
-from harness.report.crash_findings import extent, finding_title, findings_of
+import re
+
+from harness.report.crash_findings import crash_place, extent, finding_title, findings_of
 from harness.report.hints import FilesLost, JobsNotArrived, ProcessingStopped, StartupNamesLost, SyncSuspected
 from harness.report.remarks import Command
-from harness.report.result import FAILED_RESTART, Result
+from harness.report.result import FAILED_CHECK, FAILED_RESTART, Result
 from linearizability.report import headline
+from linearizability.report.formatting import NS_PER_S
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split_reason
+
+OPERATIONS_NAMED = 4
+
+_KEY_OF_CALL = re.compile(r" of key (.+?), from [\d.]+ ")
+"""Finds the key in a line of ``contradiction``."""
+
+
+def first_sentence(text: str) -> tuple[str, str]:
+    """Split a text after its first sentence. The clause that introduces a quoted log goes with that log."""
+    line, newline, quoted = text.partition("\n")
+    first, rest = split_reason(line, None)
+    if quoted and not rest and first.endswith(":") and "; " in first:
+        first, _, rest = first.rpartition("; ")
+    return first.removesuffix(":"), f"{rest}{newline}{quoted}" if rest else quoted
 
 
 def _leads_with_loss(result: Result) -> bool:
@@ -42,6 +59,53 @@ def title(result: Result) -> str:
     return headline.title("lost-write" if _leads_with_loss(result) else result.anomaly or result.violation_class)
 
 
+def names_operations(result: Result) -> bool:
+    """Return whether ``place`` lists all operations that prove the violation."""
+    return 0 < len(result.core) <= OPERATIONS_NAMED and not _leads_with_loss(result)
+
+
+def place(result: Result) -> str:
+    """Return where the violation is, as in "in operations #3 and #7 of key a", or "" if only its reason says so."""
+    if _leads_with_crash_image(result):
+        return crash_place(findings_of(result)[0])
+    if _leads_with_loss(result) or not result.core:
+        return ""
+
+    *others, last = (f"#{index}" for index in result.core)
+    if not others:
+        operations = f"operation {last}"
+    elif names_operations(result):
+        operations = f"operations {', '.join(others)} and {last}"
+    else:
+        operations = f"{len(result.core):,} operations from #{min(result.core)} to #{max(result.core)}"
+    keys = {found[1] if (found := _KEY_OF_CALL.search(line)) else "" for line in result.contradiction}
+    key = keys.pop() if len(keys) == 1 else ""
+    return f"in {operations} of key {key}" if key else f"in {operations}"
+
+
+def opening(result: Result, command: Command) -> list[str]:
+    """Return one sentence that names the violation and says where it is, and then the rest of ``statements``."""
+    name, remark = first_sentence(title(result))
+    reason, *others = statements(result, command) or [""]
+    if where := place(result):
+        if name == headline.title(headline.UNCLASSIFIED):  # which is no noun
+            name = "non-linearizable replies"
+        return list(filter(None, [f"{name} {where}", reason, remark, *others]))
+
+    first, rest = first_sentence(reason)
+    if result.anomaly == FAILED_CHECK and result.check and result.check.failed_ns is not None:
+        name += f" at {result.check.failed_ns / NS_PER_S:.1f} s"
+    if first.startswith(name) or reason in result.failed_restarts:  # it names the violation itself
+        lead = first
+    elif first.startswith("The "):  # a hint, which is a sentence by itself elsewhere
+        lead = f"{name}: the {first.removeprefix('The ')}"
+    elif first.startswith("in "):
+        lead = f"{name} {first}"
+    else:
+        lead = f"{name}: {first}" if first else name
+    return list(filter(None, [lead, rest, remark, *others]))
+
+
 def statements(result: Result, command: Command) -> list[str]:
     """Return sentences that summarize a violation: the short reason, the count per anomaly, and the active faults."""
     if result.crash_images and _leads_with_crash_image(result):
@@ -62,7 +126,9 @@ def statements(result: Result, command: Command) -> list[str]:
     sentences = [reason, *result.failed_restarts]
     if result.anomaly != FAILED_RESTART:
         is_only_jobs = fate_of_jobs(result) and len(result.violations) == 1  # the count would call them lost
-        sentences += ["" if is_only_jobs else counts_sentence(result.violations), faults, result.lost]
+        is_single = sum(result.violations.values()) == 1  # the title says as much
+        counts = "" if is_only_jobs or is_single else counts_sentence(result.violations)
+        sentences += [counts, faults, result.lost]
     for outcome in (result.check, result.protocol):
         if outcome and outcome.verdict == "invalid":  # a violation in the history comes first
             sentences.append(outcome.reason)

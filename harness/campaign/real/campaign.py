@@ -37,16 +37,18 @@ from harness.campaign.real.run_warnings import RunWarning, add_warnings
 from harness.campaign.real.shrink import RunShrinker, faults_of
 from harness.campaign.real.suspects import read_timeline, suspects
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
+from harness.campaign.shrink import INTERRUPTED
 from harness.faults.ledger import OUTCOMES
+from harness.report import violation_headline
 from harness.report.counts import operation_totals, with_outcomes
 from harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
 from harness.report.hints import FaultsNotTried, FilesLost, StartupNamesLost, TierFaultsLeftOut
 from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
 from harness.report.result_keys import CrashOutcome
+from harness.report.scope import Scope, add_crash_images, families_in_brief, scope_of_checks
 from harness.run.options import schedule_command
 from harness.run.params import Params
 from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, load_schedule, update_symlink
-from harness.run.summary import headline
 from impl.cli.portable_paths import portable
 from linearizability.report.formatting import plural
 from linearizability.report.html_document import sentence
@@ -165,6 +167,7 @@ class CampaignRun:
     _last_seed: int = 0
     _first: tuple[RunPlan, RunOutcome] | None = None
     _not_checked: Sequence[str] = ()  # by a file's ``check``
+    _scope: Scope = field(default_factory=Scope)  # of the runs' checks, without their faults
     _left_out: list[str] | None = None  # the faults of tiers that every run so far has left out
     _is_ended_by_control: bool = False
     _crash_findings: dict[str, list[ShownFinding]] = field(default_factory=dict)
@@ -188,9 +191,7 @@ class CampaignRun:
         if summary.verdict is Verdict.VALID and self._not_checked:
             summary.reason += f" (not checked: {'; '.join(self._not_checked)})"
         if summary.verdict is Verdict.VALID and self._left_out:
-            summary.reason += f"; {TierFaultsLeftOut(faults=self._left_out).sentence(Command(None))}"
-            if self._deadline < math.inf:
-                summary.reason += ". A run also leaves out faults when its --minutes are nearly over"
+            summary.reason += f"; {self._describe_left_out(self._left_out)}"
         if summary.verdict is Verdict.VALID and summary.has_crash_images:
             states = list(map(str, params.crash_states))
             total = CrashOutcome(states=states, checked=summary.crash_places, unsteady=summary.crash_places_left)
@@ -209,6 +210,40 @@ class CampaignRun:
                 update_symlink(self.folder.path / COUNTEREXAMPLE, str(target))
         summary.duration_s = self.clock() - started
         return summary
+
+    def notes(self) -> list[str]:
+        """Return the lines that follow the verdict on the terminal: warnings, what was checked, and the next step."""
+        summary = self.summary
+        params = self.campaign.params_of(self.campaign.seeds[0])
+        command = NO_COMMAND if self.campaign.recorded else Command(None, has_schedule=params.schedule is not None)
+        warnings = list(summary.warnings)
+        if summary.verdict is Verdict.VALID and self._left_out:
+            warnings.append(self._describe_left_out(self._left_out))
+
+        scope = Scope()
+        scope.add(self._scope)
+        if summary.has_crash_images:
+            places = summary.crash_places + summary.crash_places_left
+            states = list(map(str, params.crash_states))
+            add_crash_images(scope, CrashOutcome(states=states, places=places, checked=summary.crash_places))
+        else:
+            scope.not_tried = families_in_brief(summary.faults_not_tried) if summary.faults else ["any fault"]
+        return [*(f"warning: {text}" for text in warnings), scope.line(), f"Next: {self._next_step(command)}."]
+
+    def _next_step(self, command: Command) -> str:
+        summary = self.summary
+        if summary.verdict is Verdict.UNKNOWN:
+            return summary.remedy()
+        if summary.verdict is Verdict.INVALID:
+            return "read the counterexample below. After a fix, run the command in the row `test a fix`"
+        advice = "" if summary.has_crash_images else FaultsNotTried(families=summary.faults_not_tried).advice(command)
+        return f"to find a missing fsync, {advice}" if advice else "to search further, run fresh seeds with --minutes"
+
+    def _describe_left_out(self, faults: list[str]) -> str:
+        text = TierFaultsLeftOut(faults=faults).sentence(HARNESS_RUN)
+        if self._deadline < math.inf:
+            text += ". A run also leaves out faults when its --minutes are nearly over"
+        return text
 
     @property
     def _can_shrink(self) -> bool:
@@ -260,6 +295,7 @@ class CampaignRun:
             summary.fault_outcomes[name] += result.fault_totals[name]
         left_out = [name for hint in result.coded_hints if isinstance(hint, TierFaultsLeftOut) for name in hint.faults]
         self._left_out = [name for name in left_out if self._left_out is None or name in self._left_out]
+        self._scope.add(scope_of_checks(result))
         if result.check:
             self._not_checked = result.check.not_checked
         self._add_warnings(seed, outcome)
@@ -342,7 +378,10 @@ class CampaignRun:
             return self.clock() + self.pace.typical_s(candidate) + min(fresh_s, left_s * RESERVED_SHARE) <= deadline
 
         def show(activity: str) -> None:
-            self.show(self.summary, f"shrunk to {plural(len(faults_of(shrinker.best.plan)), 'fault')}, {activity}")
+            # The line also counts the faults that have started, which may be fewer than the plan has.
+            left = len(faults_of(shrinker.best.plan))
+            planned = plural(len(faults_of(plan)), "planned fault")
+            self.show(self.summary, f"shrinking: {left} of {planned} left, {activity}")
 
         guesses = list(suspects(plan.params, read_timeline(plan.params, outcome)))
         shrinker = RunShrinker(plan, outcome, self._run, guesses, fits)
@@ -364,6 +403,7 @@ class CampaignRun:
                         show(f"reproduced in {sum(fresh)} of {len(fresh)}")
             except KeyboardInterrupt:  # keep the smallest schedule so far
                 self.summary.interrupted = True
+                problem = f" {INTERRUPTED}"
             except RunnerError as error:
                 problem = f" Shrinking stopped: {error}."
 
@@ -422,7 +462,9 @@ def _replay_command(folder: Path) -> str:
 def _detail(outcome: RunOutcome, *, with_control: bool = False) -> str:
     """Return the violation with the hints that could explain it away. ``harness shrink`` shows them too."""
     result = outcome.result
-    detail = headline(result, NO_COMMAND)[1]
+    detail = next(iter(violation_headline.statements(result, NO_COMMAND)), "")
+    if result.core and (place := violation_headline.place(result)):
+        detail += f" ({place})"
     kinds = (StartupNamesLost, FilesLost) if result.beyond_ext4 else (StartupNamesLost,)
     hints = result.hint_sentences(NO_COMMAND, *kinds)
     if with_control and result.failed_control:
@@ -463,6 +505,8 @@ def _describe_shrinking(example: Reproduction, *, is_smaller: bool) -> str:
     text = f"Seed {example.seed} was not shrunk."
     if example.trials:
         change = f"shrunk from {plural(example.original_faults, 'fault')} to {len(example.faults)}"
+        if len(example.faults) >= example.original_faults:
+            change = f"shrunk to a shorter run with {plural(len(example.faults), 'fault')}"
         text = f"Seed {example.seed} {change if is_smaller else 'did not shrink'}"
         text += f" in {plural(example.trials, 'trial')}."
     if example.runs:

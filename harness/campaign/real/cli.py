@@ -65,7 +65,7 @@ def execute_campaign(
     except OSError as error:
         return print_error(f"the campaign cannot be run or recorded: {error}. Check --out and --jobs")
     details = "\n".join(detail_lines(summary, report=campaign.report))
-    return conclude("run", summary, details, json=json, junit=junit, markdown=markdown)
+    return conclude("run", summary, running.notes(), details, json=json, junit=junit, markdown=markdown)
 
 
 def recorded_campaign(path: Path, finder: CodeFinder, shrink_s: float, *, report: bool) -> Campaign:

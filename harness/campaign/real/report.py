@@ -32,8 +32,7 @@ COPYABLE = {
 
 
 def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
-    """Yield the lines below the verdict: warnings, the counterexample, the seeds that are not valid, and the totals."""
-    yield from (f"Warning: {warning}\n" for warning in summary.warnings)
+    """Yield the lines below the verdict's notes: the counterexample, the seeds that are not valid, and the totals."""
     if summary.crash_findings:
         yield from (*map(wrapped, summary.crash_method), "", *finding_lines(summary.crash_findings))
     if example := summary.counterexample:

@@ -28,6 +28,7 @@ from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, r
 from harness.campaign.simulated.corpus import Corpus
 from harness.campaign.simulated.counterexample import Counterexample
 from harness.campaign.versions import versions
+from harness.report.violation_headline import first_sentence
 from harness.run.run_folder import RunFolder
 from harness.run.user_code import save_code
 from harness.simulation.checks import repairs
@@ -76,20 +77,24 @@ class Summary(BaseSummary, kw_only=True):
         retired = self.retired_workloads | self.retired_checks
         return {name: shlex.join(["pytest", "-m", "not slow", *files]) for name, files in retired.items()}
 
-    def headline(self) -> str:
+    def headline(self) -> list[str]:
+        if self.counterexample:
+            failure = self.counterexample.failure
+            what, rest = first_sentence(visible(failure.detail))
+            when = f" at {failure.time_s:.3f} s" if failure.time_s else ""
+            return list(filter(None, [f"{self.statement()}{when}: {what}", rest]))
+        if self.verdict is Verdict.VALID:
+            return [self.reason]
+        return super().headline()
+
+    def statement(self) -> str:
         """Return ``reason``, without the details of a failure that the counterexample gives for its shrunk plan."""
         if self.counterexample is None:
             return self.reason
         variant = self.failures[0].variant if self.failures else 0
-        headline = (
-            f"seed {seed_name(self.counterexample.seed, variant)} violates {self.counterexample.failure.property}"
-        )
-        if self.failed > 1:
-            headline += f" ({self.failed:,} of {self.seeds:,} seeds failed)"
-        return headline
-
-    def explanation(self) -> str:
-        return visible(self.counterexample.failure.detail) if self.counterexample else ""
+        others = f" ({self.failed:,} of {self.seeds:,} seeds failed)" if self.failed > 1 else ""
+        seed = seed_name(self.counterexample.seed, variant)
+        return f"seed {seed} violates {self.counterexample.failure.property}{others}"
 
 
 @dataclass(frozen=True)

@@ -23,6 +23,7 @@ from harness.campaign.simulated.campaign import Campaign, Summary, program_of, r
 from harness.campaign.simulated.counterexample import as_text
 from harness.campaign.simulated.processes import run_plans
 from harness.campaign.simulated.report import write_report
+from harness.report.scope import Scope
 from harness.run.run_folder import NotARunFolder, RunFolder, mark_latest, new_folder
 from harness.run.user_code import CodeFinder, CodeNotFound
 from harness.simulation.cluster.outcome import Outcome
@@ -81,9 +82,28 @@ def simulate(
         digest = replay.recorded_digest(folder.path) if campaign.plan else summary.digest
         repetition = replay.describe_repetition(original, original_digest, digest, program_of(campaign))
         details += f"\n{'run':12}{repetition}"
+    notes = [_scope(summary, campaign).line(), f"Next: {_next_step(summary)}."]
     if original and shrink_s and summary.verdict == "valid":
-        details = f"The plan does not fail, so there is nothing to shrink.\n\n{details}"
-    return conclude("simulate", summary, details, json=json, junit=junit, markdown=markdown)
+        notes.insert(0, "The plan does not fail, so there is nothing to shrink.")
+    return conclude("simulate", summary, notes, details, json=json, junit=junit, markdown=markdown)
+
+
+def _scope(summary: Summary, campaign: Campaign) -> Scope:
+    scope = Scope(not_checked=["real processes, disks and networks"])
+    if finished := summary.seeds - len(summary.without_result):
+        runs = "one saved plan" if campaign.plan else plural(finished, "seed")
+        theme = f" of the theme {summary.theme}" if summary.theme else ""
+        scope.checked.append(f"{runs}{theme} in the simulator")
+    return scope
+
+
+def _next_step(summary: Summary) -> str:
+    if summary.verdict == "valid":
+        return "to search further, run fresh seeds with `telegraft harness simulate --minutes`"
+    if summary.verdict == "unknown":
+        return summary.remedy()
+    evidence = "the events" if summary.counterexample else "the failure"
+    return f"read {evidence} below. After a fix, run the replay command"
 
 
 def _run_and_explain(

@@ -21,6 +21,7 @@ from typing import TypeVar
 import msgspec
 
 from harness.campaign.seeds import BaseSummary, load_summary, seed_name
+from harness.campaign.shrink import INTERRUPTED
 from harness.campaign.simulated.campaign import (
     DIGEST_FILE,
     PLAN_FILE,
@@ -180,10 +181,14 @@ def explain(
         def show_progress() -> None:
             show(f"shrinking: {_size(shrinker.plan)} after {plural(shrinker.trials, 'run')}")
 
-        with suppress(KeyboardInterrupt):  # keep the smallest plan so far
+        interruption = ""
+        try:
             shrinker.run(budget_s, show_progress)
+        except KeyboardInterrupt:  # keep the smallest plan so far
+            interruption = f" {INTERRUPTED}"
 
-        shrinking = f"Seed {seed_name(plan.seed, plan.variant)} shrunk {_reduction(plan, shrinker.plan)}."
+        change = "did not shrink" if shrinker.plan == plan else f"shrunk {_reduction(plan, shrinker.plan)}"
+        shrinking = f"Seed {seed_name(plan.seed, plan.variant)} {change}.{interruption}"
         if not shrinker.is_done:
             shrinking += f" To shrink it further: telegraft harness shrink {shlex.quote(portable(folder.path))}"
         record(shrinker.plan, folder)

@@ -122,6 +122,31 @@ def test_ctrl_c_during_shrinking_keeps_the_smallest_schedule_so_far(tmp_path):
     summary = system.campaign(tmp_path, SEED, shrink_s=900)
     assert (summary.verdict, summary.interrupted, len(summary.counterexample.faults)) == ("invalid", True, 1)
     assert "was not measured" in summary.counterexample.shrinking
+    assert summary.counterexample.shrinking.endswith("Shrinking was interrupted.")
+
+
+def test_the_progress_of_shrinking_compares_planned_faults_with_planned_faults(tmp_path):
+    system = FakeSystem(needs(CULPRIT))
+    system.campaign(tmp_path, SEED, shrink_s=900)
+    assert system.activities[1] == f"shrinking: {len(FAULTS)} of {len(FAULTS)} planned faults left, 1 trial"
+    assert system.activities[-1].startswith(f"shrinking: 1 of {len(FAULTS)} planned faults left, ")
+
+
+def test_a_valid_campaign_has_one_sentence_and_says_what_it_has_not_checked(tmp_path):
+    check = {"verdict": "valid", "not_checked": ["whether `check` holds under load"]}
+    system = FakeSystem(lambda *_: "valid", keys=lambda _: {"history_verdict": "valid", "check": check})
+    summary = system.campaign(tmp_path, range(1, 3))
+    assert summary.headline() == [f"2 seeds passed, with 10 operations under {summary.faults} faults"]
+    assert system.notes == [
+        "Checked: linearizability; `check`. Not checked: whether `check` holds under load. Not tried: power-loss.",
+        "Next: to find a missing fsync, use --faults all,power-loss.",
+    ]
+    assert "A missing fsync shows only in a power loss" in write_report(Path(summary.run_dir)).read_text()
+
+
+def test_an_invalid_campaign_names_the_seed_and_the_operation(tmp_path):
+    summary = FakeSystem(needs(CULPRIT)).campaign(tmp_path, SEED)
+    assert summary.headline() == ["seed 1 failed (lost-write): the reason (in operation #7)"]
 
 
 @pytest.mark.parametrize("result", ["unknown", "crash"])

@@ -17,10 +17,10 @@ LOST = ("lost-write", 0)
 CONTROL = {"failed_control": "No fault and no concurrency were needed", "contradiction": ["#7 read <b> -> null"]}
 
 
-def outputs(summary):
+def outputs(summary, notes=()):
     page = write_report(Path(summary.run_dir)).read_text()
     assert " <b> " not in page
-    return "\n".join(detail_lines(summary, report=True)), html.unescape(page)
+    return "\n".join([*notes, *detail_lines(summary, report=True)]), html.unescape(page)
 
 
 def warned(seed):
@@ -36,9 +36,11 @@ def warned(seed):
 
 @pytest.mark.parametrize("verdict", ["valid", "unknown", LOST])
 def test_each_kind_of_warning_is_shown_once_with_the_restarts(tmp_path, verdict):
-    summary = FakeSystem(lambda *_: verdict, keys=warned).campaign(tmp_path, range(1, 4), keep_going=True)
+    system = FakeSystem(lambda *_: verdict, keys=warned)
+    summary = system.campaign(tmp_path, range(1, 4), keep_going=True)
+    assert sum(line.startswith("warning: ") for line in system.notes) == 5
     assert [warning.seeds for warning in summary.coded_warnings] == [[1, 2, 3]] * 3 + [[1, 2], [3]]
-    for output in outputs(summary):
+    for output in outputs(summary, system.notes):
         assert output.count("is idle (seed 1 and 2 others)") == 1
         assert "6 (worker: 6)" in output
 

@@ -154,7 +154,10 @@ def test_a_busy_machine_is_reported_where_it_may_be_the_cause(tmp_path: Path, ve
     history = History()
     history.send(1, 2, 0, "x", 1)
     history.write(tmp_path, verdict=verdict, machine={"busy": "the machine was busy: load 9", "load": 9.0})
-    assert ("The machine was busy: load 9" in write_report(tmp_path).read_text()) is expected
+    page = write_report(tmp_path).read_text()
+    banner, _, _ = page.partition("</section>")
+    assert ("The machine was busy: load 9" in banner) is expected
+    assert page.count("The machine was busy: load 9") == 1
 
 
 def test_an_unclosed_fault_lasts_until_the_end(tmp_path: Path) -> None:

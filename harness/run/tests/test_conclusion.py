@@ -219,7 +219,7 @@ def test_the_verdict_is_stored_before_the_report_and_again_with_its_outcome(run,
     assert seen == ([] if report == "none" else ["invalid"])
     assert ("report" in record, "report_error" in record) == (report == "written", report in ("failed", "interrupted"))
     assert (record["own"], record["command_lines"]) == (7, {"1": [["serve"]]})
-    assert record["headline"][1] == "a write was lost"
+    assert record["headline"][0] == "INVALID  Not linearizable: a write was lost."
 
 
 @pytest.mark.parametrize(("cause", "output"), [("signal", "was interrupted"), ("hang", "finish within 90 s")])

@@ -50,15 +50,21 @@ def test_limit_of_the_harness_is_shown() -> None:
 def test_a_busy_machine_and_further_doubts_follow_the_reason() -> None:
     record = RECORD | {"verdict": "unknown", "core": [], "reason": "no progress", "doubts": ["no progress", "a", "b"]}
     lines = shown(record | {"machine": {"busy": "the machine was busy: load 9"}}).splitlines()
-    assert lines[1:4] == ["no progress", "The machine was busy: load 9.", "2 more doubts: see verdict.json."]
+    assert lines[:5] == [
+        "UNKNOWN  The run is inconclusive: no progress.",
+        "Other doubts:",
+        "  - a",
+        "  - b",
+        "The machine was busy: load 9.",
+    ]
 
 
 def test_summary_shows_the_violation_and_the_run_files() -> None:
     text = shown(RECORD)
     for part in (
         "INVALID",
-        RECORD["reason"],
-        "#12, #40",
+        "Message 'm7' was acknowledged and is gone.",
+        "#12 and #40",
         "Lost write",
         "kill 2",
         "77",

@@ -119,8 +119,10 @@ def test_a_failed_restart_heads_the_summary_and_the_report(ext4_keeps, hint, tmp
 
     history = History()
     history.send(1, 2, 0, "hello", 1)
-    for text in (headline_text(record), write_report(history.write(tmp_path, **record)).read_text()):
-        assert "node cannot restart after a power loss." in text
+    page = write_report(history.write(tmp_path, **record)).read_text()
+    assert "node cannot restart after a power loss." in page
+    assert headline_text(record).startswith("INVALID  Node 1 cannot restart after a power loss: manifest")
+    for text in (headline_text(record), page):
         assert text.count(FOUND[1:]) == 1
         assert hint in text
 

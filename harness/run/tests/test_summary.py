@@ -127,27 +127,28 @@ RECORD: dict[str, Any] = {
 def test_headline_states_the_verdict_and_its_cause() -> None:
     more = {"violations": {"duplicate": 1250, "time-travel": 1}, "fault_context": "No fault had started yet."}
     assert headline(RECORD | more) == [
-        "INVALID  Duplicate message.",
+        "INVALID  Duplicate message in operations #0 and #2.",
         "in chat 7: 'Hi. There' was applied twice",
         "Found at least 1,250 duplicate messages, 1 non-monotonic read.",
         "No fault had started yet.",
     ]
     assert headline(RECORD) == headline(RECORD | more)[:2], "an earlier release stored neither"
-    assert headline(RECORD | {"verdict": "unknown", "reason": "no progress"})[1:] == ["no progress"]
+    unknown = RECORD | {"verdict": "unknown", "reason": "no progress"}
+    assert headline(unknown) == ["UNKNOWN  The run is inconclusive: no progress."]
 
 
 def test_a_violation_without_operations_does_not_claim_to_know_the_faults() -> None:
     record = RECORD | {"class": "", "anomaly": "read-marker-regression", "core": [], "reason": "it went back"}
     assert headline(record) == [
-        "INVALID  Read marker regression.",
-        "it went back",
+        "INVALID  Read marker regression: it went back.",
         "The time of the violation is not known. Faults in this run: kill 2.",
     ]
 
 
 def test_the_headline_for_ci_reports_is_one_line_of_sentences() -> None:
     assert headline_text(RECORD | {"violations": {"duplicate": 2}}) == (
-        "INVALID  Duplicate message. In chat 7: 'Hi. There' was applied twice. Found at least 2 duplicate messages."
+        "INVALID  Duplicate message in operations #0 and #2. In chat 7: 'Hi. There' was applied twice. "
+        "Found at least 2 duplicate messages."
     )
 
 
@@ -158,7 +159,7 @@ def test_the_terminal_has_the_whole_reason_once_and_the_title_of_verdict_json(lo
     record = verdict_record(ChatParams(seed=1), findings, run_dir="x", replay="y", duration_s=5) | {"lost": lost}
     show(record, Console(file=(terminal := io.StringIO()), width=300))
     assert (record["anomaly"], record["violations"]["lost-write"]) == (anomaly, 2)
-    assert terminal.getvalue().lower().startswith(f"invalid  {anomaly.replace('-', ' ')}.")
+    assert terminal.getvalue().lower().startswith(f"invalid  {anomaly.replace('-', ' ')}")
     assert [terminal.getvalue().lower().count(part) for part in ("why", "a caveat")] == [1, 1]
 
 
@@ -204,7 +205,7 @@ def test_verdict_json_counts_the_violations_of_the_history_and_of_the_other_chec
     assert (record["class"], record["anomaly"]) == ("not-linearizable", "stale-read")
     assert record["violations"] == {"stale-read": 3, "read-marker-regression": 1, "election-safety": 2}
     assert record["active_faults"] == ["kill -9 of node 1"]
-    assert headline(record)[0] == "INVALID  Stale read."
+    assert headline(record)[0] == "INVALID  Stale read in operation #1."
 
 
 @pytest.mark.parametrize(("gap_ns", "began"), [(304_000, "17.987304 s"), (7, "17.987000007 s"), (10**6, "17.988 s")])
@@ -219,11 +220,15 @@ def test_different_instants_print_differently(gap_ns: int, began: str) -> None:
 
 
 @pytest.mark.parametrize("has_leader", [True, False])
-def test_the_summary_has_the_reports_outcomes_and_leader_changes_only_with_a_leader(has_leader: bool) -> None:
+def test_the_summary_has_the_reports_outcomes_and_leaves_leader_changes_to_it(has_leader: bool, tmp_path: Path) -> None:
     found = Findings(HistoryCheck("valid", "fine"), {}, {}, 0)
     record = verdict_record(ChatParams(seed=1), found, run_dir="x", replay="y", duration_s=1)
     show(record | {"has_leader": has_leader}, Console(file=(stream := io.StringIO()), width=200))
-    assert ("\nleader changes" in stream.getvalue()) == has_leader
+    assert "\nleader changes" not in stream.getvalue()
+    history = History()
+    history.send(5, 6, 0, "x", 2)
+    page = write_report(history.write(tmp_path, **record, has_leader=has_leader)).read_text()
+    assert ("<dt>leader changes</dt>" in page) == has_leader
     assert "0 fail, 0 unknown" in stream.getvalue()
 
 
@@ -248,7 +253,8 @@ def test_a_valid_run_prints_its_verdict_its_totals_and_its_report_on_one_screen(
 @pytest.mark.parametrize("verdict", ["invalid", "unknown"])
 def test_a_run_with_a_long_explanation_ends_with_its_result(verdict: Any) -> None:
     lines = screen(HistoryCheck(verdict, "node 1 is wrong" + "\na line of its log" * 30))
-    assert lines[-3:] == [lines[0], "node 1 is wrong ...", "report: x/report.html"]
+    assert lines[0].endswith(": node 1 is wrong.")
+    assert lines[-2:] == [lines[0], "report: x/report.html"]
 
 
 def test_the_report_of_a_valid_run_has_its_timeline_before_any_table(tmp_path: Path) -> None:

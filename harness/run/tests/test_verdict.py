@@ -101,7 +101,7 @@ def test_each_doubt_is_stored_with_its_code_beside_its_sentence(change: dict[str
 def test_a_violation_survives_a_hook_that_uses_another_type(change: dict[str, Any], key: str, written: Any) -> None:
     found = findings(history_check=HistoryCheck("invalid", "message 7 was lost"), **change)
     record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
-    assert headline(record)[1] == "message 7 was lost"
+    assert headline(record)[0] == "INVALID  Not linearizable: message 7 was lost."
     assert written | {"ok": True} in record[key] if key == "sanity" else record[key] == written
 
 
@@ -115,7 +115,7 @@ def test_hints_follow_the_verdict_that_a_hook_has_set() -> None:
     found = findings(faults_not_tried=["power-loss"])
     extras = {"verdict": "unknown", "reason": "mine"}
     record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1, extras=extras)
-    assert (headline(record)[1:], record["coded_hints"]) == (["mine"], [])
+    assert (headline(record), record["coded_hints"]) == (["UNKNOWN  The run is inconclusive: mine."], [])
 
 
 @pytest.mark.parametrize("change", [{"leader_changes": 0}, {"faults": {"kill": 1, "pause": 0}}])

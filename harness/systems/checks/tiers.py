@@ -14,6 +14,7 @@ from harness.faults.kill import Kill
 from harness.faults.ledger import Entry
 from harness.faults.tier_links import TierLink, calling_nodes, link_of, used_links
 from harness.report import doubts, hints, warnings
+from harness.report.hints import tier_label
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import SystemKeys
 from harness.run.checker_process import HistoryCheck
@@ -50,17 +51,13 @@ def left_out(params: Params, used: Collection[TierLink], tested: Collection[Faul
             hit = {plan.tier for plan in tested if plan.family == family and not outage.is_outage(plan)}
             for plan in filter(outage.is_outage, tested):
                 hit.update(map(topology.tier_of, plan.order[: plan.count] if plan.family == family else ()))
-            yield from (f"{family} of {_label(tier)}" for tier in tiers if hit.isdisjoint((tier, ALL_TIERS)))
+            yield from (f"{family} of {tier_label(tier)}" for tier in tiers if hit.isdisjoint((tier, ALL_TIERS)))
 
     if ClientLink.name in params.faults:
         dropped = {link_of(plan, topology) for plan in tested if plan.reset}
         for link in used:
             if link not in dropped and not set(link).isdisjoint(tiers):
-                yield f"lost replies from {_label(link.callee)} to {_label(link.caller)}"
-
-
-def _label(tier: str) -> str:
-    return "the top-level nodes" if tier == FRONT else tier
+                yield f"lost replies from {tier_label(link.callee)} to {tier_label(link.caller)}"
 
 
 class Tiers(Check):

@@ -69,7 +69,7 @@ def test_terminal_and_report_open_with_the_loss(tmp_path):
     record = verdict_record(params, found, run_dir="x", replay="y", duration_s=5) | run.verdict_extras()
     terminal = io.StringIO()
     show(record, Console(file=terminal, width=300))
-    assert terminal.getvalue().startswith("INVALID  Lost write.\n1 of 2 acknowledged adds is missing;")
+    assert terminal.getvalue().startswith("INVALID  Lost write: 1 of 2 acknowledged adds is missing;")
     assert "read of key a, from 5.000 to 6.000 s, node 2: answered [8]" in terminal.getvalue()
     folder.write_json(folder.verdict, record)
     page = write_report(folder.path).read_text()

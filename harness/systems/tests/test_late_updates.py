@@ -167,7 +167,7 @@ async def test_adds_that_stopped_arriving_are_lost_after_the_wait(model, due, tm
     record = (await run_against(JobQueue(model, due), tmp_path)).record
     assert record["verdict"] == "invalid"
     assert "after a wait of 30 s" in record["reason"]
-    assert "after a wait of 30 s" in record["headline"][1]
+    assert "after a wait of 30 s" in " ".join(record["headline"][:2])
 
 
 @pytest.mark.parametrize("from_s", [0, 35])

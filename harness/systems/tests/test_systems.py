@@ -275,7 +275,8 @@ def test_run_without_faults_confirms_the_adapter_and_prints_the_next_step(make_r
     assert "adapter-works" in [hint["code"] for hint in record["coded_hints"]]
     stream = io.StringIO()
     show(record, Console(file=stream, width=300))
-    assert stream.getvalue().startswith("VALID  The adapter works and every reply was correct. No faults were")
+    assert stream.getvalue().startswith("VALID  The adapter works and every reply was correct.\n")
+    assert "Not tried: any fault." in stream.getvalue()
     assert go_on in stream.getvalue()
     run.folder.write_json(run.folder.verdict, record)
     page = write_report(run.folder.path).read_text()

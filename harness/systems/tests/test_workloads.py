@@ -333,12 +333,14 @@ def test_a_loss_leads_the_verdict_only_if_no_other_violation_came_first(model, e
     history_of(run.folder.history, [ADDS[0], ("read", early_read, 1), *ADDS[1:], ("read", [1, 3], 1)])
     _, record = concluded(run, check_history(run.folder.history, 60, model, "key"))
     title, *lines = record["headline"]
-    assert (record["anomaly"], title.lower()) == (
-        anomaly,
-        f"invalid  {anomaly.replace('-', ' ')}{' value' * (anomaly == 'phantom')}.",
-    )
+    assert record["anomaly"] == anomaly
+    assert title.lower().startswith(f"invalid  {anomaly.replace('-', ' ')}{' value' * (anomaly == 'phantom')}")
     assert record["lost"].startswith("1 of 3")
-    assert (lines.index(record["lost"]) == 0) == (anomaly == "lost-write")
+    if anomaly == "lost-write":
+        assert title == f"INVALID  Lost write: {record['lost']}."
+    else:
+        assert title.endswith("#2 of key a.")
+        assert record["lost"] in lines[1:]
 
 
 def test_the_earliest_loss_is_described_although_a_later_one_is_larger(tmp_path):

@@ -1,6 +1,7 @@
 """``telegraft harness replay``, ``shrink`` and ``report`` on simulated runs."""
 
 import json
+import re
 from pathlib import Path
 
 import msgspec
@@ -11,6 +12,7 @@ from typer.testing import CliRunner
 from harness.campaign.seeds import FailedSeed
 from harness.campaign.simulated.campaign import Summary
 from harness.campaign.simulated.replay import load_campaign, load_plan
+from harness.campaign.simulated.shrink import Shrinker
 from harness.cli import register
 from harness.simulation.cluster.draw import THEMES, draw_plan
 from harness.simulation.cluster.workloads import WORKLOADS
@@ -30,6 +32,19 @@ def harness(*words):
 def saved(folder, **changes):
     (folder / "mine.json").write_text(json.dumps(PLAN | changes))
     return folder / "mine.json"
+
+
+@pytest.mark.long
+def test_an_interrupted_shrinking_says_so_below_a_verdict_with_the_time(tmp_path, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(Shrinker, "run", interrupt)
+    result = harness("shrink", saved(tmp_path, seed=5, faults=FAULTS, bug="lost-vote"), "--out", tmp_path)
+    assert result.exit_code == 1
+    assert re.match(r"INVALID: seed 5 violates vote-durability at [\d.]+ s: \w", result.stdout)
+    assert "\nChecked: one saved plan in the simulator. Not checked: real processes" in result.stdout
+    assert "Seed 5 did not shrink. Shrinking was interrupted. To shrink it further: " in result.stdout
 
 
 @pytest.mark.long

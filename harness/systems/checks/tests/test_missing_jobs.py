@@ -76,7 +76,7 @@ def result_after(folder, steps, model="eventual-set", anomaly=""):
         (f"A+!B{MANY}C", "Processing stopped", "after: kill B. None of the last 10 "),
         (f"+++A++!B{MANY}C", "Processing stopped", "after: kill B. "),
         (f"AB+!{MANY}", "Processing stopped", "after: kill B. "),
-        (f"+!B{MANY}", "Processing stopped", "logs of shipper and the top-level nodes (shipper.log, 1.log"),
+        (f"+!B{MANY}", "Processing stopped", "logs of shipper and the nodes that clients reach (shipper.log, 1.log"),
         (f"+!B/{MANY}", "Processing stopped", "are gone too"),
         (f"A{MANY}", "Processing never began", "shipper"),
         (f"+!B{MANY[1:]}", "Acknowledged jobs did not arrive", "within `patience_s`"),
@@ -87,7 +87,8 @@ def result_after(folder, steps, model="eventual-set", anomaly=""):
 def test_headline_says_what_happened_to_the_jobs(tmp_path, model, anomaly, steps, title, words):
     result = result_after(tmp_path, steps, model)
     text = headline_text(result, HARNESS_RUN)
-    assert text.startswith(f"INVALID  {title}.")
+    assert text.startswith(f"INVALID  {title}")
+    assert text.lower().count(title.lower()) == 1
     assert words in text
     assert "lost write" not in text
     assert result.anomaly == anomaly

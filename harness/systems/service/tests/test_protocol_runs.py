@@ -36,7 +36,7 @@ def test_impossible_step_is_in_every_report(flags, tmp_path):
     text = service(tmp_path, f"""echo '{ROUND}{{"action": "Reply", "note": "<i>"}}' >> $steps""")
     record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2", f"--junit={tmp_path}/ci.xml"))
     assert (record["verdict"], record["history_verdict"]) == ("invalid", "valid")
-    assert record["headline"][0] == "INVALID  Impossible step."
+    assert record["headline"][0].startswith("INVALID  Impossible step in steps.jsonl, line 4: Reply is not enabled")
     assert "line 2: Sync" in (tmp_path / "ci.xml").read_text()
 
     page = write_report(tmp_path / "latest").read_text()

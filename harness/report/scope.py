@@ -1,0 +1,99 @@
+"""Words the one line of a summary that says what a run or a campaign has checked, and what it has not."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from harness.report.result import Result
+from harness.report.result_keys import CrashOutcome, VerdictName
+from linearizability.report.formatting import plural
+
+CHECK_COMMAND = "`check`"
+POWER_LOSS = "power-loss"
+
+FAMILIES_NAMED = 3
+"""More families than this are counted. The report names them all."""
+
+_HISTORY_GAP = re.compile(r"\(not checked: ([^()]+)\)")
+"""Matches what a valid history's reason says that it has left out."""
+
+
+@dataclass
+class Scope:
+    """``not_tried`` has faults; the other lists have properties and parts of the run."""
+
+    checked: list[str] = field(default_factory=list)
+    not_checked: list[str] = field(default_factory=list)
+    not_tried: list[str] = field(default_factory=list)
+
+    def add(self, other: Scope) -> None:
+        """Add what another run has checked and has left unchecked."""
+        self.checked = list(dict.fromkeys([*self.checked, *other.checked]))
+        self.not_checked = list(dict.fromkeys([*self.not_checked, *other.not_checked]))
+
+    def line(self) -> str:
+        checked = self.checked if self.checked or self.not_checked else ["nothing"]
+        parts = {"Checked": checked, "Not checked": self.not_checked, "Not tried": self.not_tried}
+        return " ".join(f"{label}: {'; '.join(items)}." for label, items in parts.items() if items)
+
+
+def scope_of(result: Result) -> Scope:
+    scope = scope_of_checks(result)
+    if result.crash_images:
+        add_crash_images(scope, result.crash_images)
+    elif not result.faults:
+        scope.not_tried = ["any fault"]
+    else:
+        scope.not_tried = families_in_brief(result.faults_not_tried)
+    return scope
+
+
+def scope_of_checks(result: Result) -> Scope:
+    """Return the scope of a run without its faults. A check that gave no verdict counts as not checked."""
+    scope = Scope()
+    verdicts: dict[str, VerdictName | None] = {}
+    if result.guarantee != CHECK_COMMAND:  # the calls of ``load`` have no replies to check
+        verdicts[_history_property(result)] = result.history_verdict
+    if result.check:
+        verdicts[CHECK_COMMAND] = result.check.verdict
+    if result.protocol:
+        verdicts["the logged steps"] = result.protocol.verdict
+    for name, verdict in verdicts.items():
+        names = scope.checked if verdict in ("valid", "invalid") else scope.not_checked
+        names.append(name)
+
+    if result.history_verdict == "valid":
+        scope.not_checked += _HISTORY_GAP.findall(result.history_reason or result.reason)
+    if result.check and result.check.verdict == "valid":
+        scope.not_checked += result.check.not_checked
+    return scope
+
+
+def _history_property(result: Result) -> str:
+    if result.history_verdict not in ("valid", "invalid"):
+        return "a history that got no verdict"
+    if result.history_verdict == "invalid":  # the chat's rules or a model's own may be what it violates
+        return result.guarantee or "the history"
+    if result.coverage:
+        return "linearizability and the chat's rules"
+    return result.guarantee or "linearizability"
+
+
+def add_crash_images(scope: Scope, images: CrashOutcome) -> None:
+    has_power_loss = len(images.states) > 1
+    if images.checked:
+        scope.checked.append("recovery from kills and power losses" if has_power_loss else "recovery from kills")
+    if left := images.places - images.checked:
+        scope.not_checked.append(f"{left:,} of {plural(images.places, 'place')} in the file calls")
+    if not has_power_loss:
+        scope.not_tried.append("power loss, which needs --lose-unsynced")
+
+
+def families_in_brief(families: Sequence[str]) -> list[str]:
+    """Return the fault families as at most one item. Power loss is always named, since only it shows a missing sync."""
+    names = sorted(families, key=lambda name: name != POWER_LOSS)
+    if len(names) > FAMILIES_NAMED:
+        return [f"{names[0]} and {len(names) - 1} other kinds of fault"]
+    return [", ".join(names)] if names else []
