@@ -46,6 +46,14 @@ def test_the_first_line_is_the_verdict_and_one_sentence(name: str) -> None:
 
 
 @each_recording
+def test_a_narrow_screen_gets_the_first_sentence_as_one_line(name: str) -> None:
+    result = recorded(name)
+    stream = io.StringIO()
+    show(result, HARNESS_RUN, Console(file=stream, width=40))
+    assert stream.getvalue().splitlines()[0].rstrip() == screen(result)[0]
+
+
+@each_recording
 def test_every_doubt_and_warning_is_on_the_screen(name: str) -> None:
     result = recorded(name)
     lines = screen(result)
