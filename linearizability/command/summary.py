@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -154,7 +155,7 @@ def verdict_line(result: Result, seconds: float) -> str:
 
 def scope_line(result: Result, seconds: float) -> str:
     """Say what was checked in an invalid history, whose first line is about the violation."""
-    return f"The check ({describe_check(result)}, {seconds:.2f} s) may not have found every violation."
+    return f"Checked: {describe_check(result)}, {seconds:.2f} s. There may be further violations."
 
 
 def brief_summary(model: Model[Any], result: Result, seconds: float) -> str:
@@ -291,7 +292,12 @@ class Places:
         self._operations = sorted(distinct.values(), key=by_call)
 
         is_near = min(recorded.records, max(distinct, default=0)) <= MAX_REREAD_RECORDS
-        self._lines = _find_lines(recorded, self._operations) if explain or is_near else {}
+        limit = None if explain else MAX_REREAD_RECORDS
+        self._lines = _find_lines(recorded, self._operations, limit) if explain or is_near else {}
+
+        # In a JSON array that is written as one line, the lines would not tell the operations apart.
+        if len({lines.call for lines in self._lines.values()}) < len(self._lines):
+            self._lines = {}
 
     def position(self) -> str:
         """Return a phrase such as "at history.jsonl:8", with the line of the reply that completes the violation."""
@@ -342,8 +348,8 @@ class Places:
             return shorten(describe_request(op))
 
 
-def _find_lines(recorded: History, operations: Sequence[Operation]) -> dict[int, Lines]:
-    """Return the lines of those ``operations`` that the file has, by index."""
+def _find_lines(recorded: History, operations: Sequence[Operation], limit: int | None) -> dict[int, Lines]:
+    """Return the lines of those ``operations`` that end within the file's first ``limit`` records, by index."""
     path = Path(recorded.source)
     unfinished = {op.index: op for op in operations}
     calls: dict[int, int] = {}
@@ -352,12 +358,13 @@ def _find_lines(recorded: History, operations: Sequence[Operation]) -> dict[int,
     with suppress(HistoryError, OSError):  # the file may have changed since it was checked
         if not unfinished or not path.is_file():  # a pipe can be read only once
             return {}
-        for line, op in formats._operations_by_line(path, recorded.format):
+        for line, op in islice(formats._operations_by_line(path, recorded.format), limit):
             wanted = unfinished.get(op.index)
             if wanted is None or (wanted.process, wanted.call) != (op.process, op.call):
                 continue
-            found[op.index] = Lines(calls.setdefault(op.index, line), line)
-            if op.outcome is not PENDING:
+            call = calls.setdefault(op.index, line)
+            if op.outcome is not PENDING or wanted.outcome is PENDING:  # a call that never ends has one record
+                found[op.index] = Lines(call, line)
                 del unfinished[op.index]
             if not unfinished:
                 break

@@ -76,7 +76,7 @@ def test_text_output_has_the_verdict_and_reason(run: Run, tmp_path: Path) -> Non
     ]
     assert lines[:2] == opening
     assert lines[-4:] == [
-        "The check (4 operations, model register, 0 s) may not have found every violation.",
+        "Checked: 4 operations, model register, 0 s. There may be further violations.",
         "",
         *opening,
     ]

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from linearizability import formats
 from linearizability.__main__ import main
 from linearizability.command import summary
 from linearizability.models.register import Register
@@ -24,7 +25,7 @@ def printed(tmp_path, monkeypatch, capsys):
 
     def run(name: str, *options: str) -> list[str]:
         assert main([name, "--model", "register", *options]) == 1
-        return re.sub(r"[\d.]+ s\)", "0 s)", capsys.readouterr().out).splitlines()
+        return re.sub(r"[\d.]+ s\.", "0 s.", capsys.readouterr().out).splitlines()
 
     return run
 
@@ -34,7 +35,7 @@ def test_a_stale_read_takes_four_lines(tmp_path, printed):
     assert printed("history.jsonl") == [
         "invalid at history.jsonl:8: stale read",
         STALE,
-        "The check (4 operations, model register, 0 s) may not have found every violation.",
+        "Checked: 4 operations, model register, 0 s. There may be further violations.",
         "Add --explain for a timeline, or --html FILE for a report.",
     ]
 
@@ -68,6 +69,32 @@ def test_only_explain_reads_a_long_file_again(tmp_path, printed, monkeypatch):
     monkeypatch.setattr(summary, "MAX_REREAD_RECORDS", 3)
     assert printed("history.jsonl")[0] == "invalid at operation 6 of history.jsonl: stale read"
     assert printed("history.jsonl", "--explain")[:2] == ["invalid at history.jsonl:8: stale read", STALE]
+
+
+def test_a_history_on_one_line_names_its_operations(tmp_path, printed):
+    records = [json.loads(line) for line in history(tmp_path, 2, 1).read_text().splitlines()]
+    Path("array.json").write_text(json.dumps(records))
+    headline, reason, *_ = printed("array.json")
+    assert headline == "invalid at operation 6 of array.json: stale read"
+    assert reason.endswith("which operation 2 had overwritten")
+
+
+def test_a_call_that_never_ends_does_not_cause_the_whole_file_to_be_read_again(printed, monkeypatch):
+    def call(process, f, value, *outcome):
+        yield {"process": process, "type": "invoke", "f": f, "value": None if f == "read" else value}
+        yield from ({"process": process, "type": type, "f": f, "value": value} for type in outcome)
+
+    records = [*call(0, "write", 1, "ok"), *call(1, "write", 2), *call(2, "read", 2, "ok"), *call(2, "read", 1, "ok")]
+    records += [record for _ in range(50) for record in call(2, "read", 1, "ok")]
+    Path("open.jsonl").write_text("".join(json.dumps(record) + "\n" for record in records))
+
+    reread = []
+    by_line = formats._operations_by_line
+    monkeypatch.setattr(formats, "_operations_by_line", lambda *given: (reread.append(x) or x for x in by_line(*given)))
+    lines = printed("open.jsonl")
+    assert lines[0].startswith("invalid at open.jsonl:7: ")
+    assert any(line.startswith("  line 3 (operation 2): write 2") for line in lines)
+    assert len(reread) == 7
 
 
 def test_the_verdict_stands_if_the_model_cannot_describe_an_operation(tmp_path, printed, monkeypatch):

@@ -33,7 +33,7 @@ def test_the_guide_shows_the_real_output_and_every_anomaly(tmp_path: Path, capsy
     path = tmp_path / "skew.jsonl"
     path.write_text("\n".join(re.findall(r'^    ({"process".*)', guide, re.MULTILINE)))
     assert run(Arguments(path, "list-append", level="serializable")) is ExitCode.INVALID
-    printed = re.sub(r"[\d.]+ s\)", "0.00 s)", capsys.readouterr().out).replace(str(path), path.name)
+    printed = re.sub(r"[\d.]+ s\. There", "0.00 s. There", capsys.readouterr().out).replace(str(path), path.name)
     assert [line for line in printed.splitlines() if line and f"    {line}\n" not in guide] == []
     assert run(Arguments(path, "list-append", level="snapshot-isolation")) is ExitCode.VALID
     assert "Found, but allowed by snapshot isolation: G2-item." in capsys.readouterr().out
