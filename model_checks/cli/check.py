@@ -38,6 +38,7 @@ from model_checks.explorer.limits import Limits, Progress, ProgressCallback
 from model_checks.explorer.result import Path, Result, Verdict
 from model_checks.explorer.transition_system import ExplorerError, all_initial_states
 from model_checks.profiles import model_file
+from spec.language import Liveness, Sometimes, SometimesStep
 
 DEFAULT_PROFILE = "election"
 """Small enough to explore in a few seconds."""
@@ -186,7 +187,8 @@ def check_command(
             next_steps, problems = save_counterexample(model, path, trace, save, page)
             lines += next_steps
         has_limit = bool(max_states or max_depth or memory) or deadline is not None
-        if result.verdict is Verdict.UNKNOWN and result.stopped and has_limit and not simulate:
+        may_be_at_limit = has_limit and not simulate and not interrupted()
+        if result.verdict is Verdict.UNKNOWN and result.stopped and may_be_at_limit:
             lines.append("To get a verdict, raise the limit or check a smaller model.")
         if runs_folder is not None:
             has_one_start = len(all_initial_states(chosen.specification, constants)) == 1
@@ -410,6 +412,9 @@ def _undecided_lines(result: Result, trace: Trace) -> Iterator[str]:
     """Yield a line with the properties that are left open, because the check ends at the first violation."""
     decided = {status.checked.name for status in trace.violated}
     decided |= {situation.name for situation in result.sometimes if situation.reached}
+    if trace.path.loop is not None and result.stopped is None:  # cycles are sought only after all states have passed
+        open_kinds = Liveness | Sometimes | SometimesStep
+        decided |= {status.checked.name for status in trace.statuses if not isinstance(status.checked, open_kinds)}
     undecided = [name for name in result.properties if name not in decided]
     if len(undecided) > MAX_NAMED_PROPERTIES:
         yield f"The check ends at the first violation, so {len(undecided)} other properties are not decided."

@@ -64,7 +64,8 @@ def _failure_sentence(story: Trace, status: Status) -> str:
     fails = f'"{status.checked.name}" fails'
     steps = plural(len(story.steps), "step")
     if story.path.loop is not None:
-        return f"{fails} on an infinite path, shown in {steps}"
+        shown = f", shown in {steps}" if story.steps else " that stays in the initial state"
+        return f"{fails} on an infinite path{shown}"
     if isinstance(status.checked, Terminal):
         fails += " in a deadlock"
     return f"{fails} after {steps}" if story.steps else f"{fails} in the initial state"
@@ -74,13 +75,20 @@ def _counterexample_lines(story: Trace, status: Status) -> list[str]:
     """Return what follows the ``_failure_sentence`` of a property, without naming that property again."""
     lines = [sentence] if (sentence := _liveness_sentence(status)) else []
     lines += missed_lines(status)
+    if status.checked.source:
+        lines.append(f"The property's source: {status.checked.source}")
     for other in story.violated:
         if other is not status:
             lines += [_violation(other), *missed_lines(other)]
 
     name = status.checked.name
     steps = (replace(step, violated=tuple(each for each in step.violated if each != name)) for step in story.steps)
-    return [*lines, "", *path_lines(replace(story, steps=tuple(steps)))]
+    lines += ["", *path_lines(replace(story, steps=tuple(steps)))]
+
+    # A user's model indexes its tuples from 0, so that the step of process 1 would seem to change process 2.
+    if any(isinstance(hop, int) for step in story.steps for change in step.changes for hop in change.where):
+        lines += ["", "Positions in brackets count from 1, so [1] is Python's [0]."]
+    return lines
 
 
 def missed_lines(status: Status) -> list[str]:

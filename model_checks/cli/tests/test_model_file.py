@@ -6,6 +6,7 @@ import json
 import shlex
 import subprocess
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -93,8 +94,27 @@ def test_a_violation_is_named_at_most_twice_and_other_properties_are_left_open()
     assert "so it has not decided: harmless\n" in printed
 
 
+def test_a_cycle_after_a_full_search_leaves_only_other_liveness_properties_open():
+    source = TANK.replace("Terminal", "Eventually") + (
+        "def properties(c):\n"
+        "    yield Always('harmless', '', lambda c, tank: tank.level >= 0)\n"
+        "    yield Eventually('fills', 'section 2', lambda c, tank: True, lambda c, tank: tank.level >= 3)\n"
+        "    yield Eventually('spills', '', lambda c, tank: tank.level == 3, lambda c, tank: tank.level >= 4)\n"
+    )
+    printed = check(source).stdout
+    assert "The property's source: section 2\n" in printed
+    assert "so it has not decided: spills\n" in printed
+
+
 def test_a_search_that_ends_at_a_limit_says_what_to_do():
     assert "raise the limit" in check(TANK, "--max-depth 1").stdout
+
+
+def test_an_interrupted_search_is_not_told_to_raise_its_limit(monkeypatch):
+    monkeypatch.setattr("model_checks.cli.check.deferred_interrupt", lambda: nullcontext(lambda: True))
+    printed = check(TANK, "--deadline 600").stdout
+    assert "an interrupt" in printed
+    assert "raise the limit" not in printed
 
 
 def test_report_names_the_properties_that_were_checked():

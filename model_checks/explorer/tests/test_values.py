@@ -293,7 +293,8 @@ def properties(c):
     yield Eventually("reply", "", lambda c, s: False, lambda c, s: False)
 """
     output = command("check model.py --jobs 1", f"{model}LIMIT = 0").output
-    assert all(f"{name}: not evaluated on this path" in output for name in ("end", "step", "reply"))
+    assert "has not decided: end; step; reply\n" in output
+    assert "holds" not in output
 
     (tmp_path / "log.jsonl").write_text('{"action": "Tick"}\n')
     assert command("trace log.jsonl --model model.py --html page.html", f"{model}LIMIT = 9").exit_code == 0
