@@ -45,6 +45,8 @@ REMINDER = "Check that a compaction or checkpoint is among these calls. Code tha
 ATTACH = "For a maintainer, attach the run's report.html and the folder that has the finding's start.sh."
 
 REPETITIONS = re.compile(r" \([\d,]+ times\)$")
+POWER_LOSS_NOT_TRIED = "Power loss was not tried, and needs --lose-unsynced."
+
 SIZES = re.compile(r" \([^()]* before, [^()]* after\)")
 
 BRIEF_KINDS = 10
@@ -171,7 +173,7 @@ def extent(outcome: CrashOutcome) -> str:
     text = f"Crash images of {plural(outcome.checked, 'place')} in the node's file calls gave {found}."
     if left := outcome.places - outcome.checked:
         text += f" {plural(left, 'place was', 'places were')} left unchecked, so there may be more."
-    return text if len(outcome.states) > 1 else f"{text} Power loss was not tried, and needs --lose-unsynced."
+    return text if len(outcome.states) > 1 else f"{text} {POWER_LOSS_NOT_TRIED}"
 
 
 def _crash(finding: CrashFinding) -> str:
@@ -180,9 +182,13 @@ def _crash(finding: CrashFinding) -> str:
 
 def crash_moment(finding: CrashFinding) -> str:
     """Return a phrase such as "a kill between `openat manifest.2` and `write manifest.2`"."""
-    # The cause of a power loss's damage is a missing sync, which may be long before the last calls.
-    lost = f" ({SIZES.sub('', finding.lost)})" if finding.lost else ""
+    lost = f" ({lost_files(finding)})" if finding.lost else ""
     return f"{_crash(finding)} {crash_place(finding)}{lost}"
+
+
+def lost_files(finding: CrashFinding) -> str:
+    """Say what a power loss took. Its cause is a missing sync, which may be long before the last calls."""
+    return SIZES.sub("", finding.lost)
 
 
 def crash_place(finding: CrashFinding) -> str:

@@ -7,8 +7,8 @@ from harness.report.remarks import Command, Hint
 
 
 def tier_label(tier: str) -> str:
-    """Return what a sentence calls a tier. The first one has no name in the user's file."""
-    return "the nodes that clients reach" if tier == FRONT else tier
+    """Return what a sentence and ``verdict.json`` call a tier. The first one has no name in the user's file."""
+    return "the top-level nodes" if tier == FRONT else tier
 
 
 class MachineBusy(Hint, code="machine-busy"):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from harness.report.result import Result
@@ -43,10 +43,8 @@ def scope_of(result: Result) -> Scope:
     scope = scope_of_checks(result)
     if result.crash_images:
         add_crash_images(scope, result.crash_images)
-    elif not result.faults:
-        scope.not_tried = ["any fault"]
     else:
-        scope.not_tried = families_in_brief(result.faults_not_tried)
+        scope.not_tried = faults_left_out(result.faults, result.faults_not_tried)
     return scope
 
 
@@ -91,9 +89,16 @@ def add_crash_images(scope: Scope, images: CrashOutcome) -> None:
         scope.not_tried.append("power loss, which needs --lose-unsynced")
 
 
-def families_in_brief(families: Sequence[str]) -> list[str]:
-    """Return the fault families as at most one item. Power loss is always named, since only it shows a missing sync."""
-    names = sorted(families, key=lambda name: name != POWER_LOSS)
+def faults_left_out(started: Mapping[str, int], not_requested: Sequence[str]) -> list[str]:
+    """Return the families of which no fault started, as at most one item.
+
+    Power loss is always named, since only it shows a missing sync.
+    """
+    if not any(started.values()):
+        return ["any fault"]
+
+    idle = [family for family, count in started.items() if not count]
+    names = sorted([*not_requested, *idle], key=lambda name: name != POWER_LOSS)
     if len(names) > FAMILIES_NAMED:
         return [f"{names[0]} and {len(names) - 1} other kinds of fault"]
     return [", ".join(names)] if names else []

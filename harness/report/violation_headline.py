@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import re
 
-from harness.report.crash_findings import crash_place, extent, finding_title, findings_of
+from harness.report.crash_findings import (
+    POWER_LOSS_NOT_TRIED,
+    crash_moment,
+    crash_place,
+    extent,
+    finding_title,
+    findings_of,
+    lost_files,
+)
 from harness.report.hints import FilesLost, JobsNotArrived, ProcessingStopped, StartupNamesLost, SyncSuspected
 from harness.report.remarks import Command
 from harness.report.result import FAILED_CHECK, FAILED_RESTART, Result
@@ -66,9 +74,7 @@ def names_operations(result: Result) -> bool:
 
 def place(result: Result) -> str:
     """Return where the violation is, as in "in operations #3 and #7 of key a", or "" if only its reason says so."""
-    if _leads_with_crash_image(result):
-        return crash_place(findings_of(result)[0])
-    if _leads_with_loss(result) or not result.core:
+    if _leads_with_crash_image(result) or _leads_with_loss(result) or not result.core:
         return ""
 
     *others, last = (f"#{index}" for index in result.core)
@@ -87,9 +93,16 @@ def opening(result: Result, command: Command) -> list[str]:
     """Return one sentence that names the violation and says where it is, and then the rest of ``statements``."""
     name, remark = first_sentence(title(result))
     reason, *others = statements(result, command) or [""]
+    if _leads_with_crash_image(result):
+        finding = findings_of(result)[0]
+        lead = f"{name}: {lost_files(finding)}" if finding.lost else f"{name} {crash_place(finding)}"
+        damage = reason.removeprefix(f"after {crash_moment(finding)}, ")
+        return [lead, damage, *(text.removesuffix(f" {POWER_LOSS_NOT_TRIED}") for text in others)]  # as the scope says
+
     if where := place(result):
-        if name == headline.title(headline.UNCLASSIFIED):  # which is no noun
-            name = "non-linearizable replies"
+        if name == headline.title(headline.UNCLASSIFIED):  # which would not say what happened
+            first, rest = first_sentence(reason)
+            return list(filter(None, [f"{first} ({where})", rest, remark, *others]))
         return list(filter(None, [f"{name} {where}", reason, remark, *others]))
 
     first, rest = first_sentence(reason)

@@ -45,7 +45,7 @@ from harness.report.crash_findings import FOLDER, ShownFinding, coverage, method
 from harness.report.hints import FaultsNotTried, FilesLost, StartupNamesLost, TierFaultsLeftOut
 from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
 from harness.report.result_keys import CrashOutcome
-from harness.report.scope import Scope, add_crash_images, families_in_brief, scope_of_checks
+from harness.report.scope import Scope, add_crash_images, faults_left_out, scope_of_checks
 from harness.run.options import schedule_command
 from harness.run.params import Params
 from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, load_schedule, update_symlink
@@ -227,7 +227,7 @@ class CampaignRun:
             states = list(map(str, params.crash_states))
             add_crash_images(scope, CrashOutcome(states=states, places=places, checked=summary.crash_places))
         else:
-            scope.not_tried = families_in_brief(summary.faults_not_tried) if summary.faults else ["any fault"]
+            scope.not_tried = faults_left_out(summary.faults_by_kind, summary.faults_not_tried)
         return [*(f"warning: {text}" for text in warnings), scope.line(), f"Next: {self._next_step(command)}."]
 
     def _next_step(self, command: Command) -> str:

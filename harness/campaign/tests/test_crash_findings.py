@@ -55,7 +55,7 @@ def test_run_shows_each_finding_in_every_output():
         assert "crash-images 1" not in text
 
     headline = headline_text(result, HARNESS_RUN)
-    assert headline.startswith("INVALID  The node cannot read its data after a power loss at the end of the workload.")
+    assert headline.startswith("INVALID  The node cannot read its data after a power loss: index is empty.")
     assert "2 places were left" in headline
 
 

@@ -107,7 +107,13 @@ def test_a_failed_check_has_its_time_and_no_count() -> None:
         (
             "demo",
             {},
-            "Checked: linearizability and the chat's rules. Not tried: power-loss and 7 other kinds of fault.",
+            "Checked: linearizability and the chat's rules. Not tried: power-loss and 9 other kinds of fault.",
+        ),
+        ("demo", {"faults": {"kill": 0}}, "Checked: linearizability and the chat's rules. Not tried: any fault."),
+        (
+            "demo",
+            {"faults": {"kill": 2, "pause": 0}, "faults_not_tried": ["power-loss"]},
+            "Checked: linearizability and the chat's rules. Not tried: power-loss, pause.",
         ),
         ("day", {}, "Checked: linearizability and the chat's rules. Not checked: 325 writes of unrecorded clients."),
         ("protocol-undecided", {}, "Checked: linearizability. Not checked: the logged steps. Not tried: any fault."),

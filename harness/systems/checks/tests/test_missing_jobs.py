@@ -76,7 +76,7 @@ def result_after(folder, steps, model="eventual-set", anomaly=""):
         (f"A+!B{MANY}C", "Processing stopped", "after: kill B. None of the last 10 "),
         (f"+++A++!B{MANY}C", "Processing stopped", "after: kill B. "),
         (f"AB+!{MANY}", "Processing stopped", "after: kill B. "),
-        (f"+!B{MANY}", "Processing stopped", "logs of shipper and the nodes that clients reach (shipper.log, 1.log"),
+        (f"+!B{MANY}", "Processing stopped", "logs of shipper and the top-level nodes (shipper.log, 1.log"),
         (f"+!B/{MANY}", "Processing stopped", "are gone too"),
         (f"A{MANY}", "Processing never began", "shipper"),
         (f"+!B{MANY[1:]}", "Acknowledged jobs did not arrive", "within `patience_s`"),

@@ -73,7 +73,7 @@ def test_correct_application_is_valid_and_only_its_callers_are_deployed(flags, t
 def test_short_run_names_what_it_left_out_and_a_replay_hits_the_same_links(flags, tmp_path):
     record = run_harness(flags(application(more=WORKERS), "--duration=3", "--rate=50"))
     assert record["verdict"] == "valid", record["reason"]
-    left_out = "warning: left out: kill of the nodes that clients reach, lost replies from db to "
+    left_out = "warning: left out: kill of the top-level nodes, lost replies from db to "
     assert any(line.startswith(left_out) for line in record["headline"])
 
     command = [sys.executable, "-P", "-m", "impl", *shlex.split(record["replay"])[1:], "--json", "--no-report"]
