@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -35,6 +35,9 @@ MAX_COUNTED_OPERATIONS = 5_000
 
 MAX_REREAD_RECORDS = 20_000
 """Only ``--explain`` reads further than this: line by line, that takes several times as long as the check."""
+
+MAX_REREAD_CHARACTERS = 3_000_000
+"""The same limit for a file whose records are long, such as the reads of a large set."""
 
 MAX_LISTED_OPERATIONS = 8
 
@@ -292,7 +295,7 @@ class Places:
         self._operations = sorted(distinct.values(), key=by_call)
 
         is_near = min(recorded.records, max(distinct, default=0)) <= MAX_REREAD_RECORDS
-        limit = None if explain else MAX_REREAD_RECORDS
+        limit = math.inf if explain else MAX_REREAD_CHARACTERS
         self._lines = _find_lines(recorded, self._operations, limit) if explain or is_near else {}
 
         # In a JSON array that is written as one line, the lines would not tell the operations apart.
@@ -348,8 +351,8 @@ class Places:
             return shorten(describe_request(op))
 
 
-def _find_lines(recorded: History, operations: Sequence[Operation], limit: int | None) -> dict[int, Lines]:
-    """Return the lines of those ``operations`` that end within the file's first ``limit`` records, by index."""
+def _find_lines(recorded: History, operations: Sequence[Operation], limit: float) -> dict[int, Lines]:
+    """Return the lines of those ``operations`` that end within the file's first ``limit`` characters, by index."""
     path = Path(recorded.source)
     unfinished = {op.index: op for op in operations}
     calls: dict[int, int] = {}
@@ -358,7 +361,7 @@ def _find_lines(recorded: History, operations: Sequence[Operation], limit: int |
     with suppress(HistoryError, OSError):  # the file may have changed since it was checked
         if not unfinished or not path.is_file():  # a pipe can be read only once
             return {}
-        for line, op in islice(formats._operations_by_line(path, recorded.format), limit):
+        for line, op in formats._operations_by_line(path, recorded.format, limit):
             wanted = unfinished.get(op.index)
             if wanted is None or (wanted.process, wanted.call) != (op.process, op.call):
                 continue

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -12,6 +13,7 @@ from linearizability.formats import jsonl as jsonl
 from linearizability.formats.files import HEAD_BYTES as HEAD_BYTES
 from linearizability.formats.files import numbered_lines, open_history
 from linearizability.formats.reader import NotPairs, RecordReader, read_stream
+from linearizability.formats.shared_elements import may_have_long_lists
 from linearizability.history import History, HistoryError, Operation
 from linearizability.key_places import MovedHistory
 from linearizability.lazy_imports import load, submodule
@@ -75,14 +77,23 @@ def line_of(path: Path, format: str | None, is_wanted: Callable[[Operation], boo
     return next((line for line, op in _operations_by_line(path, format) if is_wanted(op)), 0)
 
 
-def _operations_by_line(path: Path, format: str | None) -> Iterator[tuple[int, Operation]]:
+def _operations_by_line(
+    path: Path, format: str | None, max_characters: float = math.inf
+) -> Iterator[tuple[int, Operation]]:
     """Yield each operation with the line that invokes it, as pending, and again with the line that completes it.
+
+    Only the lines within the first ``max_characters`` are read.
 
     It is for the command, and not part of the public interface.
     """
     with _opened_as(path, format) as (file, name):
         reader = FORMATS[name].reader(str(path))
         for line, text in numbered_lines(file, str(path), reader.decode_damaged):
+            max_characters -= len(text)
+            if max_characters < 0:
+                return
+
+            reader.expects_long_lists = may_have_long_lists(text.encode(errors="replace"))
             for op in reader.take(line, text):
                 yield line, op
 

@@ -19,7 +19,7 @@ from linearizability.key_places import MovedHistory
 
 SEEDS = range(100)
 
-DURATION = re.compile(r'seconds": [\d.e-]+|[\d.]+ m?s\)')
+DURATION = re.compile(r'seconds": [\d.e-]+|[\d.]+ m?s[).]')
 
 OPTIONS = [[], ["--json"], ["--initial", "1"], ["--replies", "ack"], ["--model", "cas-register", "--partition", "0"]]
 

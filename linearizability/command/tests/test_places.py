@@ -64,9 +64,10 @@ def test_a_doubt_about_a_failed_write_stays_and_gets_its_lines(tmp_path, printed
     ]
 
 
-def test_only_explain_reads_a_long_file_again(tmp_path, printed, monkeypatch):
+@pytest.mark.parametrize(("limit", "value"), [("MAX_REREAD_RECORDS", 3), ("MAX_REREAD_CHARACTERS", 200)])
+def test_only_explain_reads_a_long_file_again(limit, value, tmp_path, printed, monkeypatch):
     history(tmp_path, 2, 1)
-    monkeypatch.setattr(summary, "MAX_REREAD_RECORDS", 3)
+    monkeypatch.setattr(summary, limit, value)
     assert printed("history.jsonl")[0] == "invalid at operation 6 of history.jsonl: stale read"
     assert printed("history.jsonl", "--explain")[:2] == ["invalid at history.jsonl:8: stale read", STALE]
 
