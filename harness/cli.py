@@ -57,6 +57,7 @@ from model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE, IN_
 
 if TYPE_CHECKING:
     from harness.faults.schedule import Schedule
+    from harness.report.result import Result
 
 SEEDS = 1_000_000
 """Upper bound of randomly chosen seeds, which keeps them easy to type."""
@@ -656,7 +657,21 @@ def replay_command(
     except NotARunFolder as error:
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
     params = with_local_code(params, CodeFinder(single_run(run_dir), code, out))
-    raise typer.Exit(execute_run(params, context, out, json=json, report=not no_report, schedule=schedule))
+    replayed = recorded_result(single_run(run_dir))
+    raise typer.Exit(
+        execute_run(params, context, out, json=json, report=not no_report, schedule=schedule, replayed=replayed)
+    )
+
+
+def recorded_result(run_dir: Path) -> Result | None:
+    """Return the result of a saved run, or None. A run that was killed has none, and can still be replayed."""
+    from harness.report import ReportError
+    from harness.report.recorded_run import read_verdict
+
+    try:
+        return read_verdict(run_dir / "verdict.json")
+    except ReportError:
+        return None
 
 
 @harness_app.command("shrink")
@@ -769,6 +784,7 @@ def execute_run(
     markdown: Path | None = None,
     schedule: Schedule | None = None,
     suite: str = "run",
+    replayed: Result | None = None,
 ) -> int:
     """Execute a run, print the verdict, and return the exit code. The CI reports are named after ``suite``."""
     import trio
@@ -816,7 +832,7 @@ def execute_run(
             if json:
                 sys.stdout.write(msgspec.json.encode(outcome.record).decode() + "\n")
             else:
-                show(result, command, Console())
+                show(result, command, Console(), replayed)
     except OutputLost as lost:
         problem = f"the verdict cannot be written to standard output ({lost})"
         return print_error(f"{problem}: it is in {outcome.folder.verdict}")

@@ -24,7 +24,8 @@ def load_model(file: Path, constants_text: str | None = None) -> ModelInstance:
     module = _run(file)
     missing = [name for name in FUNCTIONS if not callable(getattr(module, name, None))]
     if missing:
-        raise ExplorerError(f"{file} does not define {', '.join(missing)}; a model needs {', '.join(FUNCTIONS)}")
+        hint = ". In a finite model, within returns None" if missing == ["within"] else ""
+        raise ExplorerError(f"{file} does not define {', '.join(missing)}; a model needs {', '.join(FUNCTIONS)}{hint}")
     check_functions(module)
     return ModelInstance(portable(file), module, _constants(module, constants_text))
 

@@ -207,7 +207,7 @@ def read_run(run_dir: Path) -> RecordedRun:
             problem = "does not exist"
         raise ReportError(f"{run_dir} {problem}: expected a run folder, for example runs/latest.")
 
-    verdict = _read_verdict(run_dir / "verdict.json")
+    verdict = read_verdict(run_dir / "verdict.json")
     params = _read_params(run_dir / "params.json")
     history, ends, wall_clock = _read_history(run_dir)
     name = None if verdict.system else RUN_CLASSES.get(str(params.get("model", "chat")))
@@ -244,7 +244,8 @@ def _read_history(run_dir: Path) -> tuple[History, dict[int, Record], WallClock]
     return reader.history(), ends, wall_clock
 
 
-def _read_verdict(path: Path) -> Result:
+def read_verdict(path: Path) -> Result:
+    """Read a run's verdict.json. Raises ``ReportError``."""
     advice = "It is written at the end of a run; to check again, run `telegraft check HISTORY --model chat`."
     try:
         return Result.model_validate_json(path.read_bytes())

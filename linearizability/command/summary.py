@@ -215,9 +215,13 @@ def text_summary(
 
         text += ["", *furthest_order_lines(model, result.explained_order, result.suspect)]
     if explain and result.core:
+        from linearizability.report.formatting import RECORDS, clock_of
+
         heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
         text.append("the reply, and the calls that led to the state:" if result.core_is_of_state else f"{heading}:")
         text += ["", *contradiction_text(model, recorded, result)]
+        if clock_of(recorded) is RECORDS:
+            text.append("The history has no times, so the timeline counts its records, from 0. Lines count from 1.")
     for example in distinct_examples(result):
         text += ["", *_example_lines(model, recorded, example, explain=explain)]
     return text

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from harness.cli import recorded_result
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result import Result
 from harness.report.scope import scope_of
@@ -29,10 +30,10 @@ def recorded(name: str, **changes: Any) -> Result:
     return Result.model_validate(json.loads((RECORDINGS / name / "verdict.json").read_text()) | changes)
 
 
-def screen(result: Result) -> list[str]:
+def screen(result: Result, replayed: Result | None = None) -> list[str]:
     """Return the lines of the summary, none of which is wrapped."""
     stream = io.StringIO()
-    show(result, HARNESS_RUN, Console(file=stream, width=5000))
+    show(result, HARNESS_RUN, Console(file=stream, width=5000), replayed)
     return [line.rstrip() for line in stream.getvalue().splitlines()]
 
 
@@ -63,6 +64,21 @@ def test_every_doubt_and_warning_is_on_the_screen(name: str) -> None:
     for doubt in result.doubts:
         statement = doubt.splitlines()[0].removesuffix("; its log ends:")
         assert re.sub(r"\W+", " ", statement).lower().strip() in words
+
+
+def test_only_a_valid_replay_of_a_violation_says_that_it_did_not_recur() -> None:
+    valid, invalid = (recorded_result(RECORDINGS / name) for name in ("tiers-valid", "tiers-lost-jobs"))
+    assert valid
+    assert invalid
+    assert screen(valid, replayed=invalid)[1].endswith("did not recur.")
+    assert screen(valid, replayed=valid) == screen(valid)
+    assert screen(invalid, replayed=invalid) == screen(invalid)
+
+
+def test_a_replay_needs_no_recorded_verdict(tmp_path: Path) -> None:
+    assert recorded_result(tmp_path) is None
+    (tmp_path / "verdict.json").write_text("{")
+    assert recorded_result(tmp_path) is None
 
 
 @each_recording

@@ -274,8 +274,8 @@ class DescribedService(System):
         for site in sites.values():
             try:
                 await self._require_listener(site.bind_host)
-                if can_ask and not await self._query(site, HEALTHY):
-                    raise NotDone(f"the reply to `{HEALTHY}` is false")
+                if can_ask:
+                    await self._require_healthy(site)
             except (NotDone, UnknownOutcome) as error:
                 raise NotDone(f"{site.host_name}: {error}") from error
 
@@ -283,6 +283,17 @@ class DescribedService(System):
             for site in sites.values():
                 await self._start_programs(site)
         return True
+
+    async def _require_healthy(self, site: Site) -> None:
+        """Raise ``NotDone`` unless a node calls itself healthy. The message names the request, which may be wrong."""
+        operation = self.description.http.get(HEALTHY)
+        request = f"{operation.request}: " if operation else ""
+        try:
+            is_healthy = await self._query(site, HEALTHY)
+        except (NotDone, UnknownOutcome) as error:
+            raise NotDone(f"{request}{error}") from error
+        if not is_healthy:
+            raise NotDone(f"{request}the reply to `{HEALTHY}` is false")
 
     async def _start_programs(self, site: Site) -> None:
         """Start the programs that a node's clients will need, so that their first operations do not time out."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -18,6 +19,9 @@ from harness.systems.service.replies import READS, parsed
 from harness.systems.system import NotConnected, NotDone, UnknownOutcome
 
 QUOTED_CHARS = 120
+TITLE_WITHIN_CHARS = 2000
+
+_TITLE = re.compile(r"<title>([^<]+)", re.IGNORECASE)
 
 EACH = "*"
 
@@ -82,7 +86,7 @@ def interpret(f: str, operation: HttpOperation, response: Response) -> Any:
 
     text = response.body.decode(errors="replace").strip()
     if not 200 <= response.status < 300:
-        raise UnknownOutcome(f"status {response.status} {' '.join(text[:QUOTED_CHARS].split())}")
+        raise UnknownOutcome(f"status {response.status} {_error_text(text)}")
     needs_body = f in READS or f == "cas" or operation.equals is not None
     if needs_body and not text and not response.has_length:
         raise UnknownOutcome("the response has no body and no Content-Length, so a crash may have cut it off")
@@ -100,6 +104,14 @@ def interpret(f: str, operation: HttpOperation, response: Response) -> Any:
     if not is_true and not is_question:
         raise UnknownOutcome(f"the response is {text[:QUOTED_CHARS]}")
     return is_true
+
+
+def _error_text(body: str) -> str:
+    """Return the start of an error's body, as one line. The start of an HTML page is markup, so its title stands in."""
+    start = body[:TITLE_WITHIN_CHARS]
+    if start.lower().startswith(("<!doctype html", "<html")) and (title := _TITLE.search(start)):
+        start = title[1]
+    return " ".join(start[:QUOTED_CHARS].split())
 
 
 def _field(text: str, path: str) -> Any:

@@ -40,6 +40,14 @@ def test_a_stale_read_takes_four_lines(tmp_path, printed):
     ]
 
 
+def test_a_timeline_without_times_says_how_records_differ_from_lines(tmp_path, printed):
+    records = [json.loads(line) for line in history(tmp_path, 2, 1).read_text().splitlines()]
+    untimed = ({key: value for key, value in record.items() if key != "time"} for record in records)
+    (tmp_path / "untimed.jsonl").write_text("".join(f"{json.dumps(record)}\n" for record in untimed))
+    assert any("counts its records, from 0" in line for line in printed("untimed.jsonl", "--explain"))
+    assert not any("records" in line for line in printed("history.jsonl", "--explain"))
+
+
 def test_lines_are_those_of_the_file_whatever_the_indices(tmp_path, printed):
     records = [json.loads(line) for line in history(tmp_path, 2, 1).read_text().splitlines()]
     text = "".join(json.dumps(record | {"index": 100 + 3 * record["index"]}) + "\n\n" for record in records)

@@ -173,6 +173,7 @@ def test_path_file_alone_does_not_run_the_model_file():
         ("def step(", 2, "line 21"),
         ("import no_such_module", 2, "queue.py, line 21, in <module>: ModuleNotFoundError"),
         ("del step, within", 2, "does not define step, within"),
+        ("del within", 2, "In a finite model, within returns None"),
         ("raise SystemExit(0)", 2, "exits when it is loaded"),
         ("\0", 2, "UTF-16"),
         ("def initial(c): return Tank(0)", 2, "expected a list of states"),

@@ -327,8 +327,10 @@ async def test_cluster_is_healthy_only_if_every_node_says_so(tmp_path, client):
             if all(stances):
                 assert await service.system.is_healthy(service.sites) is True
             else:
-                with pytest.raises(NotDone, match="node2" if stances[0] else "node1"):
+                with pytest.raises(NotDone, match="node2" if stances[0] else "node1") as refusal:
                     await service.system.is_healthy(service.sites)
+                if request := service.system.description.http.get("healthy"):
+                    assert request.request in str(refusal.value)
 
 
 @pytest.mark.parametrize("client", CLIENTS)

@@ -51,6 +51,20 @@ def test_meaning_of_a_response(f, settings, status, body, expected):
     assert repr(found) == repr(expected)
 
 
+@pytest.mark.parametrize(
+    ("body", "quoted"),
+    [
+        ("no\n  leader", "no leader"),
+        ('<!DOCTYPE HTML>\n<html lang="en"><head><title>Bad Gateway</title></head></html>', "Bad Gateway"),
+        ("<html>down</html>", "<html>down</html>"),
+    ],
+)
+def test_an_error_quotes_its_body_or_the_title_of_its_page(body, quoted):
+    response = Response(502, f"HTTP/1.0 502 X\r\n\r\n{body}".encode(), has_length=False)
+    with pytest.raises(UnknownOutcome, match=f"^status 502 {quoted}$"):
+        interpret("write", HttpOperation(request="PUT /"), response)
+
+
 def program(folder, script, limit_s=60, **more):
     helpers = """ok() { echo '{"type": "ok", "value": '"$1}"; }; """
     settings = ProgramSettings(["sh", "-c", helpers + script], folder, os.environ, folder / "log", limit_s, limit_s)
