@@ -287,7 +287,8 @@ class DescribedService(System):
     async def _require_healthy(self, site: Site) -> None:
         """Raise ``NotDone`` unless a node calls itself healthy. The message names the request, which may be wrong."""
         operation = self.description.http.get(HEALTHY)
-        request = f"{operation.request}: " if operation else ""
+        # The message reaches CI logs, and the query string may hold a token.
+        request = f"{operation.request.partition('?')[0]}: " if operation else ""
         try:
             is_healthy = await self._query(site, HEALTHY)
         except (NotDone, UnknownOutcome) as error:

@@ -17,11 +17,12 @@ from harness.systems.service.description import HEALTHY, LEADER, HttpOperation
 from harness.systems.service.http_request import request_values
 from harness.systems.service.replies import READS, parsed
 from harness.systems.system import NotConnected, NotDone, UnknownOutcome
+from linearizability.report.formatting import visible
 
 QUOTED_CHARS = 120
-TITLE_WITHIN_CHARS = 2000
+PAGE_START_CHARS = 2000
 
-_TITLE = re.compile(r"<title>([^<]+)", re.IGNORECASE)
+_MARKUP = re.compile(r"<(script|style)\b.*?(</\1>|$)|<[a-z/!][^>]*>?", re.IGNORECASE | re.DOTALL)
 
 EACH = "*"
 
@@ -86,7 +87,7 @@ def interpret(f: str, operation: HttpOperation, response: Response) -> Any:
 
     text = response.body.decode(errors="replace").strip()
     if not 200 <= response.status < 300:
-        raise UnknownOutcome(f"status {response.status} {_error_text(text)}")
+        raise UnknownOutcome(f"status {response.status} {_quoted(text)}")
     needs_body = f in READS or f == "cas" or operation.equals is not None
     if needs_body and not text and not response.has_length:
         raise UnknownOutcome("the response has no body and no Content-Length, so a crash may have cut it off")
@@ -102,23 +103,23 @@ def interpret(f: str, operation: HttpOperation, response: Response) -> Any:
     else:
         is_true = bool(parsed(reply)) if operation.reply else reply is not False
     if not is_true and not is_question:
-        raise UnknownOutcome(f"the response is {text[:QUOTED_CHARS]}")
+        raise UnknownOutcome(f"the response is {_quoted(text)}")
     return is_true
 
 
-def _error_text(body: str) -> str:
-    """Return the start of an error's body, as one line. The start of an HTML page is markup, so its title stands in."""
-    start = body[:TITLE_WITHIN_CHARS]
-    if start.lower().startswith(("<!doctype html", "<html")) and (title := _TITLE.search(start)):
-        start = title[1]
-    return " ".join(start[:QUOTED_CHARS].split())
+def _quoted(body: str) -> str:
+    """Return the start of a body, as one line. An HTML page begins with markup, so only its text is quoted."""
+    start = body[:PAGE_START_CHARS]
+    if start.lower().startswith(("<!doctype html", "<html")):
+        start = _MARKUP.sub(" ", start).strip() or start
+    return visible(" ".join(start.split())[:QUOTED_CHARS])
 
 
 def _field(text: str, path: str) -> Any:
     try:
         return _select(json.loads(text), path.split("."))
     except (ValueError, LookupError, TypeError):
-        raise UnknownOutcome(f"the response has no `{path}`: {text[:QUOTED_CHARS]}") from None
+        raise UnknownOutcome(f"the response has no `{path}`: {_quoted(text)}") from None
 
 
 def _select(found: Any, names: list[str]) -> Any:

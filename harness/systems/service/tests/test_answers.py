@@ -333,6 +333,15 @@ async def test_cluster_is_healthy_only_if_every_node_says_so(tmp_path, client):
                     assert request.request in str(refusal.value)
 
 
+async def test_a_failed_health_check_does_not_show_its_query_string(tmp_path):
+    table = http_table().replace("POST /healthy", "POST /healthy?token=secret")
+    async with local_service(tmp_path, "register", table) as service:
+        service.nodes[1].always(http_response(503, "starting"))
+        with pytest.raises(NotDone) as refusal:
+            await service.system.is_healthy(service.sites)
+    assert str(refusal.value) == "node1: POST /healthy: status 503 starting"
+
+
 @pytest.mark.parametrize("client", CLIENTS)
 async def test_leader_is_the_node_that_has_claimed_to_lead_for_the_shortest_time(tmp_path, client):
     steps = [

@@ -56,13 +56,25 @@ def test_meaning_of_a_response(f, settings, status, body, expected):
     [
         ("no\n  leader", "no leader"),
         ('<!DOCTYPE HTML>\n<html lang="en"><head><title>Bad Gateway</title></head></html>', "Bad Gateway"),
-        ("<html>down</html>", "<html>down</html>"),
+        ("<html><title>Error</title><style>p { margin: 0 }</style><p>it is locked</p></html>", "Error it is locked"),
+        ("<html><title> </title>1 < 2<script>" + "x" * 3000, "1 < 2"),
+        ("<html></html>", "<html></html>"),
+        ("\x1b[2Jdown", r"\x1b[2Jdown"),
     ],
 )
-def test_an_error_quotes_its_body_or_the_title_of_its_page(body, quoted):
-    response = Response(502, f"HTTP/1.0 502 X\r\n\r\n{body}".encode(), has_length=False)
-    with pytest.raises(UnknownOutcome, match=f"^status 502 {quoted}$"):
-        interpret("write", HttpOperation(request="PUT /"), response)
+@pytest.mark.parametrize(
+    ("status", "settings", "start"),
+    [
+        (502, {}, "status 502"),
+        (200, {"equals": "ok"}, "the response is"),
+        (200, {"reply": "a"}, "the response has no `a`:"),
+    ],
+)
+def test_an_error_quotes_the_text_of_its_body(body, quoted, status, settings, start):
+    response = Response(status, f"HTTP/1.0 {status} X\r\n\r\n{body}".encode(), has_length=False)
+    with pytest.raises(UnknownOutcome) as error:
+        interpret("write", HttpOperation(request="PUT /", **settings), response)
+    assert str(error.value) == f"{start} {quoted}"
 
 
 def program(folder, script, limit_s=60, **more):
