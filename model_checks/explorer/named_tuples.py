@@ -19,7 +19,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
-from functools import lru_cache
+from functools import cache, lru_cache
 from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any, TypeVar, cast
@@ -74,11 +74,12 @@ def confusable_classes(specification: Any, constants: Any) -> set[type]:
     members = [*getattr(home, "__dict__", {}).values(), *getattr(specification, "__dict__", {}).values()]
     imported = _packages_behind(home, [*members, constants])
 
-    def may_be_used(kind: type) -> bool:
-        package = kind.__module__.partition(".")[0]
-        if kind.__module__ == getattr(home, "__name__", None):
-            return True
+    @cache  # a package may have hundreds of classes
+    def may_be_reached(package: str) -> bool:
         return _is_foreign(package) and (package in imported or not _is_installed(package))
+
+    def may_be_used(kind: type) -> bool:
+        return kind.__module__ == getattr(home, "__name__", None) or may_be_reached(kind.__module__.partition(".")[0])
 
     named = [kind for kind in _subclasses(tuple) if hasattr(kind, "_fields") and may_be_used(kind)]
     return {kind for kind in _of_equal_size(named) if kind.__eq__ in (_equal_tuples, _equal)}
