@@ -103,6 +103,7 @@ def reaches_last_state(strong: str) -> Eventually:
     )
 
 
+@pytest.mark.nightly_except("ab")
 @pytest.mark.parametrize("strong", ["a", "ab"])
 def test_strong_fairness_matches_brute_force(strong: str) -> None:
     steps = [(name, target) for name in ("a", "b", "idle") for target in range(STATES)]

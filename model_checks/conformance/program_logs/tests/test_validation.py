@@ -175,6 +175,7 @@ def test_brute_force_knows_every_kind_of_property():
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("Always", "EachStep")
 @pytest.mark.parametrize("kind", SAFETY_KINDS)
 def test_verdict_and_line_match_brute_force_whichever_step_is_forbidden(tmp_path, kind):
     cases = Counter()
