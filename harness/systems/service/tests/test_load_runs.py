@@ -45,7 +45,7 @@ def test_valid_verdict_says_what_was_not_checked(flags):
 @pytest.mark.nightly
 @pytest.mark.parametrize("more", ["", "check_always = true"])
 def test_violation_shows_its_output_and_the_faults(flags, more):
-    arguments = flags(service(flaw="retries", more=more), "--duration=6", "--faults=client-link")
+    arguments = flags(service(flaw="retries one-trip", more=more), "--duration=6", "--faults=client-link")
     record = run_harness([flag for flag in arguments if flag != "--no-report"])
     assert record["anomaly"] == "failed-check", record["reason"]
     assert "dropped" in record["fault_context"]

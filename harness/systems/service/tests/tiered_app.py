@@ -42,10 +42,11 @@ def call(*lines):
 def add(key, value):
     if "queues" in FLAWS:
         return call(f"commit queue {value}")
+    opening = () if "one-trip" in FLAWS else ("login", "begin")  # with one round trip, any lost reply is the commit's
     if "retries" in FLAWS:
         with suppress(OSError):
-            return call("login", "begin", f"commit {key} {value}")
-    return call("login", "begin", f"commit {key} {value}")
+            return call(*opening, f"commit {key} {value}")
+    return call(*opening, f"commit {key} {value}")
 
 
 class Application(StreamRequestHandler):
