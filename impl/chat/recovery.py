@@ -42,6 +42,7 @@ from impl.chat.store.database import (
     derived_data_problems,
     is_corruption,
     lock_database,
+    lookup_failed,
     open_database,
     open_read_only,
     to_state_error,
@@ -62,7 +63,7 @@ from impl.chat.store.snapshots import (
     set_aside,
 )
 from impl.raft.messages import Entry
-from impl.storage.disk import Disk, DiskFile, RealDisk
+from impl.storage.disk import Disk, DiskFile, RealDisk, file_exists
 from impl.storage.spans import Position
 
 if TYPE_CHECKING:
@@ -95,9 +96,9 @@ def position_of(path: str | Path, origin: Origin) -> Position:
 
     Raises ``StateUnusable`` if the file is temporarily unreadable, for example because another program has locked it.
     """
-    if str(path) == IN_MEMORY or not Path(path).exists():
-        return Position()
     try:
+        if str(path) == IN_MEMORY or not file_exists(Path(path)):
+            return Position()
         with open_read_only(Path(path)) as reader:
             stored_origin = reader.execute(SELECT_ORIGIN).fetchone()
             progress = reader.execute("SELECT applied_term, applied_index FROM progress").fetchone()
@@ -105,6 +106,8 @@ def position_of(path: str | Path, origin: Origin) -> Position:
         if is_corruption(error):
             return Position()
         raise to_state_error(path, error) from error
+    except OSError as error:
+        raise lookup_failed(error) from error
 
     if stored_origin != origin or progress is None:
         return Position()

@@ -45,7 +45,7 @@ from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.entry_time import describe_entry
 from impl.runtime.output import ERROR, print_confirmation, print_error, print_warning, report_errors
 from impl.runtime.stall import run_until_stalled
-from impl.storage.disk import Disk, DiskFile, RealDisk
+from impl.storage.disk import Disk, DiskFile, RealDisk, file_exists
 from impl.storage.errors import (
     DiskFull,
     FormatTooNew,
@@ -323,7 +323,7 @@ def save_inventories(
 def main(file: Path, cluster: str, config: Path | None, *, fresh: bool, offline: bool = False) -> int:
     """Run ``telegraft backup`` and return the exit status. With ``config`` or ``offline``, read the files of the
     stopped node that this file or the environment describes."""
-    if file.exists():
+    if file_exists(file):
         return print_error(f"{file} exists: choose another name")
 
     async def download_from(api: NodeApi) -> Downloaded:

@@ -25,7 +25,7 @@ from impl.cli.ownership import keeping_owner
 from impl.runtime.config import ConfigError
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.output import print_confirmation, print_error
-from impl.storage.disk import RealDisk, full_sync, sync_output_directory
+from impl.storage.disk import RealDisk, file_exists, full_sync, sync_output_directory
 from impl.transport.peer_tls import check_cluster_name, node_name
 
 CA_DAYS = 3650
@@ -59,7 +59,7 @@ class Authority:
         self._cluster = cluster
         self.file = folder / "ca.pem"
         self._key_file = folder / "ca.key"
-        if not self.file.exists() and not self._key_file.exists():
+        if not file_exists(self.file) and not file_exists(self._key_file):
             self._create()
         try:
             self._certificate = x509.load_pem_x509_certificate(self.file.read_bytes())

@@ -23,6 +23,7 @@ from impl.cli.init import format_node
 from impl.cli.path_limits import check_path_length
 from impl.runtime.config import NodeConfig, checked_contact, decode_text, load_config, parse_address, read_toml
 from impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
+from impl.storage.disk import file_exists
 from impl.storage.identity import IDENTITY_FILE
 
 HOST = "127.0.0.1"
@@ -249,7 +250,7 @@ def lost_data_advice(node_id: int, configs: Mapping[int, NodeConfig]) -> str:
     """Return recovery instructions if an initial member's data is gone, otherwise an empty string. The node itself
     reports corrupt data."""
     config = configs[node_id]
-    if (config.data_dir / IDENTITY_FILE).exists() or any(config.data_dir.glob("log-*")):
+    if file_exists(config.data_dir / IDENTITY_FILE) or any(config.data_dir.glob("log-*")):
         return ""
     other = next((config.url for other, config in configs.items() if other != node_id), "URL")
     file = config.data_dir.parent / "node.toml"

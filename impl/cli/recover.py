@@ -30,7 +30,7 @@ from impl.node.environment import Environment
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.entry_time import describe_entry, describe_time
 from impl.runtime.output import print_confirmation, report_errors
-from impl.storage.disk import RealDisk
+from impl.storage.disk import RealDisk, file_exists
 from impl.storage.errors import DiskFull, LogDamaged, NotFormatted, OrphanedNodeFiles, StorageError, StorageFailed
 from impl.storage.identity import IDENTITY_FILE, list_data_directory
 from impl.storage.initialization import last_quarantine_number
@@ -57,7 +57,7 @@ def recover(configs: Sequence[NodeConfig], file: Path, copies: Sequence[Path] = 
     """
     _check_configs(configs)
     directories = [*filter(None, map(_source_of, configs)), *copies]
-    is_repeated = file.exists()
+    is_repeated = file_exists(file)
     if is_repeated:
         _check_is_best(file, configs[0], directories)
     else:
@@ -123,12 +123,12 @@ def _set_aside_in(directory: Path) -> list[Path]:
     """Return the folders with a directory's earlier files, the newest first."""
     count = last_quarantine_number(list_data_directory(RealDisk(), directory))
     folders = (directory / f"damaged-{number}" for number in range(count, 0, -1))
-    return [folder for folder in folders if folder.is_dir()]
+    return [folder for folder in folders if file_exists(folder) and folder.is_dir()]
 
 
 def _has_own_entries(folder: Path) -> bool:
     """Return whether a folder may hold more than formatting or a restore has put there."""
-    has_run = any((folder / name).exists() for name in (IDENTITY_FILE + COPY_SUFFIX, PINS_FILE, SYNC_MARKER_FILE))
+    has_run = any(file_exists(folder / name) for name in (IDENTITY_FILE + COPY_SUFFIX, PINS_FILE, SYNC_MARKER_FILE))
     with suppress(*NO_OWNER):
         owner_of(RealDisk(), folder)
         with _inventory_of(folder) as inventory:

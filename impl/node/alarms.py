@@ -76,8 +76,9 @@ STATE_MACHINE_HUNG = AlarmKind(
 FILES_MISSING = AlarmKind(
     "files-missing",
     Action.FIX,
-    "If no other node has the data, do not stop this one before you have rescued it. Move the files back if you "
-    "can. Otherwise restart the node, or replace it if its whole directory is gone",
+    "If no other node has the data, do not stop this one before you have rescued it. If a lookup failed, check "
+    "the disk and the permissions. Move the files back if you can. Otherwise restart the node, or replace it if its "
+    "whole directory is gone",
     stops_service=True,
 )
 LINK_STALLED = AlarmKind(

@@ -197,7 +197,8 @@ class Application:
     is_disk_full: Callable[[Exception], bool] = is_out_of_space
     """Return whether an ``OSError`` or a storage error means that the disk is full. May block."""
     missing_file: Callable[[], str] = lambda: ""
-    """Return the name of a file of the state machine that was deleted or replaced, or "". Runs on any thread."""
+    """Return the name of a file of the state machine that was deleted or replaced, or "". Runs on any thread.
+    Raises ``OSError`` if a lookup fails."""
     can_be_rescued: bool = True
     """Whether the state machine can open a snapshot after the data directory is deleted."""
     is_damage: Callable[[Exception], bool] = lambda error: False

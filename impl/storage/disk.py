@@ -164,11 +164,16 @@ class Disk(Protocol):
 
 
 def find_file(disk: Disk, path: Path) -> object:
-    """Return the id of the file at ``path``, or None if none can be reached there."""
+    """Return the id of the file at ``path``, or None if there is none. Raises ``OSError`` if the disk does not tell."""
     try:
         return disk.file_id(path)
-    except OSError:
+    except (FileNotFoundError, NotADirectoryError):
         return None
+
+
+def file_exists(path: Path) -> bool:
+    """Like ``Path.exists``, which since Python 3.14 takes every error for absence. Raises ``OSError``."""
+    return find_file(RealDisk(), path) is not None
 
 
 def sync_output_directory(disk: Disk, path: Path) -> None:

@@ -131,6 +131,13 @@ class SnapshotMissing(StorageError):
         super().__init__(f"snapshot {file} does not exist{f': {why}' if why else ''}")
 
 
+class SnapshotUnreachable(SnapshotMissing):
+    """Looking the snapshot file up has failed, so it is unknown whether it exists."""
+
+    def __init__(self, file: Path, cause: str) -> None:
+        StorageError.__init__(self, f"snapshot {file} cannot be looked up: {cause}")
+
+
 class SnapshotDamaged(StorageError):
     """A snapshot is corrupt. ``offset`` is the position of the first damaged header, block or footer in ``file``."""
 

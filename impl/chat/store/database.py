@@ -45,7 +45,7 @@ from impl.chat.store.logical_state import CHUNKS
 from impl.chat.store.migration import ADDITIONS, migrate
 from impl.runtime import formats
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock
+from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock, file_exists
 
 Connect: TypeAlias = Callable[..., sqlite3.Connection]
 """A function like ``sqlite3.connect``."""
@@ -121,6 +121,9 @@ CACHED_STATEMENTS: Final = 512
 
 CHECKED_BYTES: Final = 32 * 1024 * 1024
 """The most data whose structure is checked when a file is opened, which takes about 0.3 s."""
+
+FILE_LIMIT: Final = "the limit on open files (`ulimit -n`, LimitNOFILE)"
+"""SQLite does not say why it could not open a file, so the advice names this candidate too."""
 
 MAX_FINDINGS: Final = 10
 """The most problems that a check of the structure reports."""
@@ -357,6 +360,10 @@ def lock_database(disk: Disk, path: Path) -> DiskLock:
         ) from error
 
 
+def lookup_failed(error: OSError) -> StateUnusable:
+    return StateUnusable(f"{error.filename} cannot be looked up ({error.strerror}): check the disk and the permissions")
+
+
 def make_private(path: str | Path) -> None:
     """Create the file with owner-only permissions if it is missing. SQLite's auxiliary files inherit them."""
     if str(path) != IN_MEMORY:
@@ -448,13 +455,23 @@ def open_reader(path: Path, mode: str = "rw", connect: Connect = sqlite3.connect
     return connection
 
 
+def _has_wal_file(path: Path) -> bool:
+    """Report a failed lookup as SQLite would, and not as a missing file, which would show an older state."""
+    try:
+        return file_exists(path.with_name(path.name + "-wal"))
+    except OSError as cause:
+        error = sqlite3.OperationalError(f"its -wal file cannot be looked up: {cause.strerror}")
+        error.sqlite_errorcode = sqlite3.SQLITE_IOERR
+        raise error from cause
+
+
 @contextmanager
 def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Connection]:
     """Yield a connection to a database that no process has open, without modifying any file. Raises ``sqlite3.Error``.
 
     ``journal=False`` ignores the -wal file, which cannot be read on read-only media; the state may then be older.
     """
-    if not journal or not path.with_name(path.name + "-wal").exists():
+    if not journal or not _has_wal_file(path):
         address = f"{path.absolute().as_uri()}?mode=ro&immutable=1"
         with _reporting_corrupt_schema(), closing(sqlite3.connect(address, uri=True)) as connection:
             yield connection
@@ -587,6 +604,9 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
         if is_empty:
             create_tables(connection, origin)
         else:
+            # If opening the file or its -wal file for writing fails, even with EMFILE, SQLite silently opens it for
+            # reading. Only a write shows that. This one changes no page.
+            connection.execute("DELETE FROM progress WHERE 0")
             for statement in (MOVES_INDEX, *FORMAT_2_SCHEMA, *mentions.TABLES, derived.SCHEMA, epochs.SCHEMA):
                 connection.execute(statement)
     # Migrate before enlarging the cache, because the cache size also limits the memory used for sorting.
@@ -644,7 +664,13 @@ def to_state_error(path: str | Path, error: sqlite3.Error) -> StateUnusable:
             "which it is)"
         )
     if code == sqlite3.SQLITE_CANTOPEN:
-        return StateUnusable(f"{path} cannot be opened ({error}): check that its directory exists and is writable")
+        advice = f"check that its directory exists and is writable, and {FILE_LIMIT}"
+        return StateUnusable(f"{path} cannot be opened ({error}): {advice}")
+    if code == sqlite3.SQLITE_READONLY:
+        return StateUnusable(
+            f"{path} cannot be opened for writing: the process has too many open files, lacks permission, or the disk "
+            f"is read-only. Check {FILE_LIMIT}, the owner of the file and of its -wal file, and the disk"
+        )
     if not is_corruption(error):
         return StateUnusable(
             f"{path} cannot be opened ({error}): check the disk, its free space and the file permissions"

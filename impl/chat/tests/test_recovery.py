@@ -1,5 +1,6 @@
 """A database that the node cannot go on with is rebuilt; one that is not what the log says is found on request."""
 
+import errno
 import re
 import sqlite3
 from contextlib import closing
@@ -232,6 +233,46 @@ def test_a_file_without_additions_of_later_formats_is_migrated(replica, missing)
     assert derived.is_current(replica.machine.database.conn)
     replica.ask(user_views.ListOwnChats(BOB, Page(0, 10)))
     replica.ask(ListChats(BOB, Page(0, 10)))
+
+
+def fail_lookups(monkeypatch, name):
+    file_id = RealDisk.file_id
+
+    def fail(disk, path):
+        if path.name == name:
+            raise OSError(errno.EIO, "Input/output error", str(path))
+        return file_id(disk, path)
+
+    monkeypatch.setattr(RealDisk, "file_id", fail)
+
+
+@pytest.mark.parametrize("name", ["chat.db", "chat.db-wal"])
+def test_a_failed_lookup_is_not_taken_for_a_missing_file(name, tmp_path, monkeypatch):
+    path = tmp_path / "chat.db"
+    with closing(ChatStateMachine.open(path, ORIGIN)) as machine:
+        fail_lookups(monkeypatch, name)
+        with pytest.raises(OSError, match="Input/output error"):
+            machine.missing_file()
+        machine.open_snapshot().close()  # for a rescue
+
+    for read in (applied_in, ChatStateMachine.open):
+        with pytest.raises(StateUnusable, match=r"cannot be looked up.*Input/output error") as raised:
+            read(path, ORIGIN)
+        assert type(raised.value) is StateUnusable  # an intact file is not rebuilt
+
+
+def test_a_database_that_sqlite_opens_only_for_reading_is_refused(tmp_path):
+    path = tmp_path / "chat.db"
+    ChatStateMachine.open(path, ORIGIN).close()
+
+    def fall_back(address, **options):
+        """Do what SQLite does after any error of its first ``open``, such as EMFILE."""
+        return sqlite3.connect(address.replace("mode=rwc", "mode=ro"), **options)
+
+    with pytest.raises(StateUnusable, match=r"cannot be opened for writing.*too many open files") as raised:
+        ChatStateMachine.open(path, ORIGIN, connect=fall_back)
+    assert type(raised.value) is StateUnusable
+    ChatStateMachine.open(path, ORIGIN).close()
 
 
 @in_both_places

@@ -30,7 +30,7 @@ from impl.node.integrity.copy_keeper import reported
 from impl.node.service import SafetyCopy
 from impl.raft.messages import Base
 from impl.storage.codec import Record
-from impl.storage.disk import DiskLock, RealDisk
+from impl.storage.disk import DiskLock, RealDisk, file_exists
 from impl.storage.errors import (
     NO_SPACE_ERRNOS,
     RECOVERY_ADVICE,
@@ -418,7 +418,7 @@ def _compare_state(disk: RealDisk, directory: Path, program: Path | None, report
 
 def _applied_index(database: Path) -> tuple[int | None, str]:
     """Return the chat state's applied index (None if unavailable) and the read error, if any."""
-    if not database.exists():
+    if not file_exists(database):
         return None, ""
     problem = ""
     for journal in (True, False):

@@ -15,7 +15,7 @@ from impl.chat.store.logical_state import UnusableEntry, progress_of
 from impl.chat.store.snapshots import SnapshotUnusable
 from impl.node.disk.copies import Inventory
 from impl.plugin.process import ProcessFailed, running_plugin
-from impl.storage.disk import Disk
+from impl.storage.disk import Disk, file_exists
 from impl.storage.identity import Identity
 from impl.storage.initialization import STATE_FILE
 
@@ -32,7 +32,7 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
     """
     inventory = Inventory(disk, directory, identity)
     database = directory / STATE_FILE
-    if not database.exists():
+    if not file_exists(database):
         raise NotComparable("there is no chat.db: the next start rebuilds it from snapshot and log")
     origin = Origin(identity.cluster, identity.group, identity.incarnation)
     try:

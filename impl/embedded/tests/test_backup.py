@@ -1,17 +1,32 @@
 """Backups of embedded nodes, and clusters that are restored from them."""
 
+import errno
 from pathlib import Path
 
 import pytest
 import trio
 
+from impl.embedded.backup import _write_file
 from impl.embedded.tests.clusters import Cluster, Journal, alone, retried, running
+from impl.storage.disk import RealDisk
 from telegraft.embedded import CannotRestore, StorageError, backup_directory, restore
 
 pytestmark = pytest.mark.long
 
 CHAT_BACKUP = Path(__file__).parents[3] / "harness/tests/released/format_1/chat.backup"
 PEERS = {1: "127.0.0.1:1"}
+
+
+def test_backup_does_not_replace_a_file_whose_lookup_fails(tmp_path):
+    class FailingLookups(RealDisk):
+        def file_id(self, path):
+            raise OSError(errno.EIO, "Input/output error")
+
+    file = tmp_path / "backup"
+    file.write_bytes(b"earlier")
+    with pytest.raises(OSError, match="Input/output error"):
+        _write_file(FailingLookups(), file, [CHAT_BACKUP.read_bytes()])
+    assert file.read_bytes() == b"earlier"
 
 
 async def test_restored_cluster_has_the_state_and_the_responses_of_a_followers_backup(tmp_path):

@@ -7,7 +7,8 @@ the watchdog syncs the lock file now and then, on a thread of its own.
 *Missing files.* An open file stays writable after it is deleted, moved or replaced, but the next process would not find
 what is written to it. So a log write counts as durable only if its segment still has its name afterwards. That lookup
 runs on the event loop: the disk has just responded, and the log's thread would have to wait for the GIL once more. The
-other files are looked up at each check.
+other files are looked up at each check. A lookup that fails, as with EIO, leaves the same doubt, so it raises the same
+alarm, which then names the error.
 
 The node keeps running, because its open files may be the only copy of the data (``impl.node.backups.rescue``).
 """
@@ -17,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import trio
 
@@ -30,7 +31,7 @@ from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import current_time
 from impl.runtime.limits import Limits
 from impl.storage.disk import find_file
-from impl.storage.errors import SnapshotMissing, StorageFailed, disk_operation, is_out_of_space
+from impl.storage.errors import SnapshotMissing, SnapshotUnreachable, StorageFailed, disk_operation, is_out_of_space
 from impl.storage.identity import IDENTITY_FILE, LOCK_FILE
 from impl.storage.integrity_file import INTEGRITY_FILE
 from impl.storage.peer_pins import PINS_FILE
@@ -47,6 +48,23 @@ CHECKS_PER_PROBE = 3
 def check_interval_s(config: NodeConfig, limits: Limits) -> float:
     """Return the time between checks. An election timeout of several seconds says that long delays are expected."""
     return limits.disk_check_s * max(config.election_ticks * config.tick_ms / 1000, 1)
+
+
+class Missing(NamedTuple):
+    """A file that was not found. With an ``error``, its lookup failed, and it may still be there."""
+
+    name: str
+    error: str = ""
+    snapshot: Snapshot | None = None  # if it is the file of this one
+
+    @classmethod
+    def from_error(cls, error: OSError, snapshot: Snapshot | None = None) -> Missing:
+        return cls(Path(error.filename or "").name, error.strerror or str(error), snapshot)
+
+    def describe(self) -> str:
+        if self.error:
+            return f"looking up {self.name or 'a file'} in the data directory failed: {self.error}"
+        return f"the data directory, or its file {self.name}, was deleted, moved or replaced"
 
 
 class WatchedWorker(Worker):
@@ -125,7 +143,7 @@ class DiskWatchdog:
         if application.storage_errors:  # a state in memory waits for no disk, however long it computes
             self._watched.append(self.state_thread)
 
-        self._missing = ""  # the name of a file that is gone
+        self._missing: Missing | None = None
         self._is_healthy = True
         self._is_closed = False
         self._updated = trio.Event()
@@ -189,18 +207,22 @@ class DiskWatchdog:
             self._removed_segments = removed
             self.log_thread.checks = 0
 
-    def _inspect(self, snapshot: Snapshot | None, should_probe: bool) -> str | Snapshot:
-        """Look for missing files and, if ``should_probe``, test the disk with a write. Blocks.
-
-        Return the name of a missing file, ``snapshot`` if only its file is missing, or "" if nothing is missing.
-        """
-        if name := self._find_missing():
-            return name
+    def _inspect(self, snapshot: Snapshot | None, should_probe: bool) -> Missing | None:
+        """Look for a missing file, the snapshot's last. If ``should_probe``, test the disk with a write. Blocks."""
+        try:
+            if name := self._find_missing():
+                return Missing(name)
+        except OSError as error:
+            return Missing.from_error(error)
         if should_probe:
             self._probe()
-        if snapshot is not None and not self._exists(snapshot.path):
-            return snapshot
-        return ""
+
+        try:
+            if snapshot is not None and not self._exists(snapshot.path):
+                return Missing(snapshot.path.name, snapshot=snapshot)
+        except OSError as error:
+            return Missing.from_error(error, snapshot)
+        return None
 
     def _probe(self) -> None:
         """Rewrite the lock file and sync it. Raises ``StorageFailed``."""
@@ -215,24 +237,27 @@ class DiskWatchdog:
 
     async def run(self, on_snapshot_lost: Callable[[Base, SnapshotMissing], None]) -> None:
         """Background task: act on the results of inspections. Raises ``StorageFailed``."""
-        previous: str | Snapshot = ""
+        previous: Missing | None = None
         while True:
-            missing = await self._thread.result()
-            is_confirmed = missing == previous  # one lookup can race with the node's own replacement of a file
+            missing: Missing | None = await self._thread.result()
+            # One lookup can race with the node's own replacement of a file.
+            is_confirmed = missing is not None and previous is not None and missing.name == previous.name
             previous = missing
 
-            if isinstance(missing, Snapshot):
-                self._missing = ""  # a lost snapshot does not stop service, because the node can take another
+            if missing is not None and missing.snapshot is not None:
+                self._missing = None  # a lost snapshot does not stop service, because the node can take another
                 if is_confirmed:
-                    on_snapshot_lost(missing.base, SnapshotMissing(missing.path))
-            elif is_confirmed or not missing:
+                    path = missing.snapshot.path
+                    loss = SnapshotUnreachable(path, missing.error) if missing.error else SnapshotMissing(path)
+                    on_snapshot_lost(missing.snapshot.base, loss)
+            elif is_confirmed or missing is None:
                 self._missing = missing
 
             if self._missing or not self._is_healthy:
                 self._update_alarms()
 
     def _find_missing(self) -> str:
-        """Return the name of a file that was deleted, moved or replaced, or an empty string."""
+        """Return the name of a file that was deleted, moved or replaced, or "". Raises ``OSError``."""
         if not self._wal.is_in_place():
             return self._wal.path.name
         if not self._has_lock():
@@ -261,11 +286,14 @@ class DiskWatchdog:
         while True:
             while not self._is_healthy:
                 await self._updated.wait()
-            # A new segment looks in place even if the whole directory was replaced, so check the lock file as well.
-            if wal.is_in_place() and (wal.path is self._confirmed_segment or self._has_lock()):
-                self._confirmed_segment = wal.path
-                return
-            self._missing = wal.path.name
+            try:
+                # A new segment looks in place even if the whole directory was replaced, so check the lock file as well.
+                if wal.is_in_place() and (wal.path is self._confirmed_segment or self._has_lock()):
+                    self._confirmed_segment = wal.path
+                    return
+                self._missing = Missing(wal.path.name)
+            except OSError as error:
+                self._missing = Missing.from_error(error)
             self._update_alarms()
 
     # --- alarms ------------------------------------------------------------------------------------------------------
@@ -279,7 +307,7 @@ class DiskWatchdog:
         if self.state_thread.hangs:
             details[STATE_MACHINE_HUNG] = f"the state machine has not responded for {limit_s:g} s"
         if self._missing:
-            details[FILES_MISSING] = f"the data directory, or its file {self._missing}, was deleted, moved or replaced"
+            details[FILES_MISSING] = self._missing.describe()
 
         for kind in (FILES_MISSING, DISK_HUNG, STATE_MACHINE_HUNG):
             if kind in details:

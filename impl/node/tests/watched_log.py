@@ -60,6 +60,7 @@ class WatchedLog:
         self.is_paused = False
         self.snapshot = None
         self.lost_snapshots = []
+        self.last_loss = ""
         self.raised = set()
         self._queued_at_last_sync = 0
 
@@ -86,7 +87,7 @@ class WatchedLog:
         """Run the tasks during the block, by whose end every fault must be over."""
         async with trio.open_nursery() as self.nursery:
             self.nursery.start_soon(self.writer.run)
-            self.nursery.start_soon(self.watchdog.run, lambda base, _: self.lost_snapshots.append(base))
+            self.nursery.start_soon(self.watchdog.run, self._on_snapshot_lost)
             self.nursery.start_soon(self._tick)
             await trio.sleep(PROMPT_S)
             yield self
@@ -115,6 +116,10 @@ class WatchedLog:
     async def write(self, *changes):
         self.take(*changes)
         await trio.sleep(PROMPT_S)
+
+    def _on_snapshot_lost(self, base, error):
+        self.lost_snapshots.append(base)
+        self.last_loss = str(error)
 
     async def _tick(self):
         while True:

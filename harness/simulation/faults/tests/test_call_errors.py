@@ -69,7 +69,8 @@ def test_rare_site_fails_about_as_often_as_frequent_one_and_gets_every_error():
             with suppress(StorageFailed):
                 read_if_exists(disk, Path("/file"))
             for _ in range(30):
-                find_file(disk, Path("/file"))
+                with suppress(OSError):
+                    find_file(disk, Path("/file"))
 
     counts = Counter(error.site for error in arming.errors)
     assert counts["find_file"] < 6 * counts["read_if_exists"]

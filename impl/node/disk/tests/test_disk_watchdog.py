@@ -1,5 +1,6 @@
 """Hung disks and missing files. First the watchdog with only a log, then complete nodes."""
 
+import errno
 import shutil
 from contextlib import closing, contextmanager, suppress
 
@@ -176,6 +177,42 @@ async def test_write_to_a_segment_without_its_name_raises_the_alarm_at_once(is_r
             assert log.waiting
             assert log.wal.path.name in log.alarms.details()[FILES_MISSING.name]
         await trio.sleep(1.6)
+
+
+@contextmanager
+def failing_lookup(log, name):
+    file_id = log.host.disk.file_id
+
+    def fail(path):
+        if path.name == name:
+            raise OSError(errno.EIO, "Input/output error", str(path))
+        return file_id(path)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(log.host.disk, "file_id", fail)
+        yield
+
+
+@pytest.mark.parametrize(("name", "idle_s"), [(segment_name(1), 0), (segment_name(1), 3), ("identity", 3), ("pins", 3)])
+async def test_failed_lookup_withholds_acknowledgments_and_is_not_called_a_deletion(name, idle_s, autojump_clock):
+    async with WatchedLog().running() as log:
+        with failing_lookup(log, name):
+            await trio.sleep(idle_s)
+            await log.write(Change())
+            assert log.waiting
+            detail = f"looking up {name} in the data directory failed: Input/output error"
+            assert log.alarms.details()[FILES_MISSING.name].startswith(detail)
+        await trio.sleep(1.6)
+
+
+async def test_snapshot_whose_lookup_fails_is_replaced_with_that_error(autojump_clock):
+    async with WatchedLog().running() as log:
+        log.snapshot = Snapshot(Base(1, 1), 0, DIRECTORY / "snapshot")
+        log.host.put("snapshot", b"")
+        with failing_lookup(log, "snapshot"):
+            await trio.sleep(3)
+    assert log.last_loss.endswith("snapshot cannot be looked up: Input/output error")
+    assert not log.raised
 
 
 async def test_snapshot_that_two_checks_miss_is_reported_without_an_alarm(autojump_clock):
