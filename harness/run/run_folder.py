@@ -44,6 +44,7 @@ from harness.report.configuration import ADAPTER_COPY
 from harness.run.params import KINDS, Params
 from harness.run.user_code import save_code
 from impl.cli.portable_paths import portable
+from linearizability.saved_runs.folders import LOAD_MODEL
 
 CAMPAIGN_FILE = "campaign.txt"
 """The file that marks the folder of a campaign of real runs."""
@@ -111,11 +112,14 @@ def save_schedule(folder: RunFolder, params: Params, schedule: Schedule) -> None
         options += f" --deadline {params.duration_s:g}"
     history = portable(folder.history, params.workdir)
     model = portable(params.model_name, params.workdir)
+    again = f"To check the recorded history again: telegraft check {shlex.quote(history)} "
+    again += f"--model {shlex.quote(model)}{partition}{options}"
+    if model.endswith(LOAD_MODEL):
+        again = "The verdict rests on `check`, which only such a run can repeat."
     (folder.path / "replay.txt").write_text(
         f"{replay}\n\n"
         f"This command repeats the run with the same fault schedule and client choices; process\n"
-        f"timing differs. To check the recorded history again: telegraft check {shlex.quote(history)} "
-        f"--model {shlex.quote(model)}{partition}{options}\n"
+        f"timing differs. {again}\n"
     )
 
 

@@ -15,7 +15,7 @@ from linearizability.misreading.key_shapes import Evidence, find_keys, sample_of
 from linearizability.misreading.misread_warnings import REGISTERS
 from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_options
 from linearizability.saved_runs.evident_model import NO_MODEL
-from linearizability.saved_runs.folders import history_files, locate, run_of
+from linearizability.saved_runs.folders import LOAD_MODEL, history_files, locate, run_of
 from linearizability.verdict import Result
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class Input(NamedTuple):
 
 
 class NothingRecorded(CheckError):
-    """A run has no operations, and so no evident model."""
+    """A run has recorded nothing that a model could check: no operations, or only the calls of a script."""
 
 
 def read_history(arguments: Arguments) -> History:
@@ -91,11 +91,25 @@ def _shows_keys(moved: History) -> bool:
     return keys is not None and keys.evidence is Evidence.CERTAIN
 
 
+def _refuse_load(model: str, run: SavedRun | None) -> None:
+    """Raise ``NothingRecorded`` for the history of a run with ``load``, unless the user has a model for its calls."""
+    is_own_model = run is not None and run.has_load and model in ("", "load")
+    if not is_own_model and not model.endswith(LOAD_MODEL):
+        return
+
+    sentences = ["the history has only calls of `load`, and the `check` that judges them needs running nodes"]
+    if run is not None and run.own_verdict:
+        sentences.append(run.own_verdict)
+    folder = shlex.quote(str(run.folder)) if run else "RUN_FOLDER"
+    raise NothingRecorded(f"{'; '.join(sentences)}. To test again, run: telegraft harness replay {folder}")
+
+
 def resolve_input(arguments: Arguments) -> Input:
     """Find the history and complete the options. A file with a model is checked exactly as given."""
     file = None
     location = locate(arguments.history)
     if location is None and arguments.model:
+        _refuse_load(arguments.model, None)
         return Input(arguments)
     if location is None:
         file = arguments.history
@@ -107,6 +121,7 @@ def resolve_input(arguments: Arguments) -> Input:
 
         run = read_run(location, arguments.format or None, file, follow=arguments.follow)
         arguments = replace(arguments, follow=run.is_growing)
+        _refuse_load(arguments.model, run)
 
     has_model = bool(arguments.model or (run and (run.workload or run.options)))
     if arguments.follow and not has_model:

@@ -14,7 +14,17 @@ from linearizability import formats
 from linearizability.formats.files import HEAD_BYTES, open_history
 from linearizability.formats.reader import END_OF_RUN, read_stream
 from linearizability.history import PENDING, History, HistoryError, Outcome
-from linearizability.saved_runs.folders import LOG, REPLAY, RESULTS, VERDICT, Location, history_files, saved_file
+from linearizability.saved_runs.folders import (
+    LOAD_MODEL,
+    LOG,
+    PARAMS,
+    REPLAY,
+    RESULTS,
+    VERDICT,
+    Location,
+    history_files,
+    saved_file,
+)
 from linearizability.saved_runs.jepsen_settings import Settings, read_settings
 from linearizability.saved_runs.maelstrom import WORKLOADS, with_final_reads
 from linearizability.verdict import Verdict
@@ -23,6 +33,8 @@ CHECK_COMMAND = "telegraft check "
 """Precedes the options for a Telegraft run's history in its ``replay.txt``."""
 
 ONLY_HISTORY = "only the history was checked; the run's own verdict also covers its faults and nodes"
+
+CHECK_NOT_REPEATED = "the run's `check` was not repeated, because it needs running nodes"
 
 LAST_READS = "took the last read of each client as final: Maelstrom makes them after the nodes had time to converge"
 
@@ -39,6 +51,8 @@ class SavedRun:
     workload: str = ""  # a key of ``WORKLOADS``, if it is a Maelstrom run
     options: Mapping[str, str] = field(default_factory=dict)  # of a Telegraft run, without dashes
     objection: str = ""  # what a Telegraft run found wrong apart from its history
+    own_verdict: str = ""  # a sentence with the verdict of a finished Telegraft run, and its reason
+    has_load: bool = False  # whether its operations are calls of a script, whose replies say nothing about the data
     is_truncated: bool = False  # whether operations are missing from the end of the history
     is_growing: bool = False  # whether it is to be followed; the history then names its file but has no operations
     notes: tuple[str, ...] = ()
@@ -70,6 +84,7 @@ def read_run(
     run = SavedRun(folder, History(str(files[0]), ()), notes=location.notes, warnings=location.warnings)
     if replay := saved_file(folder, REPLAY):
         run = replace(run, options=_check_options(replay), notes=(*run.notes, ONLY_HISTORY))
+        run = replace(run, has_load=_model_name(run).endswith(LOAD_MODEL))
         run = _with_own_verdict(run)
     if log := saved_file(folder, LOG):
         run = replace(run, settings=read_settings(log))
@@ -99,21 +114,31 @@ def _check_options(replay: Path) -> dict[str, str]:
     return {flag.removeprefix("--"): value for flag, value in zip(words[::2], words[1::2], strict=False)}
 
 
+def _model_name(run: SavedRun) -> str:
+    try:
+        return run.options.get("model") or str(json.loads((run.folder / PARAMS).read_bytes())["checker"]["model"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return ""
+
+
 def _with_own_verdict(run: SavedRun) -> SavedRun:
-    """Add a Telegraft run's verdict unless it is valid. It rests on facts that the history does not show."""
+    """Add a Telegraft run's verdict. It rests on facts that the history does not show."""
     try:
         saved = json.loads((run.folder / VERDICT).read_bytes())
         verdict = Verdict(saved["verdict"])
     except (OSError, ValueError, KeyError, TypeError):  # an interrupted run has none
         return run
+
+    sentence = f"the run's own verdict is {verdict}"
+    run = replace(run, own_verdict=f"{sentence} ({saved.get('reason')})")
+    if saved.get("check"):
+        run = replace(run, notes=(*run.notes, CHECK_NOT_REPEATED))
     if verdict is Verdict.VALID:
         return run
 
-    sentence = f"the run's own verdict is {verdict}"
-    steps = saved.get("protocol")
-    has_uncleared_steps = isinstance(steps, dict) and steps.get("verdict") in (Verdict.INVALID, Verdict.UNKNOWN)
-    if saved.get("history_verdict") == Verdict.VALID or has_uncleared_steps:
-        return replace(run, objection=f"{sentence} ({saved.get('reason')})")
+    others = [outcome.get("verdict") for key in ("protocol", "check") if isinstance(outcome := saved.get(key), dict)]
+    if saved.get("history_verdict") == Verdict.VALID or Verdict.INVALID in others or Verdict.UNKNOWN in others:
+        return replace(run, objection=run.own_verdict)
     return replace(run, notes=(*run.notes, f"{sentence}; see {VERDICT}"))
 
 
@@ -170,7 +195,7 @@ def _without_unfinished_line(file: Path, format: formats.FormatName | None) -> H
 
 
 def _is_whole(run: SavedRun, history: History) -> bool:
-    if run.options:
+    if run.options or run.has_load:
         return any(record.f == END_OF_RUN for record in history.observations)
     if history.format == formats.jsonl.NAME:
         return True

@@ -6,9 +6,10 @@ import shlex
 
 import pytest
 
-from harness.chat.params import PluginParams
+from harness.chat.params import ChatParams, PluginParams
 from harness.faults.schedule import draw_schedule
 from harness.run.run_folder import create
+from harness.systems.params import params_for
 from linearizability.saved_runs.tests.stores import (
     CRASHED,
     ECHOES,
@@ -270,6 +271,43 @@ def test_the_options_are_found_where_the_harness_writes_them(tmp_path):
     result = checked(tmp_path / "my runs/latest")
     assert result["chosen"] == {"model": "kv"}
     assert result["code"] == 3
+
+
+@pytest.mark.parametrize(("check", "code"), [("valid", 0), ("invalid", 3), ("unknown", 3)])
+def test_a_history_cannot_clear_the_check_of_its_run(tmp_path, check, code):
+    folder = telegraft_run(tmp_path, "--model register --partition name --initial 5")
+    saved = {"verdict": "unknown", "history_verdict": "unknown", "check": {"verdict": check}}
+    (folder / "verdict.json").write_text(json.dumps(saved))
+    result = checked(folder)
+    assert result["code"] == code
+    assert "`check` was not repeated" in result["text"]
+
+
+@pytest.mark.parametrize("own", ["valid", "invalid", None])
+@pytest.mark.parametrize("names_model", [False, True], ids=["today", "as release 0.9.0 wrote it"])
+def test_a_run_with_load_is_unknown_and_names_its_own_verdict(tmp_path, own, names_model):
+    description = tmp_path / "app.toml"
+    description.write_text('command = "true"\nport = 80\nload = "true"\ncheck = "true"\n')
+    params = params_for(ChatParams(seed=1, nodes=1, faults=()), str(description), "", (), chose_faults=False)
+    folder = create(tmp_path / "runs", params, draw_schedule(params))
+    replay = folder.path / "replay.txt"
+    assert "telegraft check" not in replay.read_text()
+    if names_model:
+        replay.write_text(f"Again: telegraft check history.jsonl --model {params.model_name}\n")
+        folder.params.unlink()
+    records = [{"process": 0, "type": kind, "f": "load", "value": 1} for kind in ("invoke", "ok")]
+    records.append({"process": "cluster", "type": "info", "f": "end-of-run"})
+    folder.history.write_text("".join(json.dumps(record) + "\n" for record in records))
+    if own:
+        folder.write_json(folder.verdict, {"verdict": own, "history_verdict": "valid", "reason": "rows"})
+
+    for words in ([folder.path], [folder.history], [folder.path, "--model", "load"]):
+        result = checked(*words)
+        assert (result["code"], result["verdict"]) == (3, "unknown")
+        assert result["reason"].endswith(f"telegraft harness replay {folder.path}")
+        assert (f"own verdict is {own} (rows)" in result["reason"]) == bool(own)
+        assert "LoadCalls" not in result["reason"]
+    assert checked(folder.history, "--model", params.model_name)["code"] == 3
 
 
 def test_code_that_a_run_names_is_not_loaded(tmp_path):
