@@ -213,14 +213,20 @@ def _confirm(analysis: Analysis, level: Level, order: list[int] | None) -> Analy
         if isinstance(outcome, Refutation):
             analysis.findings.update(explain_refutation(inference, accesses, outcome, level))
             return analysis
-        is_replayed = accesses.is_ordered_by(outcome, level.form) and inference.replays(outcome)
+        is_replayed = _is_witness(inference, outcome) and accesses.is_ordered_by(outcome, level.form)
         return analysis._replace(schedule=outcome, is_replayed=is_replayed)
 
     if level.strength < SERIALIZABLE:
         return analysis
     turns = {node: turn for turn, node in enumerate(order or ()) if node in inference.committed}
     serial = Schedule(turns, turns)
-    return analysis._replace(schedule=serial, is_replayed=order is not None and inference.replays(serial))
+    return analysis._replace(schedule=serial, is_replayed=order is not None and _is_witness(inference, serial))
+
+
+def _is_witness(inference: Inference, schedule: Schedule) -> bool:
+    """A replay sees only the transactions of its schedule, so that must have every one that was acknowledged."""
+    acknowledged = (number for number, op in enumerate(inference.operations) if op.outcome is OK)
+    return all(number in schedule.starts for number in acknowledged) and inference.replays(schedule)
 
 
 def _search_weaker_levels(inference: Inference, violated: Level, findings: dict[Anomaly, Finding]) -> None:

@@ -6,7 +6,9 @@ from collections.abc import Iterable
 from itertools import count
 from typing import Any
 
-from linearizability import Model, Operation, Outcome, Verdict, check
+import pytest
+
+from linearizability import Model, Operation, Outcome, Verdict, check, checker
 from linearizability.history import UNKNOWN
 from linearizability.models import find
 from linearizability.search.witness import replay_error
@@ -54,6 +56,22 @@ class Impure(Model[int]):
 
     def step(self, state: int, input: Any, output: Any) -> Iterable[int]:
         return (state,) if next(self.calls) == 0 else ()
+
+
+@pytest.mark.parametrize("left_out", [0, 1])
+def test_no_valid_verdict_if_a_partition_is_left_out(left_out, monkeypatch) -> None:
+    model = find("map")
+    calls = [(("put", [key, 1]), None) for key in "xy"] + [(("get", key), 1) for key in "xy"]
+    operations = [Operation(at, 0, 2 * at, 2 * at + 1, *call) for at, call in enumerate(calls)]
+    assert check(model, operations, fast=False).verdict is Verdict.VALID
+
+    search = checker._search_round_robin
+
+    def search_one(model, parts, *arguments, **options):
+        search(model, [parts[1 - left_out]], *arguments, **options)
+
+    monkeypatch.setattr(checker, "_search_round_robin", search_one)
+    assert check(model, operations, fast=False).verdict is Verdict.UNKNOWN
 
 
 def test_no_valid_verdict_without_a_replay_that_succeeds() -> None:

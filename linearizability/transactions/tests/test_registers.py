@@ -12,6 +12,7 @@ from linearizability.models import find
 from linearizability.tests.register_transactions import misread, simulate
 from linearizability.transactions import findings, version_order
 from linearizability.transactions.accesses import Schedule
+from linearizability.transactions.register_inference import RegisterInference
 from linearizability.transactions.tests.brute_force import BASES
 from linearizability.transactions.tests.notation import checked_registers as checked
 from linearizability.transactions.tests.notation import concurrent, history
@@ -113,6 +114,13 @@ def test_a_wrong_schedule_is_not_valid(text, order, level, schedule, monkeypatch
     assert checked(text, level, order).verdict is Verdict.VALID
     monkeypatch.setattr(findings, "search", lambda *_: schedule)
     assert "failed its replay" in checked(text, level, order).reason
+
+
+def test_a_transaction_that_the_search_leaves_out_is_not_valid(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert checked("x+1 | x=1", SER, "").verdict is Verdict.VALID
+    accesses = RegisterInference.accesses
+    monkeypatch.setattr(RegisterInference, "accesses", lambda inference: accesses(inference).only([0]))
+    assert checked("x+1 | x=1", SER, "").verdict is Verdict.UNKNOWN
 
 
 @pytest.fixture
