@@ -179,8 +179,9 @@ def contradictions(run: RecordedRun) -> str:
     if not run.core:
         return ""
     details = violation_headline.details(_with_faults(run))
+    verdict = run.verdict
     return sections.contradiction(
-        run, contradiction_rows(run), run.with_names(details), cycle=run.verdict.cycle, cases=run.verdict.cases
+        run, contradiction_rows(run), run.with_names(details), "", verdict.cycle, verdict.cases, verdict.guarantee
     )
 
 
@@ -194,7 +195,7 @@ def examples(run: RecordedRun) -> str:
             found.anomaly, found.sentence, core, tuple(found.cycle), found.is_allowed, tuple(found.cases)
         )
         drawn.append((example, labeled([_row(run, op, "") for op in core], found.labels)))
-    return sections.examples(run, drawn, "Other anomalies" if run.core else "Anomalies")
+    return sections.examples(run, drawn, "Other anomalies" if run.core else "Anomalies", run.verdict.guarantee)
 
 
 def evidence(run: RecordedRun) -> str:
@@ -256,7 +257,7 @@ def contradiction_as_text(run: RecordedRun) -> str:
         return ""
     lines = contradiction_lines(contradiction_rows(run))
     if run.verdict.cycle:
-        lines = [*cycle_lines(run.verdict.cycle, run.verdict.cases), "", *lines]
+        lines = [*cycle_lines(run.verdict.cycle, run.verdict.cases, run.verdict.guarantee), "", *lines]
     elif run.verdict.reason:
         lines += ["", run.with_names(run.verdict.reason)]
     return "\n".join(lines) + "\n"

@@ -139,6 +139,15 @@ def isolation_level(model: Model[Any]) -> str | None:
     return model.level.name if isinstance(model, IsolationModel) else None
 
 
+def _noun(model: Model[Any]) -> str:
+    """Return what precedes the index of an operation in a sentence."""
+    if not model.guarantee:
+        return "operation "
+    from linearizability.transactions.levels import CALL_PREFIX, SEQUENTIAL
+
+    return CALL_PREFIX if model.guarantee == SEQUENTIAL.noun else "operation "
+
+
 def _example_fields(model: Model[Any], example: AnomalyExample, *, explain: bool) -> dict[str, Any]:
     reported: dict[str, Any] = {
         "class": example.anomaly,
@@ -182,7 +191,7 @@ def text_summary(
         from linearizability.report.cycle import cycle_lines
 
         reason = split_reason(reason, None)[0]
-        more = ["", *cycle_lines(result.cycle, result.cases), ""]
+        more = ["", *cycle_lines(result.cycle, result.cases, result.guarantee), ""]
 
     headline = verdict_line(result, result.seconds)
     counts = result.anomalies or _counts_in_partition(model, result)
@@ -193,7 +202,7 @@ def text_summary(
         plain_reason = places.stale_read_sentence()
         reason = plain_reason or reason
         if explain or not plain_reason:
-            more = [*places.listing("T" if isolation_level(model) else "operation "), *more]
+            more = [*places.listing("T" if isolation_level(model) else _noun(model)), *more]
         if counts == {anomaly: 1}:  # the headline has said it
             counts = {}
 
@@ -252,7 +261,7 @@ def _example_lines(model: Model[Any], recorded: History, example: AnomalyExample
     from linearizability.report.formatting import clock_of, visible
 
     heading = f"example of {example_title(example)}:"
-    drawing = cycle_lines(example.cycle, example.cases)
+    drawing = cycle_lines(example.cycle, example.cases, model.guarantee)
     lines = [heading, *drawing] if drawing else [f"{heading} {visible(example.sentence)}"]
     if explain and example.core:
         from linearizability.report.contradiction import contradiction_lines
@@ -268,7 +277,8 @@ def _format_operation(model: Model[Any], op: Operation, labels: Mapping[int, str
 
     call_s = op.call / NS_PER_S
     span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
-    return f"operation {op.index}, process {op.process}, {span}: {labels.get(op.index) or model.describe_operation(op)}"
+    label = labels.get(op.index) or model.describe_operation(op)
+    return f"{_noun(model)}{op.index}, process {op.process}, {span}: {label}"
 
 
 class Lines(NamedTuple):
@@ -311,7 +321,7 @@ class Places:
         if self._blamed is not None and self._blamed.index in self._lines:
             return f"at {self._source}:{self._lines[self._blamed.index].end}"
         if self._blamed is not None:
-            return f"at operation {self._blamed.index} of {self._source or 'the history'}"
+            return f"at {_noun(self._model)}{self._blamed.index} of {self._source or 'the history'}"
         return f"in {self._source or 'the history'}"
 
     def stale_read_sentence(self) -> str:

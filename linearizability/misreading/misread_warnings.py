@@ -59,7 +59,8 @@ def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Res
     """Return ``result`` with its warnings. Raise ``HistoryError`` if its verdict cannot be trusted."""
     warnings = [*field_warnings(model, operations), *result.warnings]
     if isinstance(model, KeyedUnasked):
-        warnings.append("each 'key' was checked as a separate object. Give --partition key to confirm that")
+        treatment = "taken for" if model.orders_all_keys else "checked as"
+        warnings.append(f"each 'key' was {treatment} a separate object. Give --partition key to confirm that")
     if result.verdict is Verdict.INVALID and isinstance(model, Keyed):
         warnings += _replies_without_key(model, operations)
     if result.verdict is Verdict.INVALID and all(part.label == WHOLE for part in result.partitions):

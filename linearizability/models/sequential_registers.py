@@ -8,7 +8,7 @@ Unlike linearizability, the guarantee is not local: it can hold for each key and
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -19,8 +19,9 @@ from linearizability.limits import gc_paused, ticking
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.keyed import STORES, removed_keys
+from linearizability.transactions.inference import MissingWrite
 from linearizability.transactions.isolation import decide_level, violation_headline
-from linearizability.transactions.levels import MISSED_OWN_WRITE, SEQUENTIAL
+from linearizability.transactions.levels import CALL_PREFIX, MISSED_OWN_WRITE, SEQUENTIAL
 from linearizability.transactions.register_inference import RegisterInference
 from linearizability.transactions.sentences import show
 from linearizability.values import as_value
@@ -29,8 +30,8 @@ from linearizability.verdict import AnomalyExample, Decision, Verdict
 READS = ("read", "get")
 WRITES = ("write", "put")
 
-ONLY_KEY = "register"
-"""The key of a history that has none."""
+ONLY_KEY = object()
+"""The key of a history that has none. No record can name it."""
 
 CLASSES = {"garbage-read": "garbage-read", "G1a": "false-not-done", MISSED_OWN_WRITE: MISSED_OWN_WRITE}
 """The classes of violations by those of transactions. All others are ``CYCLE``."""
@@ -42,7 +43,20 @@ WITHOUT_LEVEL = "Omit --level to check linearizability"
 
 class _CallInference(RegisterInference):
     unit = "operation"
+    name_prefix = CALL_PREFIX
     commit_verb = "took effect"
+
+    def key_name(self, key: Hashable) -> str:
+        return "the register" if key is ONLY_KEY else super().key_name(key)
+
+    def describe_unobserved(self) -> str:
+        if ONLY_KEY in self._initial:
+            return "every read returned the initial value, so the history shows little"
+        return super().describe_unobserved()
+
+    def missing_writes(self) -> Iterator[MissingWrite]:
+        """A correct store may lag at any read, so only a read that is marked as final suggests a loss."""
+        return (missing for missing in super().missing_writes() if self.operations[missing.reader].is_final)
 
 
 @built_in_wrapper
@@ -72,6 +86,9 @@ class SequentialRegisters(ModelWrapper):
         _require_unique_values(transactions, initial, tick)
 
         recorded = [op for op in operations if op.process is not INITIAL]
+        if sorted(op.index for op in transactions) != sorted(op.index for op in recorded):
+            return Decision(Verdict.UNKNOWN, "an operation was not assigned to one register: the checker is wrong")
+
         infer = partial(_CallInference, transactions, SEQUENTIAL.form, tick, initial=initial)
         decision = decide_level(SEQUENTIAL, recorded, infer)
         if decision.verdict is Verdict.VALID:

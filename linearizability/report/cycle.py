@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from linearizability.report.formatting import escaped, plural, visible
 from linearizability.report.html_document import note
+from linearizability.transactions.levels import CALL_PREFIX, SEQUENTIAL
 from linearizability.verdict import Case, Dependency
 
 MAX_EDGES = 40
@@ -23,8 +24,13 @@ ABOUT_CASES = (
 
 LEGEND = (
     "Each one must come before the next, so no serial order fits them all. ww: the next one wrote after it. "
-    "wr: the next one saw its write. rw: it did not see the next one’s write. T{0} is operation #{0}."
+    "wr: the next one saw its write. rw: it did not see the next one’s write."
 )
+
+
+def name_prefix(guarantee: str) -> str:
+    """Return what precedes an operation's index in the explanation of a cycle that violates ``guarantee``."""
+    return CALL_PREFIX if guarantee == SEQUENTIAL.noun else "T"
 
 
 def _shown(cycle: Sequence[Dependency]) -> Sequence[Dependency]:
@@ -39,41 +45,46 @@ def _heading(number: int, case: Case) -> str:
     return f"Case {number}: if {case.assumption}" if case.cycle else f"Other cases: {case.assumption}."
 
 
-def cycle_lines(cycle: Sequence[Dependency], cases: Sequence[Case] = ()) -> list[str]:
+def cycle_lines(cycle: Sequence[Dependency], cases: Sequence[Case] = (), guarantee: str = "") -> list[str]:
     """Return the lines that draw the ``cases`` in a terminal, or else the cycle; [] if it is empty."""
+    prefix = name_prefix(guarantee)
     if not cases:
-        return _lines(cycle)
+        return _lines(cycle, prefix)
     lines = [ABOUT_CASES]
     for number, case in enumerate(cases[:MAX_CASES], 1):
-        lines += ["", visible(_heading(number, case)), *_lines(case.cycle)]
+        lines += ["", visible(_heading(number, case)), *_lines(case.cycle, prefix)]
     if len(cases) > MAX_CASES:
         lines += ["", f"The HTML report and the JSON have all {len(cases)} cases."]
     return lines
 
 
-def _lines(cycle: Sequence[Dependency]) -> list[str]:
+def _lines(cycle: Sequence[Dependency], prefix: str) -> list[str]:
     lines: list[str] = []
     for edge in _shown(cycle):
-        lines += [f"{'|  ' if lines else '+->'} T{edge.source}", f"|    | {edge.kind}: {visible(edge.sentence)}"]
+        lines += [f"{'|  ' if lines else '+->'} {prefix}{edge.source}", f"|    | {edge.kind}: {visible(edge.sentence)}"]
         lines.append("|    v")
     return [*lines[:-1], "+----+"] if lines else []
 
 
-def cycle_html(cycle: Sequence[Dependency], cases: Sequence[Case] = ()) -> str:
+def cycle_html(cycle: Sequence[Dependency], cases: Sequence[Case] = (), guarantee: str = "") -> str:
     """Return the drawing of the ``cases``, or else of the cycle, with a legend; "" if it is empty."""
     if not cycle:
         return ""
-    legend = note(LEGEND.format(cycle[0].source))
+    prefix = name_prefix(guarantee)
+    first = cycle[0].source
+    legend = note(LEGEND if prefix == CALL_PREFIX else f"{LEGEND} {prefix}{first} is operation #{first}.")
     if not cases:
-        return _html(cycle) + legend
-    drawn = [f"<p><b>{escaped(_heading(at, case))}</b></p>{_html(case.cycle)}" for at, case in enumerate(cases, 1)]
+        return _html(cycle, prefix) + legend
+    drawn = [
+        f"<p><b>{escaped(_heading(at, case))}</b></p>{_html(case.cycle, prefix)}" for at, case in enumerate(cases, 1)
+    ]
     html = f"<p>{ABOUT_CASES}</p>{''.join(drawn[:MAX_CASES])}"
     if rest := drawn[MAX_CASES:]:
         html += f"<details><summary>{plural(len(rest), 'more case')}</summary>{''.join(rest)}</details>"
     return html + legend
 
 
-def _html(cycle: Sequence[Dependency]) -> str:
+def _html(cycle: Sequence[Dependency], prefix: str) -> str:
     """Return a cycle as a list with one row for each edge: a piece of the drawing, and its sentence beside it."""
     edges = _shown(cycle)
     items = []
@@ -88,9 +99,9 @@ def _html(cycle: Sequence[Dependency]) -> str:
             shapes += '<path d="M5 15 H20"/><path class="head" d="M18 10 l10 5 l-10 5 z"/>'
         foot = '<path d="M5 -1 H69"/>' if is_last else '<path class="head" d="M63 -10 l5 10 l5 -10 z"/>'
         items.append(
-            f'<li><svg role="img" aria-label="T{edge.source} precedes T{edge.target}">{shapes}'
+            f'<li><svg role="img" aria-label="{prefix}{edge.source} precedes {prefix}{edge.target}">{shapes}'
             f'<svg y="100%">{foot}</svg><rect x="28" y="1" width="80" height="28" rx="6"/>'
-            f'<text x="68" y="20">T{edge.source}</text></svg>'
+            f'<text x="68" y="20">{prefix}{edge.source}</text></svg>'
             f"<p><b>{escaped(edge.kind)}</b> {escaped(edge.sentence)}</p></li>"
         )
     return f'<ol class="cycle">{"".join(items)}</ol>' if cycle else ""

@@ -73,7 +73,7 @@ MAX_WARNINGS = 5
 _ADYA_NAME = re.compile(r"G[-012]|OTV")
 """Matches the standard names of isolation anomalies, such as G1a and G-single, which are shown as they are."""
 
-_QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z])""")
+_QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z]|#\d)""")
 
 
 def term(anomaly: str, number: int = 1) -> str:

@@ -223,7 +223,7 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
     rest += valid_prefix(model, result)
     minimal = reproduction(model, view.history, result)
     drawn = sections.contradiction(
-        view, rows, split_reason(result.reason, result.anomaly)[1], rest, result.cycle, result.cases
+        view, rows, split_reason(result.reason, result.anomaly)[1], rest, result.cycle, result.cases, result.guarantee
     )
     if result.guarantee and minimal is not None and not minimal.is_same:
         minimal = None  # it shows only that the operations lack the writes that they read
@@ -239,7 +239,7 @@ def examples(
         found = examples_by_class(model, view.history.operations, list(violations)[1:], parts)
     heading = "Other anomalies" if result.verdict is Verdict.INVALID else "Anomalies"
     drawn = [(example, operation_rows(model, example.core, view.origin, example.labels)) for example in found]
-    return sections.examples(view, drawn, heading)
+    return sections.examples(view, drawn, heading, result.guarantee)
 
 
 def _reproduction(model: Model[Any], minimal: Reproduction, result: Result, command: str) -> str:

@@ -150,6 +150,7 @@ def contradiction(
     rest: str = "",
     cycle: Sequence[Dependency] = (),
     cases: Sequence[Case] = (),
+    guarantee: str = "",
 ) -> str:
     """Return the section that draws the contradiction, followed by the text ``details`` and the HTML ``rest``.
 
@@ -157,23 +158,28 @@ def contradiction(
     """
     drawing = Contradiction(rows, view.clock)
     bands = _strips(view, drawing.start, drawing.until)
-    plain = "\n".join([*cycle_lines(cycle, cases), "", *drawing.text_lines()] if cycle else drawing.text_lines())
+    plain = "\n".join(
+        [*cycle_lines(cycle, cases, guarantee), "", *drawing.text_lines()] if cycle else drawing.text_lines()
+    )
     reason = f'<p class="reason">{escaped(sentence(details))}</p>' if details and not cycle else ""
     return section(
         "contradiction",
         "Contradiction",
-        f'{cycle_html(cycle, cases)}<div class="core-scroll">{drawing.svg(bands)}{drawing.html_list(bands)}</div>'
+        f"{cycle_html(cycle, cases, guarantee)}"
+        f'<div class="core-scroll">{drawing.svg(bands)}{drawing.html_list(bands)}</div>'
         f"{reason}{rest}<details><summary>Plain text version</summary><pre>{block(plain)}</pre></details>",
     )
 
 
-def examples(view: HistoryView, found: Sequence[tuple[AnomalyExample, Sequence[Row]]], heading: str) -> str:
+def examples(
+    view: HistoryView, found: Sequence[tuple[AnomalyExample, Sequence[Row]]], heading: str, guarantee: str
+) -> str:
     """Return the section that draws each example with the rows of its operations; "" if there are none."""
     html = ""
     for number, (example, rows) in enumerate(found, 1):
         html += f"<h3>{escaped(example_title(example))}</h3>"
         if example.cycle:
-            html += cycle_html(example.cycle, example.cases)
+            html += cycle_html(example.cycle, example.cases, guarantee)
         else:
             html += f'<p class="reason">{escaped(sentence(example.sentence))}</p>'
         if rows:

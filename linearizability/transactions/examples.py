@@ -73,11 +73,12 @@ def evident_edge(
 
     before = inference.operations[source]
     after = inference.operations[target]
+    name = inference.name
     if kind == REALTIME and before.precedes(after):
-        return Example((source, target), f"T{before.index} returned before T{after.index} was called", {})
+        return Example((source, target), f"{name(source)} returned before {name(target)} was called", {})
     is_one_session = inference.has_sessions and before.process == after.process
     if kind == PROCESS and is_one_session and before.outcome is OK and source < target:
-        return Example((source, target), f"T{before.index} came before T{after.index} in process {before.process}", {})
+        return Example((source, target), f"{name(source)} came before {name(target)} in process {before.process}", {})
     return None
 
 

@@ -10,9 +10,15 @@ from typing import Any, NamedTuple, TypeAlias
 from linearizability.history import FAIL, OK, Operation, Order
 from linearizability.transactions.accesses import Accesses, Schedule
 from linearizability.transactions.dependencies import DependencyGraph
+from linearizability.values import literal, shorten
 
 MAX_EXAMPLES = 20
 """Of each class of anomaly, this many examples are kept, and any later one that is smaller."""
+
+NOTHING_OBSERVED = (
+    "every read returned its key's initial value, so the history shows little. Make sure that reads use the keys that "
+    "were written"
+)
 
 Cited: TypeAlias = Mapping[Hashable, Collection[Any]]
 """The keys that a sentence is about, each with the values or elements that matter."""
@@ -57,6 +63,9 @@ class Inference(ABC):
 
     unit = "transaction"
     """What sentences call a transaction."""
+
+    name_prefix = "T"
+    """What precedes the index of a transaction in its name."""
 
     commit_verb = "committed"
     """How sentences say that a transaction committed."""
@@ -103,7 +112,14 @@ class Inference(ABC):
             examples.sort(key=lambda example: len(example.transactions))
 
     def name(self, transaction: int) -> str:
-        return f"T{self.operations[transaction].index}"
+        return f"{self.name_prefix}{self.operations[transaction].index}"
+
+    def key_name(self, key: Hashable) -> str:
+        return f"key {shorten(literal(key))}"
+
+    def describe_unobserved(self) -> str:
+        """Return the warning for a history in which no read saw a write."""
+        return NOTHING_OBSERVED
 
     def describe_session(self, earlier: int, later: int) -> str:
         return f"{self.name(later)} came after {self.name(earlier)} in process {self.operations[later].process}"

@@ -37,11 +37,6 @@ FORBIDS_STALE_READS = level_of(SNAPSHOT_ISOLATION, STRONG)
 NEEDED_ORDER = {PLAIN: Order.NONE, SESSION: Order.PROCESS, STRONG: Order.REAL_TIME}
 """By form, what a history must show about the order of its transactions."""
 
-NOTHING_OBSERVED = (
-    "every read returned its key's initial value, so the history shows little. Make sure that reads use the keys that "
-    "were written"
-)
-
 
 class IsolationModel(Model[State]):
     """A model whose transactions are checked against the isolation level ``level``."""
@@ -69,7 +64,7 @@ def decide_level(level: Level, operations: Sequence[Operation], infer: Infer) ->
     decision = decide(analysis, level, operations)
     warnings = [] if level.implies(FORBIDS_STALE_READS) else _lost_write_warnings(inference, level, decision.verdict)
     if decision.verdict is Verdict.VALID and not inference.has_observed_writes:
-        warnings.append(NOTHING_OBSERVED)
+        warnings.append(inference.describe_unobserved())
     return replace(decision, warnings=tuple(warnings))
 
 
@@ -179,5 +174,5 @@ def _lost_write_warnings(inference: Inference, level: Level, verdict: Verdict) -
     return [
         f"{len(missing):,} of {inference.count_acknowledged_writes():,} acknowledged {inference.writes_noun} may be "
         f"lost: the last read of the key began later, and lacks them. For example, {inference.name(reader)} missed the "
-        f"{show(value)} of {inference.name(writer)} in key {show(key)}{why_valid}"
+        f"{show(value)} of {inference.name(writer)} in {inference.key_name(key)}{why_valid}"
     ]

@@ -99,6 +99,9 @@ LEVELS = {
 SEQUENTIAL = Level("sequential", "sequential consistency", SERIALIZABLE, SESSION)
 """The level of single reads and writes, each of which is checked as a transaction."""
 
+CALL_PREFIX = "#"
+"""At that level, an explanation names an operation as the timeline does: ``#2``, and not ``T2``."""
+
 LevelName: TypeAlias = Literal[
     "read-uncommitted",
     "read-committed",

@@ -139,7 +139,9 @@ class RegisterInference(Inference):
                 if source is not None:
                     reads.append((key, source))
             elif value != own[key]:
-                sentence = f"{self.name(reader)} wrote {show(own[key])} to key {show(key)}, but then read {show(value)}"
+                sentence = (
+                    f"{self.name(reader)} wrote {show(own[key])} to {self.key_name(key)}, but then read {show(value)}"
+                )
                 writer = self._writers[key].get(value, SEVERAL)
                 involved = {reader, writer} - {SEVERAL}
                 if len(involved) > 1:
@@ -195,7 +197,9 @@ class RegisterInference(Inference):
         return None
 
     def _ambiguous(self, reader: int, key: Hashable, value: Hashable, why: str) -> AmbiguousRead:
-        fault = f"operation {self.operations[reader].index}: it read {show(value)} from key {show(key)}, which {why}"
+        fault = (
+            f"operation {self.operations[reader].index}: it read {show(value)} from {self.key_name(key)}, which {why}"
+        )
         advice = "An isolation level needs unique values. Omit --level to check strict serializability with any values"
         return AmbiguousRead(fault, advice=advice)
 
@@ -279,7 +283,7 @@ class RegisterInference(Inference):
         elif source == NOBODY:
             saw = self._why_visible(kind, reader, writer)
             values = (self._value(key, NOBODY), self._value(key, writer))
-            sentence = f"{saw.sentence}, but {READ_VERBS[kind]} key {show(key)} as "
+            sentence = f"{saw.sentence}, but {READ_VERBS[kind]} {self.key_name(key)} as "
             sentence += f"{show(values[0])}, without the {show(values[1])} that {self.name(writer)} wrote"
             self.report(kind, sentence, {**saw.cited, key: values}, writer, reader)
         elif source != writer:
@@ -360,7 +364,7 @@ class RegisterInference(Inference):
         for key, writer in self._reads(target):
             if writer == source and (kind == WR or key in self._written[target]):
                 values = [self._value_read(target, key, source)]
-                sentence = f"{self.name(source)} wrote {show(values[0])} to key {show(key)}, "
+                sentence = f"{self.name(source)} wrote {show(values[0])} to {self.key_name(key)}, "
                 sentence += f"and {self.name(target)} read it"
                 if kind == WW:
                     values.append(self._value(key, target))
@@ -372,7 +376,7 @@ class RegisterInference(Inference):
         reader, key = self._witnesses[kind][source, target]
         saw = self._why_visible(kind, reader, source)
         values = (self._value_read(reader, key, target), self._value(key, source))
-        sentence = f"{saw.sentence} and {READ_VERBS[kind]} key {show(key)} as {show(values[0])}, so "
+        sentence = f"{saw.sentence} and {READ_VERBS[kind]} {self.key_name(key)} as {show(values[0])}, so "
         write = f"the {show(values[1])} of {self.name(source)}"
         if kind == MISSED_OWN_WRITE:
             sentence += f"it missed its process's own write, {write}, unless {self.name(target)} overwrote that"
@@ -407,14 +411,14 @@ class RegisterInference(Inference):
 
     def describe_write(self, writer: int, key: Hashable) -> Example:
         value = self._value(key, writer)
-        return Example((writer,), f"{self.name(writer)} wrote {show(value)} to key {show(key)}", {key: (value,)})
+        return Example((writer,), f"{self.name(writer)} wrote {show(value)} to {self.key_name(key)}", {key: (value,)})
 
     def label(self, transaction: int, cited: Cited) -> str:
         return register_label(self.operations[transaction], cited)
 
     def only(self, transactions: Sequence[int], *, rolls_back: bool) -> Inference:
         operations = registers_alone([self.operations[number] for number in transactions], self._initial)
-        return RegisterInference(
+        return type(self)(
             operations,
             self.form,
             self.tick,
@@ -430,7 +434,7 @@ class RegisterInference(Inference):
         return self._intermediate.get((reader, key, source), self._value(key, source))
 
     def _read_text(self, reader: int, key: Hashable, value: Hashable) -> str:
-        return f"{self.name(reader)} read key {show(key)} as {show(value)}"
+        return f"{self.name(reader)} read {self.key_name(key)} as {show(value)}"
 
     def _read_from(self, reader: int, key: Hashable, source: int) -> str:
         return self._read_text(reader, key, self._value_read(reader, key, source))
@@ -443,7 +447,7 @@ class RegisterInference(Inference):
     def _sighting(self, reader: int, writer: int) -> Example:
         key = next(key for key, source in self._reads(reader) if source == writer)
         value = self._value_read(reader, key, writer)
-        sentence = f"{self.name(reader)} saw the {show(value)} of {self.name(writer)} in key {show(key)}"
+        sentence = f"{self.name(reader)} saw the {show(value)} of {self.name(writer)} in {self.key_name(key)}"
         return Example((writer, reader), sentence, {key: (value,)})
 
 

@@ -21,6 +21,7 @@ from linearizability.models import find
 from linearizability.models.keyed import Keyed
 
 OTHER_WORDS = re.compile(r"transaction|lineariz|serializ|snapshot|commit|rolled|G[-012]", re.IGNORECASE)
+OTHER_NAMES = re.compile(r"\bT\d|[Oo]peration #?\d")
 
 # A call is (process, "r" or "w", key, value, outcome).
 STORE_BUFFERING = [(0, "w", "x", 1, "ok"), (1, "w", "y", 2, "ok"), (0, "r", "y", None, "ok"), (1, "r", "x", None, "ok")]
@@ -126,6 +127,8 @@ def compare(seeds):
         counts[str(result.verdict) if result.verdict in allowed else "disagreement"] += 1
         texts = [result.reason, *result.warnings, *(example.sentence for example in result.examples)]
         assert not OTHER_WORDS.search(" ".join(texts)), (seed, texts)
+        assert not OTHER_NAMES.search(" ".join(texts)), (seed, texts)
+        assert layout != "one" or "key" not in " ".join(texts), (seed, texts)
     return counts
 
 
@@ -153,6 +156,22 @@ def test_a_key_of_two_stores_is_two_registers():
     assert check(model_for("map"), operations).anomaly == "missed-own-write"
 
 
+@pytest.mark.parametrize(("layout", "name"), [("one", "the register"), ("map", "key 'register'")])
+def test_a_key_is_named_only_if_the_history_has_one(layout, name):
+    calls = [(0, "w", "register", 1, "ok"), (0, "r", "register", None, "ok")]
+    result = check(model_for(layout), operations_of(calls, layout))
+    assert f"#1 came after #0 in process 0, but read {name} as null" in result.reason
+    assert result.examples[0].labels[0].startswith("key") == (layout == "map")
+
+
+@pytest.mark.parametrize("is_final", [False, True])
+def test_only_a_stale_read_that_is_final_suggests_a_lost_write(is_final):
+    *writes, read = operations_of(STALE[:3], "one")
+    result = check(model_for("one"), [*writes, replace(read, is_final=is_final)])
+    assert result.verdict == "valid"
+    assert ["#2 missed the 2 of #1 in the register" in warning for warning in result.warnings] == [True] * is_final
+
+
 def test_the_deadline_gives_no_verdict():
     calls = [call for n in range(3_000) for call in ((0, "w", "x", n, "ok"), (1, "r", "x", n, "ok"))]
     result = check(model_for("one"), operations_of(calls, "one"), deadline_s=3, clock=count().__next__)
@@ -175,6 +194,25 @@ def test_other_histories_are_refused(request_, initial, cause):
     operations = [*operations_of(STALE, "one"), Operation(4, 0, 8, 9, request_, None)]
     with pytest.raises(HistoryError, match=cause):
         check(find("cas-register", level="sequential"), operations, initial=initial)
+
+
+@pytest.mark.parametrize("outcome", ["unknown", "pending"])
+@pytest.mark.parametrize("is_first", [False, True])
+def test_a_write_without_a_reply_may_not_repeat_a_value(outcome, is_first):
+    writes = [(0, "w", "x", 1, "ok"), (1, "w", "x", 1, outcome)][:: -1 if is_first else 1]
+    calls = [*writes, (2, "w", "x", 2, "ok"), (2, "r", "x", 2, "ok")]
+    with pytest.raises(HistoryError, match="it writes 1, as operation 0 did"):
+        check(model_for("one"), operations_of(calls, "one"))
+
+
+def test_a_key_that_is_left_out_gives_no_verdict(monkeypatch):
+    model = model_for("map")
+    operations = operations_of([*STALE, (2, "w", "y", 3, "ok"), (2, "r", "y", None, "ok")], "map")
+    assert check(model, operations).verdict == "invalid"
+
+    partition = model.model.partition
+    monkeypatch.setattr(model.model, "partition", lambda operations: dict(list(partition(operations).items())[:1]))
+    assert check(model, operations).verdict == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -210,9 +248,13 @@ def test_the_command_names_the_guarantee(calls, code, options, tmp_path, capsys)
     text = capsys.readouterr().out.replace(str(tmp_path), "")
     assert f"sequential consistency {'is violated' if code else 'holds'}" in text
     assert not OTHER_WORDS.search(text)
+    assert not OTHER_NAMES.search(text)
+    assert "#" not in text.splitlines()[1]  # the drawing has the sentences of the cycle
+    assert ("lines 3 and 4 (#2)" in text) == ("+-> #" in text) == bool(code)
 
     assert run(replace(arguments, as_json=True)) == code
     fields = json.loads(capsys.readouterr().out)
+    assert not OTHER_NAMES.search(json.dumps(fields))
     assert (fields["guarantee"], fields["level"]) == ("sequential consistency", "sequential")
     assert bool(fields["cycle"]) == bool(code)
 
@@ -223,6 +265,9 @@ def test_the_report_reproduces_a_violation_across_keys(tmp_path):
     assert run(arguments) == 1
     page = html.unescape(arguments.out.read_text())
     assert "Violation of sequential consistency: dependency cycle." in page
+    section = re.search(r'<section id="contradiction".*?</section>', page, re.DOTALL)[0]
+    assert 'aria-label="#0 precedes #4"' in section
+    assert not OTHER_NAMES.search(section)
     assert shlex.join(["--level", "sequential", "--partition", "0"]) in page
 
     copy = tmp_path / "copy.jsonl"

@@ -8,7 +8,8 @@ import pytest
 
 from linearizability import Verdict, check
 from linearizability.limits import Exhausted
-from linearizability.transactions import cycles, findings, isolation
+from linearizability.transactions import cycles, findings
+from linearizability.transactions.inference import NOTHING_OBSERVED
 from linearizability.transactions.levels import FORBIDDEN_FROM, MISSED_OWN_WRITE
 from linearizability.transactions.list_append import ListAppend
 from linearizability.transactions.tests.brute_force import BASES
@@ -122,7 +123,7 @@ def test_snapshot_isolation_tries_each_order_of_unread_appends() -> None:
 
 def test_a_history_without_observed_appends_is_flagged() -> None:
     assert checked("x+1 | x+2").verdict is Verdict.UNKNOWN
-    assert checked("x+1 | y=").warnings == (isolation.NOTHING_OBSERVED,)
+    assert checked("x+1 | y=").warnings == (NOTHING_OBSERVED,)
 
 
 @pytest.mark.parametrize("element", [None, False, 0.5, "", [1, None], {"a": 1}])
