@@ -80,6 +80,7 @@ class Node:
     edges: list[Edge] = field(default_factory=list)  # to other such states
     enabled: set[FairnessClass] = field(default_factory=set)  # classes with an action that changes something
     cut: set[tuple[str, Classes]] = field(default_factory=set)  # steps out of the bounds: (bound, classes)
+    has_step: bool = False  # one that changes something, whether it is fair or not
 
 
 class Graph:
@@ -127,6 +128,7 @@ class Graph:
             for action, after, bound in system.steps(node.key):
                 if (bound is None and after == node.key) or not property_.assumes(constants, state, action):
                     continue
+                node.has_step = True
                 weak = property_.fair(constants, action)
                 fair = _classes(exact(weak), exact(property_.strongly_fair(constants, action)))
                 if bound is not None:
@@ -148,6 +150,12 @@ class Graph:
         """Return a strongly connected component that has a fair cycle (chosen deterministically), or None."""
         found = self._fair_components(counts_attempts=False)
         return min(found, key=lambda component: min(map(self._encoding, component)), default=None)
+
+    def lacks_fairness(self) -> bool:
+        """Return whether no action here is fair, and the counterexample stops although it could take a step."""
+        if any(node.enabled for node in self.nodes):
+            return False
+        return any(self.nodes[n].has_step for n in self.fair_component() or ())
 
     def why_undecided(self, exceeded: Collection[str]) -> str | None:
         """Return why the absence of a fair cycle does not establish the property, or None if it does.

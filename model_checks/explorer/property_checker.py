@@ -10,6 +10,7 @@ depend on the order of the search.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import combinations
 from types import UnionType
@@ -40,6 +41,8 @@ class PropertyChecker:
     def __init__(self, system: System, properties: Sequence[Property]) -> None:
         self.properties = properties
         self.reached: dict[int, Finding] = {}  # by property index
+        self.selected: set[int] = set()  # indexes of the properties that some check evaluates
+        self.covered: Counter[str] = Counter()  # how many states each check has finished, by the name of its method
         self._system = system
         self._grouped = system if isinstance(system, GroupedSystem) and system.servers else None
         self._checked: dict[int, set[int]] = {}
@@ -56,11 +59,22 @@ class PropertyChecker:
 
     def _select(self, kind: type | UnionType) -> list[tuple[int, Any]]:
         """Return the properties of a kind, each with its index."""
-        return [(index, each) for index, each in enumerate(self.properties) if isinstance(each, kind)]
+        found = [(index, each) for index, each in enumerate(self.properties) if isinstance(each, kind)]
+        self.selected.update(index for index, _ in found)
+        return found
+
+    def fully_checked(self) -> int:
+        """Return the number of states that the least complete of the checks has covered."""
+        checks = ("states", "ends", "steps") if self.checks_steps else ("states", "ends")
+        return min(self.covered[check] for check in checks)
 
     def states(self, keys: Collection[Key]) -> Iterator[Finding]:
         """Check newly found states and yield their violations."""
         yield from self._parts(keys)
+        yield from self._whole_states(keys)
+        self.covered["states"] += len(keys)
+
+    def _whole_states(self, keys: Collection[Key]) -> Iterator[Finding]:
         state_goals = [(index, each) for index, each in self._state_goals if index not in self.reached]
         if not self._state_invariants and not state_goals:
             return
@@ -81,6 +95,7 @@ class PropertyChecker:
         """Return the deadlocks among these states, and their violations of ``Terminal`` properties."""
         system = self._system
         stuck = system.without_actions(keys)
+        self.covered["ends"] += len(keys)
         if not self._terminal:
             return stuck, []
         violations = [
@@ -116,6 +131,7 @@ class PropertyChecker:
         yield from self._server_steps(frontier, taken)
         yield from self._full_steps(frontier, taken)
         self.record_reached(taken)
+        self.covered["steps"] += len(frontier)
 
     def _full_steps(self, frontier: Collection[Key], taken: list[Finding]) -> Iterator[Finding]:
         step_goals = self._step_goals if self._grouped is None else []

@@ -16,6 +16,9 @@ from model_checks.explorer.specification import Action, State
 
 __all__ = ["ActionCount", "Behavior", "Cut", "Path", "Result", "Verdict", "Witness", "to_behavior"]
 
+OUR_BUG = "this is a bug in Telegraft, so please report it"
+"""Ends the reason of a check that found no violation, but has left out a part of its work."""
+
 
 @dataclass(frozen=True, slots=True)
 class Path:

@@ -65,6 +65,7 @@ class BaseSearch(ABC):
     deadlocks: int = 0
     deadlock: Path | None = None  # to the first one
     undecided: dict[str, str] = field(default_factory=dict)  # the reason, by name of the liveness property
+    established: set[int] = field(default_factory=set)  # indexes of the liveness properties that hold
     stopped: str | None = None  # the reason, if the search ended early
     warnings: list[str] = field(default_factory=list)
     collision_probability: float = 0.0

@@ -64,9 +64,16 @@ def _check_liveness(search: BreadthFirst, liveness: Sequence[tuple[int, Liveness
         search.path = violating_lasso(search.system, graph, search.shortest_path)
         if search.path is not None:
             search.violated = index
+            if graph.lacks_fairness():
+                search.warnings.append(
+                    f'no action is fair while "{checked.name}" waits, so the path may stop although one is enabled; '
+                    "name the actions that must happen with `fair`, as in fair=lambda c, action: action"
+                )
             return
         if reason := graph.why_undecided(search.tally.cut):
             search.undecided[checked.name] = reason
+        elif len(keys) == search.distinct:
+            search.established.add(index)
 
 
 def _run_breadth_first(search: BreadthFirst, pool: WorkerPool, witnesses: bool) -> None:

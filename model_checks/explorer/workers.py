@@ -132,9 +132,10 @@ class PipeCommunicator(Communicator):
         for pipe in self._pipes.values():
             with _detecting_lost_workers():
                 pipe.send_bytes(pickle.dumps(with_levels))
-                generated, cut, levels, peak, samples = pickle.loads(pipe.recv_bytes())
+                generated, cut, levels, peak, samples, covered = pickle.loads(pipe.recv_bytes())
             search.tally.generated += generated
             search.tally.cut += cut
+            search.checker.covered += covered
             search.worker_peaks_bytes.append(peak)
             for occasion, sample in samples.items():
                 search.observer.add(occasion, sample)
@@ -148,7 +149,8 @@ class PipeCommunicator(Communicator):
             tally = search.system.tally()
             generated = tally.generated - before.generated
             cut = tally.cut - before.cut
-            self._pipes[0].send_bytes(pickle.dumps((generated, cut, levels, peak_bytes(), search.observer.samples)))
+            results = (generated, cut, levels, peak_bytes(), search.observer.samples, search.checker.covered)
+            self._pipes[0].send_bytes(pickle.dumps(results))
 
 
 def pack(by_name: dict[str, list[Key]]) -> bytes:
@@ -247,6 +249,7 @@ def _work(parent_id: int, worker: int, ends: Sequence[Pipes], search: BreadthFir
     try:
         before = search.system.tally()
         search.levels = [[] for _ in search.levels]  # worker 0 keeps the earlier levels
+        search.checker.covered.clear()  # and their counts
         communicator = _join(worker, ends, search)
         search.on_progress = ignore_progress
         search.run()

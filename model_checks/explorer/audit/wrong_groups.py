@@ -106,6 +106,7 @@ class GroupSampler(Observer):
         self._first: list[int] = []  # all states of a small model
         self._with_new_parts: list[int] = []
         system.on_miss = self._with_new_parts.append
+        self._compared: set[int] = set()
         self._level = 0
         self._states = 0
         self._steps = 0
@@ -125,17 +126,19 @@ class GroupSampler(Observer):
             self._compare(key)
 
     def compare_all(self, distinct: int) -> bool:
-        """After a search of that many states, compare each of them if they are few. Return whether they are."""
+        """After a search of that many states, compare each of them if they are few. Return whether all were."""
         if distinct > len(self._first):
             return False
         for key in self._first:
             if not self.samples:
                 self._compare(key)
-        return True
+        return len(self._compared) >= distinct
 
     def _compare(self, key: int) -> None:
         steps = self._system.steps(key)
         self._steps += len(steps) + 1
+        if self._states <= SMALL_MODEL_STATES:
+            self._compared.add(key)
         if _wrong_steps(self._system, key, steps):
             state = self._system.decode(key)
             self.add(WRONG_GROUPS, Sample(self._level, snapshot(state), state))

@@ -1,0 +1,76 @@
+"""A result claims only what the search has really checked: its states, its properties and its groups."""
+
+import pytest
+
+from model_checks.explorer import search_plan
+from model_checks.explorer.audit.wrong_groups import GroupSampler
+from model_checks.explorer.explore import explore
+from model_checks.explorer.limits import Limits
+from model_checks.explorer.property_checker import PropertyChecker
+from model_checks.explorer.tests.test_model_audit import SEARCHES, check
+from model_checks.explorer.tests.test_wrong_groups import COUNTERS
+from model_checks.explorer.tests.toys import Walk, at_two
+from spec.language import Always, EachStep
+
+LINE = {0: (("go", 1),), 1: (("go", 2),)}
+SAFETY = (Always("state", "", lambda *_: True), EachStep("step", "", lambda *_: True))
+
+
+@pytest.mark.parametrize("options", SEARCHES)
+@pytest.mark.parametrize("method", ["states", "steps", "ends"])
+def test_search_is_unknown_if_a_check_leaves_out_a_state(options, method, monkeypatch):
+    assert explore(Walk(LINE, judged=SAFETY), None, **options).verdict == "valid"
+
+    complete = getattr(PropertyChecker, method)
+    monkeypatch.setattr(PropertyChecker, method, lambda self, keys: complete(self, [key for key in keys if key != 2]))
+    result = explore(Walk(LINE, judged=SAFETY), None, **options)
+    assert (result.verdict, result.exhaustive) == ("unknown", False)
+    assert "only 2 of 3 states were checked" in result.reason
+
+
+def test_search_is_unknown_if_no_check_takes_an_invariant(monkeypatch):
+    select = PropertyChecker._select
+    monkeypatch.setattr(
+        PropertyChecker, "_select", lambda self, kind: [] if issubclass(EachStep, kind) else select(self, kind)
+    )
+    result = explore(Walk(LINE, judged=SAFETY), None)
+    assert result.verdict == "unknown"
+    assert "were not checked: step;" in result.reason
+
+
+def test_search_is_unknown_if_it_leaves_out_a_liveness_property(monkeypatch):
+    walk = Walk(LINE, judged=(at_two(fair=True), at_two(fair=True)._replace(name="second")))
+    assert explore(walk, None).verdict == "valid"
+
+    complete = search_plan._check_liveness
+    monkeypatch.setattr(search_plan, "_check_liveness", lambda search, liveness: complete(search, liveness[:1]))
+    result = explore(walk, None)
+    assert result.verdict == "unknown"
+    assert "were not checked: second;" in result.reason
+
+
+@pytest.mark.parametrize("options", SEARCHES)
+@pytest.mark.long
+def test_groups_of_a_small_model_are_compared_in_its_first_and_last_states(options):
+    # The group lacks a part, so neither state has to have new values for it.
+    rare = f"{COUNTERS}grouped = actions\ndef actions(c, s): return grouped(c, s) + [('Rare', 0)] * (s == WHERE)\n"
+    for where in ((0, 0), (12, 0), (0, 12), (12, 12)):
+        assert "groups differ" in check(f"{rare}WHERE = {where}", **options).reason
+
+
+@pytest.mark.long
+def test_verdict_admits_a_sample_if_the_groups_were_not_compared_in_some_state(monkeypatch):
+    assert "sample" not in check(COUNTERS).reason
+
+    compare = GroupSampler._compare
+    monkeypatch.setattr(GroupSampler, "_compare", lambda self, key: compare(self, key) if key else None)
+    assert "only in a sample" in check(COUNTERS).reason
+
+
+def test_liveness_violation_is_exhaustive_if_the_search_had_finished():
+    walk = Walk({**LINE, 2: (("go", 3),)}, judged=(at_two(fair=False),))
+    results = [explore(walk, None), explore(walk, None, limits=Limits(max_depth=2))]
+    assert [(each.verdict, each.word) for each in results] == [("invalid", "EXHAUSTIVE"), ("invalid", "BOUNDED")]
+
+    unsafe = Walk(LINE, judged=(at_two(fair=False), Always("zero", "", lambda c, state: state == 0)))
+    assert explore(unsafe, None).word == "BOUNDED"
