@@ -36,7 +36,7 @@ from model_checks.counterexamples.text import _counterexample_lines, _failure_se
 from model_checks.explorer.explore import Search, explore
 from model_checks.explorer.limits import Limits, Progress, ProgressCallback
 from model_checks.explorer.result import Path, Result, Verdict
-from model_checks.explorer.transition_system import ExplorerError, all_initial_states
+from model_checks.explorer.transition_system import ExplorerError
 from model_checks.profiles import model_file
 from spec.language import Liveness, Sometimes, SometimesStep
 
@@ -191,9 +191,8 @@ def check_command(
         if result.verdict is Verdict.UNKNOWN and result.stopped and may_be_at_limit:
             lines.append("To get a verdict, raise the limit or check a smaller model.")
         if runs_folder is not None:
-            has_one_start = len(all_initial_states(chosen.specification, constants)) == 1
             try:
-                saved = save_runs(result.runs, runs_folder, has_one_start=has_one_start)
+                saved = save_runs(model, result.runs, runs_folder)
                 lines.append(f"{plural(saved, 'run')} saved in {runs_folder}")
             except OSError as error:
                 problems.append(f"the runs cannot be saved in {runs_folder}: {error.strerror or error}")

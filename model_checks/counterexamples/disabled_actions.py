@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Any, NamedTuple
 
+from linearizability.named_tuples import same_classes
 from model_checks.counterexamples.notation import Vocabulary, action_name, action_text
 from model_checks.counterexamples.spec_introspection import ModelInstance, Narration
 from spec.language import Disabled
@@ -69,28 +70,50 @@ def vocabulary_of(model: ModelInstance, states: Iterable[Any], actions: Iterable
 
 def actions_near_start(model: ModelInstance) -> list[Any]:
     """Return the distinct actions enabled near the initial states, sorted by name and text."""
-    return actions_near(model, model.specification.initial(model.constants), EXAMPLE_STATES)[0]
+    return actions_near(model, model.specification.initial(model.constants))
 
 
-def actions_near(model: ModelInstance, starts: Iterable[Any], max_states: int) -> tuple[list[Any], bool]:
-    """Return the distinct actions enabled near some states, and whether the search ended before ``max_states``.
+def actions_near(model: ModelInstance, starts: Iterable[Any]) -> list[Any]:
+    """Return the distinct actions enabled near some states, sorted by name and text."""
+    survey = Survey()
+    survey.run(model, starts, EXAMPLE_STATES)
+    return survey.actions()
 
-    Actions are compared by text, because named tuples of different classes are equal if their fields are.
-    """
-    specification = model.specification
-    constants = model.constants
-    queue = list(dict.fromkeys(starts))
-    seen = set(queue)
-    is_outside = any(specification.within(constants, state) is not None for state in queue)  # as a real program can be
-    found: dict[str, Any] = {}
-    for state in queue:  # grows while it is read
-        for action in specification.actions(constants, state):
-            found.setdefault(action_text(action), action)
-            if len(queue) >= max_states:
-                continue
-            after = specification.step(constants, state, action)
-            if after not in seen and (is_outside or specification.within(constants, after) is None):
-                seen.add(after)
-                queue.append(after)
-    texts = sorted(found, key=lambda text: (action_name(found[text]), text))
-    return [found[text] for text in texts], len(queue) < max_states
+
+class Survey:
+    """A short breadth-first search for examples. If the model raises an exception, what was found so far remains."""
+
+    def __init__(self) -> None:
+        self.states: list[Any] = []
+        self.offered: list[Any] = []  # the enabled actions of each state, with repetitions
+        self.is_complete = False  # the search ended before ``max_states``
+        self._equal_states: dict[Any, list[Any]] = {}  # named tuples of different classes are equal if their fields are
+
+    def run(self, model: ModelInstance, starts: Iterable[Any], max_states: int) -> None:
+        specification = model.specification
+        constants = model.constants
+        for state in starts:
+            self._add(state)
+
+        # A real program can be outside the bounds.
+        is_outside = any(specification.within(constants, state) is not None for state in self.states)
+        for state in self.states:  # grows while it is read
+            for action in specification.actions(constants, state):
+                self.offered.append(action)
+                if len(self.states) >= max_states:
+                    continue
+                after = specification.step(constants, state, action)
+                if is_outside or specification.within(constants, after) is None:
+                    self._add(after)
+        self.is_complete = len(self.states) < max_states
+
+    def actions(self) -> list[Any]:
+        """Return the first action with each text, sorted by name and text."""
+        found = {action_text(action): action for action in reversed(self.offered)}
+        return [found[text] for text in sorted(found, key=lambda text: (action_name(found[text]), text))]
+
+    def _add(self, state: Any) -> None:
+        equal = self._equal_states.setdefault(state, [])
+        if not any(same_classes(state, other) for other in equal):
+            equal.append(state)
+            self.states.append(state)

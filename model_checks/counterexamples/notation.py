@@ -85,6 +85,13 @@ def standard_fields_of(value: Any) -> Mapping[str, Any] | None:
     return None
 
 
+def field_names(kind: Any) -> Collection[str] | None:
+    """Return the names that ``fields_of`` gives for the instances of a class."""
+    if dataclasses.is_dataclass(kind):
+        return [field.name for field in dataclasses.fields(kind)]
+    return getattr(kind, "_fields", None) if issubclass(kind, tuple) else _library_field_names(kind)
+
+
 @lru_cache(maxsize=1024)
 def _library_field_names(kind: type) -> Collection[str] | None:
     if (declared := getattr(kind, "__attrs_attrs__", None)) is not None:

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 from model_checks.conformance.program_logs.logged_step import LoggedStep, json_text
 from model_checks.conformance.program_logs.search import Candidate, Search
-from model_checks.conformance.program_logs.values import matches, resolve
-from model_checks.counterexamples.disabled_actions import EXAMPLE_STATES, Enablement, actions_near, explain_action
+from model_checks.conformance.program_logs.values import class_key, matches, names_other_class, resolve
+from model_checks.counterexamples.disabled_actions import Enablement, actions_near, explain_action
 from model_checks.counterexamples.notation import (
     NotationError,
     action_name,
@@ -36,35 +36,42 @@ class Diagnosis(NamedTuple):
 
 def diagnose(search: Search, step: LoggedStep) -> Diagnosis:
     """Explain the step at which a search stopped. Raises ``NotationError`` if the line is malformed for this model."""
-    successors = list(search.successors(step))
+    successors = [(candidate, action, after) for candidate, action, after, _ in search.successors(step)]
     if not successors:
         return _disabled_action(search, step)
 
-    known = {name for _, _, after in successors for name in fields_of(after) or ()}
+    # A state of another class may well have other fields.
+    states = [after for _, _, after in successors if not _is_of_other_class(step.state, after)]
+    known = {name for after in states for name in fields_of(after) or ()}
     if known and isinstance(step.state, dict):
         for key in step.state:
-            if resolve(key, known) is None:
+            if key != class_key(known) and resolve(key, known) is None:
                 raise NotationError(f"the state has no field {key!r}: {suggestion(key, known)}")
 
     candidate, action, after = min(successors, key=lambda each: len(list(_differences(step.state, each[2]))))
     return Diagnosis(f"after {action_text(action)}, {'; '.join(_differences(step.state, after))}", candidate)
 
 
+def _is_of_other_class(logged: Any, value: Any) -> bool:
+    fields = fields_of(value)
+    return fields is not None and isinstance(logged, dict) and names_other_class(logged, type(value), fields)
+
+
 def _differences(logged: Any, value: Any, place: str = "state") -> Iterator[str]:
     if matches(logged, value):
         return
     fields = fields_of(value)
-    if fields is None or not isinstance(logged, dict):
+    if fields is None or not isinstance(logged, dict) or _is_of_other_class(logged, value):
         hint = " (JavaScript writes every Set and Map as {}; log [...value])" if logged == {} else ""
         yield f"{place} is {json_text(logged)} in the log, but {text_of(value)} in the model{hint}"
         return
 
     for key, inner in logged.items():
         name = resolve(key, fields)
-        if name is None:
-            yield f"{place} has no field {key!r} in the model"
-        else:
+        if name is not None:
             yield from _differences(inner, fields[name], f"{place}.{name}")
+        elif key != class_key(fields):
+            yield f"{place} has no field {key!r} in the model"
 
 
 def _disabled_action(search: Search, step: LoggedStep) -> Diagnosis:
@@ -72,7 +79,7 @@ def _disabled_action(search: Search, step: LoggedStep) -> Diagnosis:
     candidates = [each for each in search.candidates if each.violated is None] or search.candidates
 
     # An action that comes too early is enabled a little later.
-    ahead, _ = actions_near(model.instance, [each.state for each in candidates], EXAMPLE_STATES)
+    ahead = actions_near(model.instance, [each.state for each in candidates])
     model.learn(ahead)
     name = resolve(step.action, model.names) or resolve(step.name, model.names)
     if name is None:

@@ -6,8 +6,16 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from model_checks.conformance.program_logs.values import converted, matches_fields, resolve
+from model_checks.conformance.program_logs.values import (
+    Unnamed,
+    class_key,
+    converted,
+    matches_fields,
+    names_other_class,
+    resolve,
+)
 from model_checks.counterexamples.notation import (
+    action_name,
     action_parameters,
     defaults_of,
     fields_of,
@@ -26,13 +34,26 @@ class LoggedStep(NamedTuple):
     named: dict[str, Any]
     state: Any  # ``ANY`` if the line has none
     others: dict[str, Any]  # the remaining keys, of which some may be arguments
+    has_empty_state: bool = False  # ``{}``, which fits any state
 
-    def denotes(self, action: Any) -> bool:
-        """Return whether the arguments are those of an action, whatever its name."""
+    def denotes(self, action: Any, unnamed: list[Unnamed] | None = None) -> bool:
+        """Return whether the arguments are those of an action, whatever its name. ``matches`` explains ``unnamed``."""
+        if self.named and names_other_class(self.named, type(action), declared_fields(action)):
+            return False
         has_arguments = self.positional or self.named or self.arguments_among_others(action)
         if not has_arguments and standard_fields_of(action) is None and fields_of(action):
             return True  # before 0.9, a log could give no arguments for such a record
-        return any(matches_fields(given, parameters) for given, parameters in self.bindings(action))
+        return any(matches_fields(given, parameters, unnamed) for given, parameters in self.bindings(action))
+
+    def unnamed_in(self, action: Any, state: Any) -> Iterator[Unnamed]:
+        """Yield the records that this line has matched as a whole, without naming their class."""
+        if self.has_empty_state and fields_of(state) == {}:
+            yield Unnamed(type(state), frozenset())
+
+        # An action's name usually tells its class, but that of both ``Create(name="a")`` and ``Delete(name="a")`` is a.
+        fields = None if action_name(action) == type(action).__qualname__ else fields_of(action)
+        if fields is not None and class_key(fields) not in self.named:
+            yield Unnamed(type(action), frozenset(fields))
 
     def bindings(self, action: Any) -> Iterator[tuple[dict[str, Any], Mapping[str, Any]]]:
         """Yield each way to assign the arguments to the parameters of an action, together with those parameters.
@@ -42,6 +63,7 @@ class LoggedStep(NamedTuple):
         printed = action_parameters(action)
         named = {**self.named, **self.arguments_among_others(action)}
         declared = declared_fields(action)
+        named.pop(class_key(declared), None)
 
         # A list of arguments, unlike a printed action, cannot skip a default before them.
         places = zip(self.positional, printed, declared, strict=False)
@@ -104,3 +126,8 @@ def json_text(value: Any) -> str:
 
 def declared_fields(action: Any) -> dict[str, Any]:
     return {name: value for name, value in (fields_of(action) or {}).items() if name != "name"}
+
+
+def logged_arguments(action: Any) -> dict[str, Any] | list[Any]:
+    """Return the values that a saved run has as the ``args`` of an action."""
+    return declared_fields(action) or list(action_parameters(action).values())

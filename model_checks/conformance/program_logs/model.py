@@ -11,7 +11,8 @@ from typing import Any
 
 from linearizability.named_tuples import exact
 from model_checks.conformance.program_logs.log_audit import LogAudit
-from model_checks.counterexamples.disabled_actions import actions_near
+from model_checks.conformance.program_logs.unnamed_classes import UnnamedClasses
+from model_checks.counterexamples.disabled_actions import Survey
 from model_checks.counterexamples.notation import Vocabulary, action_name, suggestion
 from model_checks.counterexamples.property_results import holds
 from model_checks.counterexamples.spec_introspection import ModelInstance
@@ -30,7 +31,7 @@ MAX_SILENT_STEPS = 20
 SETTINGS = ("SPLIT_BY", "SILENT", "MAX_SILENT_STEPS", "MAX_TRACE_STATES")
 
 SURVEYED_STATES = 2_000
-"""How many states are searched for the actions that a model has."""
+"""How many states are searched for the actions and classes that a model has."""
 
 
 class LogModel:
@@ -56,12 +57,15 @@ class LogModel:
         self.names: set[str] = set(self._specification.action_names(self._constants) if self.declares_names else ())
         self.examples: dict[str, Any] = {}  # the latest enabled action of each name
         self.nearby: list[Any] = []
-        self.is_surveyed = False
+        survey = Survey()
         self.survey_error: BaseException | None = None
         try:
-            self.nearby, self.is_surveyed = actions_near(instance, self.initial, SURVEYED_STATES)
+            survey.run(instance, self.initial, SURVEYED_STATES)
+            self.nearby = survey.actions()
         except MODEL_ERRORS as error:  # raised later, unless a log leads to it, which shows how it comes about
             self.survey_error = error
+        self.is_surveyed = survey.is_complete
+        self.unnamed = UnnamedClasses(instance, survey)
         self.learn(self.nearby)
         self.vocabulary = Vocabulary(self._specification, self.nearby)
 

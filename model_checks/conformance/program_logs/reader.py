@@ -56,6 +56,7 @@ class LogReader:
         self._path = path
         self._parse_action = lru_cache(CACHED_ACTIONS)(vocabulary.call)
         self.error: HistoryError | None = None  # why the reading ended early
+        self.total_steps: int | None = None  # known once the file was read to its end
 
     def steps(self) -> Iterator[LoggedStep]:
         return (step for _, step in self.lines())
@@ -63,12 +64,15 @@ class LogReader:
     def lines(self) -> Iterator[tuple[str, LoggedStep]]:
         """Yield the text and the step of each line, from the start of the file."""
         source = str(self._path)
+        count = 0
         try:
             with open_history(self._path) as file:
                 for number, line in numbered_lines(file, source):
                     text = line.removeprefix("\ufeff").strip()  # joined files have several byte-order marks
                     if text:
+                        count += 1
                         yield text, self.step(number, text)
+            self.total_steps = count
         except HistoryError as error:
             self.error = error
         except IsADirectoryError:
@@ -124,7 +128,8 @@ def _step(number: int, record: dict[str, Any], parse_action: ActionParser) -> Lo
         positional = tuple(arguments)
     elif arguments is not None:
         positional = (arguments,)
-    return LoggedStep(number, action, name, positional, named, ANY if state in (None, {}) else state, record)
+    known = ANY if state in (None, {}) else state
+    return LoggedStep(number, action, name, positional, named, known, record, has_empty_state=state == {})
 
 
 def _take(record: dict[str, Any], name: str) -> Any:

@@ -19,7 +19,7 @@ from linearizability.named_tuples import exact
 from model_checks.conformance.program_logs.logged_step import LoggedStep
 from model_checks.conformance.program_logs.lost_lines import Losses, LostLines, Needs, either
 from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.values import matches, resolve
+from model_checks.conformance.program_logs.values import Unnamed, matches, resolve
 from model_checks.counterexamples.notation import action_name
 from spec.language import Property
 
@@ -82,8 +82,9 @@ class Search:
 
         found: Candidates = {}
         taken = None
-        for candidate, action, after in self.successors(step):
-            if matches(step.state, after):
+        for candidate, action, after, unnamed in self.successors(step):
+            if matches(step.state, after, unnamed):
+                self.model.unnamed.note([*unnamed, *step.unnamed_in(action, after)], action, after)
                 self._add(found, self._extended(candidate, Move(action, after, step.line)))
                 taken = action
         if found:
@@ -100,15 +101,16 @@ class Search:
         """Return the lost lines without which no safe behavior explains the run."""
         return reduce(either, (each.losses.needs for each in self.candidates if each.violated is None))
 
-    def successors(self, step: LoggedStep) -> Iterator[tuple[Candidate, Any, Any]]:
-        """Yield (candidate, action, next state) wherever the logged action is enabled."""
+    def successors(self, step: LoggedStep) -> Iterator[tuple[Candidate, Any, Any, list[Unnamed]]]:
+        """Yield (candidate, action, next state, arguments without a class) wherever the logged action is enabled."""
         for candidate in self.candidates:
             enabled = self._actions(candidate)
             name = resolve(step.name, self.model.names)
             for action in enabled:
                 is_verbatim = action == step.action != step.name  # the model's action is the string "Tell(2)"
-                if is_verbatim or (action_name(action) == name and step.denotes(action)):
-                    yield candidate, action, self._step(candidate, action)
+                unnamed: list[Unnamed] = []
+                if is_verbatim or (action_name(action) == name and step.denotes(action, unnamed)):
+                    yield candidate, action, self._step(candidate, action), unnamed
 
     def _take_lost_steps(self, lost: LostLines, groups: Sequence[frozenset[int]], line: int) -> None:
         found = {_key(candidate): candidate for candidate in self.candidates}

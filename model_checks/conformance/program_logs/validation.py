@@ -24,6 +24,7 @@ from model_checks.conformance.program_logs.values import resolve
 from model_checks.conformance.program_logs.writers import Writers
 from model_checks.counterexamples.notation import NotationError, action_name, action_text, suggestion
 from model_checks.explorer.audit.probe import MODEL_ERRORS
+from model_checks.explorer.result import OUR_BUG
 
 MAX_IGNORED_KEYS = 100
 PROGRESS_EVERY_STEPS = 1000
@@ -67,6 +68,7 @@ def validate(
 ) -> LogResult:
     """Check a log up to its first problem that no line lost in one of the ``kills`` explains."""
     started_s = time.monotonic()
+    model.unnamed.start_log()
     try:
         with model.audit.watching():
             result = _Validation(model, file, show_progress, kills).run()
@@ -81,6 +83,8 @@ def validate(
         for move in result.shown.trail:
             model.audit.findings.examine(move.state)
     result.warnings += [*model.audit.findings.warnings, *model.misspelled_settings()]
+    if result.verdict is Verdict.VALID:
+        result.warnings += model.unnamed.warnings()
     result.seconds = time.monotonic() - started_s
     return audited(model, result)
 
@@ -265,6 +269,9 @@ class _Validation:
             return replace(self._totals, is_unusable=True, line=damage.line or None, reason=reason)
         if problem is not None or not self._explained:
             return problem or self._totals
+        if self._explained != self._reader.total_steps:
+            reason = f"the check covered {self._explained:,} steps, which are not those of the whole log; {OUR_BUG}"
+            return replace(self._totals, reason=reason)
 
         steps = "its only step follows" if self._explained == 1 else f"all {self._explained:,} steps follow"
         reason = f"{steps} the model"

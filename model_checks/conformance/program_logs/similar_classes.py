@@ -1,0 +1,169 @@
+"""Finds the classes of a model that a log cannot tell apart unless it names them.
+
+``Committed()`` and ``Aborted()`` are both ``{}`` in JSON. That matters only if both can stand in the same *place*, such
+as one field of the state, or one argument of an action. The elements of a collection share a place, unless it is a
+tuple that always has the same length, or a mapping that always has the same keys.
+
+Records also need no name if a *tag* separates them: a field that is constant in each class, as ``kind="commit"`` is.
+
+The places are learned from examples, since a model need not declare any types.
+"""
+
+from __future__ import annotations
+
+from collections import UserString, defaultdict
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence, Set
+from enum import Enum, Flag
+from typing import Any
+
+from linearizability.named_tuples import SCALARS
+from model_checks.conformance.program_logs.logged_step import logged_arguments
+from model_checks.conformance.program_logs.values import Unnamed, class_names, matches, record_fields
+from model_checks.counterexamples.notation import action_name, defaults_of, fields_of
+
+
+class SimilarClasses:
+    """The records and enums in some states and actions of a model."""
+
+    def __init__(self, states: Iterable[Any], actions: Iterable[Any]) -> None:
+        self._fields: dict[type, frozenset[str]] = {}
+        self._tags: dict[type, dict[str, Any]] = {}
+        self._members: dict[type, set[Enum]] = defaultdict(set)
+        self._rivals: dict[type, set[type]] = defaultdict(set)  # the classes that share a place with it
+
+        places = [list(states)]
+        for named_alike in _grouped(actions, action_name):
+            self._meet([action for action in named_alike if fields_of(action) is not None])
+            places += _inner_places([logged_arguments(action) for action in named_alike])
+
+        visited: dict[frozenset[int], list[Any]] = {}  # keeps the values alive, so that no id is reused
+        while places:
+            # States share most of their parts, and objects may form cycles.
+            values = {id(value): value for value in places.pop() if type(value) not in SCALARS}
+            if (key := frozenset(values)) not in visited:
+                visited[key] = list(values.values())
+                self._meet(visited[key])
+                places += _inner_places(visited[key])
+
+    def names(self) -> dict[type, str]:
+        """Return a name for each class whose values would look like those of another, even with all their fields."""
+        similar = (kind for kind, rivals in self._rivals.items() if any(self._look_alike(kind, r) for r in rivals))
+        return {kind: self.name_of(kind) for kind in similar}
+
+    def name_of(self, kind: type) -> str:
+        """Return the shortest name that no other class in the same place has."""
+        taken = {name for rival in self._rivals.get(kind, ()) for name in class_names(rival)}
+        return next((name for name in class_names(kind) if name not in taken), kind.__name__)
+
+    def also_fitting(self, unnamed: Unnamed) -> set[type]:
+        """Return the other classes that a program may have meant by a logged value."""
+        return {rival for rival in self._rivals.get(unnamed.kind, ()) if self._fits(unnamed, rival)}
+
+    def assume_anywhere(self, kind: type, fields: Collection[str]) -> None:
+        """Let a record class that no example has stand in the places of all that have the same fields."""
+        if kind in self._fields:
+            return
+        for other, names in self._fields.items():
+            if names == frozenset(fields) and other is not kind:
+                self._rivals[other].add(kind)
+        self._fields[kind] = frozenset(fields)
+        self._tags[kind] = {name: value for name, value in defaults_of(kind).items() if isinstance(value, str | Enum)}
+
+    def _meet(self, values: Iterable[Any]) -> None:
+        """Note the classes of the values in one place."""
+        kinds = set()
+        for value in values:
+            if isinstance(value, Enum) and not isinstance(value, Flag):
+                self._members[type(value)].add(value)
+                kinds.add(type(value))
+            elif (fields := record_fields(value)) is not None:
+                self._note_record(type(value), fields)
+                kinds.add(type(value))
+
+        # A function that defines a class makes a new one at each call, and no name could tell those apart.
+        namesakes = _grouped(kinds, class_names)
+        for same in namesakes if len(namesakes) > 1 else ():
+            for kind in same:
+                self._rivals[kind].update(others[0] for others in namesakes if others is not same)
+
+    def _note_record(self, kind: type, fields: Mapping[str, Any]) -> None:
+        if kind not in self._fields:
+            defaults = defaults_of(kind)
+            self._fields[kind] = frozenset(fields)
+            self._tags[kind] = {
+                name: value
+                for name, value in fields.items()
+                if isinstance(value, str | Enum) or (type(value) in SCALARS and name in defaults)
+            }
+        elif tags := self._tags[kind]:
+            self._tags[kind] = {name: value for name, value in tags.items() if fields.get(name) == value}
+
+    def _look_alike(self, kind: type, rival: type) -> bool:
+        if kind in self._members:
+            own = {member.name for member in self._members[kind]}
+            return any(member.name in own for member in self._members.get(rival, ()))
+        fields = self._fields[kind]
+        return fields == self._fields.get(rival) and not self._has_other_tag(kind, rival, fields)
+
+    def _fits(self, unnamed: Unnamed, rival: type) -> bool:
+        kind = unnamed.kind
+        if kind in self._members:
+            return any(matches(unnamed.member, member) for member in self._members.get(rival, ()))
+        if rival not in self._fields:
+            return False
+
+        own = self._fields[kind]
+        theirs = self._fields[rival]
+        if unnamed.fields is None:
+            return len(own) == len(theirs) and not self._has_other_tag(kind, rival, own)
+
+        # An object with all fields of its class is taken to be complete, so ``{}`` is ``Idle()`` and not ``Busy(job)``.
+        has_fields = theirs == own if unnamed.fields == own else unnamed.fields <= theirs
+        return has_fields and not self._has_other_tag(kind, rival, unnamed.fields)
+
+    def _has_other_tag(self, kind: type, rival: type, fields: Iterable[str]) -> bool:
+        own = self._tags[kind]
+        theirs = self._tags[rival]
+        shared = (name for name in fields if name in own and name in theirs)
+        return any(_spelling(own[name]) != _spelling(theirs[name]) for name in shared)
+
+
+def _spelling(tag: Any) -> Any:
+    return tag.name if isinstance(tag, Enum) else tag
+
+
+def _grouped(values: Iterable[Any], key: Callable[[Any], Hashable]) -> list[list[Any]]:
+    groups = defaultdict(list)
+    for value in values:
+        groups[key(value)].append(value)
+    return list(groups.values())
+
+
+def _inner_places(values: Iterable[Any]) -> Iterator[list[Any]]:
+    """Yield the values of each place directly inside the values of one place."""
+    records = []
+    mappings = []
+    arrays = []
+    for value in values:
+        if isinstance(value, Enum | str | bytes | UserString | range):
+            continue
+        if (fields := record_fields(value)) is not None:
+            records.append(fields)
+        elif isinstance(value, Mapping):
+            mappings.append(value)
+        elif isinstance(value, Sequence | Set):
+            arrays.append(value)
+
+    for same_fields in _grouped(records, frozenset):
+        yield from ([each[name] for each in same_fields] for name in same_fields[0])
+
+    yield [key for each in mappings for key in each]
+    if len(set(map(frozenset, mappings))) == 1:
+        yield from ([each[key] for each in mappings] for key in mappings[0])
+    else:
+        yield [inner for each in mappings for inner in each.values()]
+
+    if len(set(map(len, arrays))) == 1 and all(isinstance(each, Sequence) for each in arrays):
+        yield from map(list, zip(*arrays, strict=True))
+    else:
+        yield [inner for each in arrays for inner in each]

@@ -1,0 +1,80 @@
+"""Tells which classes a log has left open, so that a valid verdict says what it did not compare."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterable
+from enum import Enum
+from typing import Any
+
+from model_checks.conformance.program_logs.logged_step import json_text
+from model_checks.conformance.program_logs.similar_classes import SimilarClasses
+from model_checks.conformance.program_logs.values import CLASS, Unnamed, class_names
+from model_checks.counterexamples.disabled_actions import Survey
+from model_checks.counterexamples.notation import field_names
+from model_checks.counterexamples.spec_introspection import ModelInstance
+
+MAX_SPELLINGS = 10_000
+"""How many combinations of a class and its logged fields are kept per log."""
+
+
+class UnnamedClasses:
+    """Collects the logged values that name no class. One instance serves all logs of a model, in turn."""
+
+    def __init__(self, instance: ModelInstance, survey: Survey) -> None:
+        self._instance = instance
+        self._survey = survey
+        self._examples: dict[Hashable, tuple[Any, Any]] = {}  # the first action and state with each class or member
+        self._in_this_log: set[Unnamed] = set()
+        self._similar: SimilarClasses | None = None  # None if there are new examples
+
+    def note(self, found: Iterable[Unnamed], action: Any, state: Any) -> None:
+        for unnamed in found:
+            if unnamed in self._in_this_log or len(self._in_this_log) == MAX_SPELLINGS:
+                continue
+            self._in_this_log.add(unnamed)
+
+            # Classes that a function defines anew at each call count once.
+            key = (class_names(unnamed.kind), unnamed.member)
+            if key not in self._examples:
+                self._examples[key] = (action, state)
+                self._similar = None
+
+    def start_log(self) -> None:
+        self._in_this_log.clear()
+
+    def warnings(self) -> list[str]:
+        """Return a warning for each class whose logged values also fit another."""
+        if not self._in_this_log:
+            return []
+        similar = self._similar = self._similar or self._compare_classes()
+
+        rivals: dict[type, set[type]] = defaultdict(set)
+        for unnamed in self._in_this_log:
+            rivals[unnamed.kind] |= similar.also_fitting(unnamed)
+        return sorted({_warning(similar, kind, others) for kind, others in rivals.items() if others})
+
+    def _compare_classes(self) -> SimilarClasses:
+        states = [*self._survey.states, *(state for _, state in self._examples.values())]
+        actions = [*self._survey.offered, *(action for action, _ in self._examples.values())]
+        similar = SimilarClasses(states, actions)
+        if self._survey.is_complete:
+            return similar
+
+        # In a large model, ``Aborted`` may first occur far from the start, and never in the log of a wrong program.
+        for kind in list(getattr(self._instance.specification, "__dict__", {}).values()):
+            if not isinstance(kind, type) or isinstance(self._instance.constants, kind) or type.__subclasses__(kind):
+                continue
+            if (fields := field_names(kind)) is not None:
+                similar.assume_anywhere(kind, fields)
+        return similar
+
+
+def _warning(similar: SimilarClasses, kind: type, rivals: Iterable[type]) -> str:
+    name = similar.name_of(kind)
+    others = " or ".join(sorted(set(map(similar.name_of, rivals))))
+    example = f"{name}.{next(iter(kind)).name}" if issubclass(kind, Enum) else {CLASS: name}
+    return (
+        f"a class was not compared: where the model has {name}, the log also fits {others}; "
+        f"name the class in the log, as in {json_text(example)}"
+    )
