@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
 from functools import cached_property
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 from typing import Annotated, Any, NamedTuple
 
@@ -24,6 +24,7 @@ from harness.run.params import MAX_NODES, MAX_OPERATION_TIMEOUT_S
 from harness.run.workload import Workload
 from harness.systems.service.http_request import RequestTemplate, body_text
 from harness.systems.service.protocol_file import protocol_path, why_unusable
+from harness.systems.service.second_command import second_command
 from harness.systems.service.shell_syntax import ASSIGNMENT, scripts_with_crlf, shell_words
 from harness.systems.service.variables import (
     DOLLAR,
@@ -255,12 +256,14 @@ class Description(NodeKeys):
     needs a ``check``."""
 
     check: Words = []
-    """A command that passes if it exits with 0 and prints nothing to stdout. It runs in the folder of the TOML file,
-    before the workload and after the faults."""
+    """A command that passes if it exits with 0, prints nothing to stdout, and reports no error on stderr. It may print
+    as many empty lines as it did before the workload. It runs in the folder of the TOML file, before the workload and
+    after the faults. Like ``load``, it is refused if it has a second command, since no shell runs it."""
 
     check_always: bool = False
-    """Whether ``check`` also runs during the workload. Any output with the status 0 is then a violation, and other
-    statuses are ignored."""
+    """Whether ``check`` also runs during the workload. Any output with the status 0 is then a violation. Another
+    failure makes the run *unknown*, unless the command could not connect, or a fault or its recovery may explain it. A
+    recovery lasts until a call passes that began 2 s after the fault, and at most ``patience_s``."""
 
     # Attributes of ``System``.
     has_leader: bool | None = None
@@ -309,10 +312,11 @@ def read_description(path: Path) -> tuple[Description, list[str]]:
         except ValidationError as invalid:
             mistake = _wrong_value(invalid)
         else:
-            mistake = next(_contradictions(description), None)
+            folder = path.resolve().parent
+            mistake = next(chain(_contradictions(description), _second_commands(content, folder)), None)
             if mistake is None:
                 suspicions = [*_suspicions(description, content), *_request_suspicions(description)]
-                suspicions += _script_suspicions(description, path.resolve().parent)
+                suspicions += _script_suspicions(description, folder)
                 return description, [_located(f"in {path.name}", text, *one) for one in suspicions]
 
     raise ConfigError(_located(str(path), text, *mistake))
@@ -416,6 +420,16 @@ def _load_and_check_mistakes(service: Description) -> Iterator[tuple[Location, s
         yield [LOAD], "`load` needs a `check` before the first table, since its own failures are normal under faults"
     if service.check_always and not service.check:
         yield ["check_always"], "`check_always` needs a `check`"
+
+
+def _second_commands(content: dict[str, Any], folder: Path) -> Iterator[tuple[Location, str]]:
+    """A server that gets a second command as arguments usually fails. A script ignores them, and the run is valid."""
+    for key in (LOAD, "check"):
+        text = content.get(key)
+        if isinstance(text, str) and (program := second_command(text, folder)):
+            message = f"no shell runs `{key}`, so its second command, `{program}`, would never run"
+            advice = "Use sh -c 'first && second', or a script. If it is all one command, write it as a list"
+            yield [key], f"{message}. {advice}"
 
 
 def _or_load(service: Description) -> str:

@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+import shlex
 
 import pytest
 import trio
@@ -53,7 +55,7 @@ def test_incomplete_file_is_refused(tmp_path, text, error):
     [
         (f'{BOTH}model = "set"', "replaces the workload"),
         (f"{BOTH}[environment]\ncheck_always = true", "belongs to [environment]"),
-        ('load = "curl http://$HOST:$PORT/$UNIQUE"\ncheck = "a | b"', "no shell runs `check`"),
+        ('load = "curl http://$HOST:$PORT/$UNIQUE"\ncheck = "a > b"', "no shell runs `check`"),
     ],
 )
 def test_probable_mistake_gets_one_warning(tmp_path, text, warning):
@@ -73,6 +75,78 @@ def test_script_with_crlf_gets_a_warning(tmp_path, command, is_broken, ending):
         assert any("CRLF" in warning for warning in warnings) == (is_broken and ending == b"\r\n")
 
 
+def with_scripts(folder, key, command):
+    for name, content in {"a.sh": "true", "b.sh": "true", "check.py": "#!/bin/python", "rows.sql": "SELECT"}.items():
+        (folder / name).write_text(content)
+        (folder / name).chmod(0o755)
+    commands = {"load": "true", "check": "true", key: command}
+    return adapter(folder, "\n".join(f"{name} = {json.dumps(value)}" for name, value in commands.items()))
+
+
+@pytest.mark.parametrize(
+    ("command", "second"),
+    [
+        ("sh a.sh && sh b.sh", "sh"),
+        ("sh a.sh &&\n  mytool", "mytool"),
+        ("sh a.sh&&./b.sh", "./b.sh"),
+        ("sh a.sh || exit 1", "exit"),
+        ("sh a.sh; sh b.sh", "sh"),
+        ("psql -At | grep x", "grep"),
+        ("sh a.sh & wait", "wait"),
+        ("sh a.sh\nsh b.sh", "sh"),
+        ("sh a.sh\r\n\r\n# orders\r\nsh b.sh", "sh"),
+        ("sh a.sh\n    python3 check.py", "python3"),
+        ("  ./a.sh\n  ./b.sh\n", "./b.sh"),
+        ("./a.sh --all\n  $here/b.sh", "$here/b.sh"),
+        ("sh a.sh\n./b.sh", "./b.sh"),
+        ("true\nsh b.sh", "sh"),
+        ("pytest -q\npsql -Atf rows.sql", "psql"),
+        ("mytool users\nmytool orders", "mytool"),
+        ("env A=1 python check.py\npytest", "pytest"),
+        ("uv run check.py\ncurl -f $HOST", "curl"),
+        ("sh a.sh\ncmp one other", "cmp"),
+        ("true\ngit-receive-pack", "git-receive-pack"),
+        ("sh -c 'true\ntrue'\nsh b.sh", "sh"),
+    ],
+)
+def test_second_command_is_refused(tmp_path, command, second):
+    for key, line in (("load", 3), ("check", 4)):
+        with pytest.raises(ConfigError, match=f"line {line}: .*`{key}`.*`{re.escape(second)}`, would never run"):
+            with_scripts(tmp_path, key, command)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["sh", "a.sh", "&&", "sh", "b.sh"],
+        "sh -c 'sh a.sh && sh b.sh\nsh b.sh'",
+        "sh a.sh '&&' sh \\; sh",
+        "sh a.sh \\\nsh b.sh",
+        "curl http://$HOST/?a=1&id=2;sort&&x",
+        "jq .[]|sort data.json",
+        "psql -F | shop 2>&1",
+        "find . -exec cat {} ; -print",
+        "psql -h db\n-Atf\n./rows.sql",
+        "psql -At\n./rows.sql",
+        "psql -U ann\ntest\n-Atf rows.sql",
+        "mysql -u root\nmysql",
+        "python -S\n$here/check.py",
+        "python -m\npytest -q",
+        "sh\n./a.sh",
+        "sh a.sh\nusers",
+        "sh a.sh\n  ./b.sh",
+        "go\ntest ./...",
+        "env A=1\ntimeout 5\nsh a.sh",
+        "uv run\npytest -q",
+        "docker exec db\npsql -At",
+        "sqlite3 app.db\n'SELECT 1'",
+    ],
+)
+def test_one_command_may_be_wrapped_or_have_operators_as_data(tmp_path, command):
+    words = with_scripts(tmp_path, "check", command).description.check
+    assert words == (command if isinstance(command, list) else shlex.split(command.replace("\\\n", "")))
+
+
 async def test_script_keeps_its_own_variables(tmp_path):
     system = adapter(tmp_path, """load = "true"\ncheck = "sh -c 'id=7; echo $id $nodes; printenv PORT'" """)()
     call = Call()
@@ -87,6 +161,7 @@ def test_output_is_bounded_but_compared_whole_and_in_any_order():
     assert long.digest == output(b"bc\n", rows, rows, b"a\n").digest
     assert long.digest != output(rows, b"a\nbd\n", rows).digest
     assert not output(b" \n")
+    assert output(b"\n ", b"\n\t").line_count == 3
     assert output(b"\n" * 2 * KEPT_BYTES, b"x")
 
 

@@ -1,0 +1,142 @@
+"""Finds a second command in the text of ``load`` or ``check``, which the first would only get as its arguments.
+
+An operator such as ``&&`` gives it away. A new line does not, because one command may be wrapped at any word. So a
+line counts as a command only if it begins with a program, and the words before it do not wait for one.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from harness.systems.service.shell_syntax import ASSIGNMENT, QUOTED, WORD
+from harness.systems.service.variables import substitute
+
+OPERATOR = re.compile(r"&&|\|\||\|&?|;|(?<![<>])&(?!>)")
+
+INTERPRETER = re.compile(r"(ba|da|z|k)?sh|(python|pypy|perl|ruby|php|lua)[\d.]*|node|deno|bun|tsx|java")
+
+LAUNCHER = re.compile(
+    r"env|exec|timeout|time|nice|ionice|nohup|setsid|stdbuf|taskset|flock|xargs|sudo|runuser|gosu|chroot|unshare"
+    r"|nsenter|strace|ssh|docker|podman|kubectl|uvx?|poetry|pipenv|pipx|pdm|hatch|(micro)?mamba|conda|npx|bundle|dotenv"
+)
+"""Programs whose arguments are a command."""
+
+COMMON_PROGRAM = re.compile(
+    rf"{INTERPRETER.pattern}|env|timeout|uv|npx|npm|make|pytest|curl|wget|jq|grep|awk|sed|cat|echo|printf|cd|export"
+    r"|source|psql|mysql|mariadb|sqlite3|mongosh|(redis|valkey)-cli"
+)
+"""Names that are hardly ever an argument, unlike ``test`` or ``users``. They count even if they are not installed."""
+
+NEED_NO_ARGUMENT = ("make", "pytest")
+
+COMPOUND_NAME = re.compile(r"\w+[-_.][-.\w]+")
+"""A program with a name such as ``check-orders`` is not on PATH by coincidence."""
+
+SCRIPT_SUFFIXES = (".sh", ".bash", ".py", ".js", ".mjs", ".ts", ".rb", ".pl", ".php")
+
+MAX_WORDS = 64
+"""Of a command, only so many words are searched for its program."""
+
+
+def second_command(text: str, folder: Path) -> str:
+    """Return the beginning of a command after the first, or "". The text must have balanced quotes."""
+    text = text.replace("\\\n", "")
+    matches = list(WORD.finditer(text))
+    words = [match[0] for match in matches]  # with their quotes
+    for position in range(len(words)):
+        if found := _after_operator(words, position, folder):
+            return found
+        if position == 0:
+            continue
+
+        gap = text[matches[position - 1].end() : matches[position].start()]
+        if "\n" in gap:
+            is_hanging = _indentation(gap) > _indentation(text[: matches[0].start()])
+            is_last = position + 1 == len(words)
+            is_alone = is_last or "\n" in text[matches[position].end() : matches[position + 1].start()]
+            if _begins_command(words, position, folder, is_hanging=is_hanging, is_alone=is_alone):
+                return words[position]
+    return ""
+
+
+def _after_operator(words: Sequence[str], position: int, folder: Path) -> str:
+    """Return the program that follows an operator in this word, or ""."""
+    word = words[position]
+    following = words[position + 1] if position + 1 < len(words) else ""
+    unquoted = QUOTED.sub(lambda quoted: "'" * len(quoted[0]), word)
+    for operator in OPERATOR.finditer(unquoted):
+        if rest := word[operator.end() :]:
+            # Within a word, it is usually data, as in a URL or in a filter of jq.
+            if _is_common(rest) or _is_script(rest, folder) or (operator[0] == "&&" and _is_program(rest, folder)):
+                return rest
+        elif following and not following.startswith("-"):
+            may_be_data = len(operator[0]) == 1 and (operator.start() > 0 or words[position - 1].startswith("-"))
+            if not may_be_data or _is_program(following, folder):  # unlike in ``psql -F | shop``
+                return following
+    return ""
+
+
+def _begins_command(words: Sequence[str], position: int, folder: Path, *, is_hanging: bool, is_alone: bool) -> bool:
+    """Return whether the first word of a line does. ``is_alone`` says that the line has no other word."""
+    word = words[position]
+    previous = words[position - 1]
+    if word == words[0] and not is_alone:
+        return True
+
+    command = _without_launchers(words[: min(position, MAX_WORDS)], folder)
+    has_operand = any(not argument.startswith("-") for argument in command[1:])
+    if not command or (INTERPRETER.fullmatch(os.path.basename(command[0])) and not has_operand):
+        return False
+    if (_is_common(word) and not is_alone) or (word == words[0] and "/" in word):
+        return True
+    if COMPOUND_NAME.fullmatch(word) and shutil.which(word):
+        return True
+
+    # What is left may also be an argument, so the layout and the word before it decide.
+    may_be_value = previous.startswith("-") and "=" not in previous
+    if _is_script(word, folder):
+        return "/" in command[0] or not (is_hanging or may_be_value)
+    may_be_subcommand = len(command) == 1 and "/" not in command[0]  # as in ``go test``
+    if is_hanging or may_be_value or may_be_subcommand:
+        return False
+    return word in NEED_NO_ARGUMENT if is_alone else _is_program(word, folder)
+
+
+def _without_launchers(words: Sequence[str], folder: Path) -> Sequence[str]:
+    """Return the words from the program that does the work, as ``psql -At`` of ``timeout 5 psql -At``."""
+    if not LAUNCHER.fullmatch(os.path.basename(words[0])):
+        return words
+    for position, word in enumerate(words):
+        is_work = _is_program(word, folder) or (word.endswith(SCRIPT_SUFFIXES) and not ASSIGNMENT.match(word))
+        if is_work and not LAUNCHER.fullmatch(os.path.basename(word)):
+            return words[position:]
+    return ()
+
+
+def _is_program(word: str, folder: Path) -> bool:
+    return _is_common(word) or _is_script(word, folder) or ("/" not in word and shutil.which(word) is not None)
+
+
+def _is_common(word: str) -> bool:
+    return bool(COMMON_PROGRAM.fullmatch(word))
+
+
+def _is_script(word: str, folder: Path) -> bool:
+    """Return whether it is the path of a program. Some file systems mark every file as executable."""
+    with suppress(OSError, ValueError):
+        name = substitute(shlex.split(word)[0], {"here": str(folder)})
+        path = folder / name
+        if "/" in name and path.is_file() and os.access(path, os.X_OK):
+            with path.open("rb") as file:
+                return path.suffix == ".sh" or file.read(4).startswith((b"#!", b"\x7fELF"))
+    return False
+
+
+def _indentation(space: str) -> int:
+    return len(space.rpartition("\n")[2])
