@@ -266,7 +266,8 @@ class HistoryUndecided(Doubt, code="history-undecided"):
 
 
 class CheckUndecided(Doubt, code="check-undecided"):
-    """``check`` timed out, could not reach the data, kept changing its output, or failed beside unhealthy nodes."""
+    """``check`` failed in a way that may have an innocent cause. For example, it timed out, reported an error, kept
+    changing its output, printed only empty lines, or exited with another status than 0 under load."""
 
     template = "`check` has no verdict: {detail}"
     detail: str

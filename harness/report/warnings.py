@@ -153,7 +153,7 @@ class AboutHistory(Suspicion, code="about-history"):
 
 
 class CheckWroteErrors(Suspicion, code="check-wrote-errors"):
-    """``check`` passed, but wrote this ``line`` to stderr. Some programs exit with 0 after a query has failed."""
+    """``check`` passed, but wrote this ``line`` to stderr, which was taken for a notice."""
 
     template = (
         "`check` passed, but wrote to stderr: {line}. If that is an error, nothing may have been checked. Make it "

@@ -3,16 +3,19 @@
 Before the workload, a failure is a mistake in the set-up. After the faults, the same complaint must stay until the end
 of ``patience_s``, on nodes that have recovered. With ``check_always``, any output of a successful call is a violation.
 
+Some calls may show a violation, but may also have an innocent cause, and so make the run unknown: one that prints only
+new empty lines, one that reports an error and exits with 0, and one that fails under load without a fault.
+
 The command reaches all nodes at their direct addresses. No link fault affects it there, and its traffic cannot pass for
 that of the load, or for the application's use of a tier.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator
+import math
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from functools import partial
 from itertools import cycle
 from pathlib import Path
 from typing import NamedTuple
@@ -29,12 +32,13 @@ from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import NEMESIS
 from harness.run.verdict import Findings
 from harness.systems.adapter_calls import AdaptiveLimit
+from harness.systems.check_calls import CheckCall, FaultExcuses
 from harness.systems.checks.check import Context, Found, ServiceCheck
 from harness.systems.checks.merge import Violation
-from harness.systems.service.commands import QUOTED_CHARS, Call
+from harness.systems.service.commands import Call
 from harness.systems.system import NotDone
 from linearizability.report.fault_intervals import Fault, FaultPairing
-from linearizability.report.formatting import NS_PER_S, plural, shortened
+from linearizability.report.formatting import NS_PER_S, plural
 from linearizability.report.headline import MAX_FAULTS_LISTED, faults_during
 
 PAUSE_S = 0.5
@@ -43,50 +47,13 @@ PAUSE_S = 0.5
 SET_UP_S = 15.0
 """How long it may fail before the workload, unless ``patience_s`` is shorter. A tier may still be starting."""
 
-NOT_EXECUTED = (126, 127)
-"""The statuses with which a shell says that it could not run a program."""
-
-UNREACHABLE = re.compile(
-    r"connection ?refused|ECONNREFUSED|(could not|couldn't|can't|cannot|failed to|unable to) connect"
-    r"|(connection|operation|read|error:?) timed out"
-    r"|is starting up|in recovery mode|not yet accepting|is loading the dataset|too many (clients|connections)"
-    r"|database is locked",
-    re.IGNORECASE,
-)
-"""How common clients say that they never saw the data. Tiers have no health check that could tell."""
+CALM_S = 3.0
+"""With ``check_always``, the workload runs this long before the faults, which may excuse every later failure."""
 
 ONLY_STDERR = (
     "It printed nothing to stdout, so make sure that this is not a mistake in the command itself, or a backlog that "
     "was still shrinking."
 )
-
-
-@dataclass(kw_only=True)
-class CheckCall(Call):
-    node: int
-    began_ns: int
-    ended_ns: int = 0
-
-    @property
-    def has_passed(self) -> bool:
-        return self.status == 0 and not self.stdout
-
-    @property
-    def has_answered(self) -> bool:
-        """Whether its result says something about the data."""
-        if self.status is None or self.status < 0 or self.status in NOT_EXECUTED:
-            return False
-        return self.status == 0 or bool(self.stdout) or not UNREACHABLE.search(" ".join(self.stderr.last_lines()))
-
-    @property
-    def complaint(self) -> str:
-        """One line that continues "it"."""
-        if not self.stdout:
-            return self.describe_failure()
-        printed = f"printed: {shortened('; '.join(self.stdout.first_lines()), QUOTED_CHARS)}"
-        if self.status == 0:
-            return printed
-        return f"{self.end} and {printed}" + (f" (stderr: {self.stderr.ending()})" if self.stderr else "")
 
 
 class Complaint(NamedTuple):
@@ -101,6 +68,8 @@ class Complaint(NamedTuple):
         """Why it proves nothing, or ""."""
         if self.last.status is None:
             return "it timed out; make it faster, or raise `patience_s`"
+        if self.last.is_silent:
+            return f"it {self.last.complaint}. {self.last.advice}"
         if not self.last.has_answered:
             return f"it could not examine the data, and {self.last.complaint}"
         if not self.is_steady:
@@ -117,7 +86,13 @@ class CheckCommand(ServiceCheck):
         self._doubt: doubts.CheckUndecided | None = None
         self._complaint: Complaint | None = None
         self._last_pass: CheckCall | None = None
+        self._usual_empty_lines = math.inf
+        self._first_errors: set[str] = set()  # of the calls before the workload that exited with 0
+        self._excuses = FaultExcuses(self.system.patience_s, self.run.time_scale)
+        self._unexplained: CheckCall | None = None
+        self._pass_before_unexplained: CheckCall | None = None
         self._passes_under_load = 0
+        self._failures_under_load = 0
         self._failure_under_load = "had not finished"
         self._is_under_load = trio.Event()
         self._watching = trio.CancelScope()
@@ -125,19 +100,64 @@ class CheckCommand(ServiceCheck):
     # --- calls ---
 
     async def _call(self, node: int) -> CheckCall:
-        call = CheckCall(node=node, began_ns=self.run.recorder.now_ns())
-        with self.run.machine.move_on_after(self.system.patience_s):
-            await self.system.run_check(call, self.cluster.sites[node])
-        call.ended_ns = self.run.recorder.now_ns()
+        call = CheckCall(node=node, began_ns=self.run.recorder.now_ns(), usual_empty_lines=self._usual_empty_lines)
+        try:
+            with self.run.machine.move_on_after(self.system.patience_s):
+                await self.system.run_check(call, self.cluster.sites[node])
+        finally:
+            call.ended_ns = self.run.recorder.now_ns()
+            has_result = call.status is not None or call.stdout or call.stderr
+            if has_result and not call.has_passed:
+                call.log("check", f"node {node} at {call.began_ns / NS_PER_S:.1f} s:")
         return call
 
-    async def wait_for_pass(self, node: int, limit_s: float, *, is_strict: bool = False) -> CheckCall | Complaint:
-        """Repeat the command through a node until it passes. With ``is_strict``, the first successful call decides."""
-        first = last = await self._call(node)
+    async def _call_under_load(self, number: int) -> CheckCall:
+        """Also keep the first failure that nothing explains. It may be the only sight of a violation."""
+        node = self.cluster.nodes[number]
+        starts = node.starts
+        self._excuses.note_faults(self.run.nemesis, self.run.recorder.now_ns())
+        call = await self._call(number)
+        self._excuses.note_faults(self.run.nemesis, call.ended_ns)
+        has_stayed_up = node.state == "up" and node.starts == starts
+
+        if call.has_passed:
+            self._excuses.note_pass(call)
+        elif not self._unexplained and has_stayed_up and self._is_suspicious(call):
+            self._unexplained = call
+            self._pass_before_unexplained = self._last_pass
+        return call
+
+    def _is_suspicious(self, call: CheckCall) -> bool:
+        if call.has_empty_rows:
+            return True
+        if call.has_rows or not call.has_answered or self._is_like_empty_service(call):
+            return False
+        return not self._excuses.explain(call)
+
+    def _is_like_empty_service(self, call: CheckCall) -> bool:
+        """An application may create its tables only at the first request, and a query fails until then."""
+        return call.is_silent and not call.has_empty_rows and call.error in self._first_errors
+
+    async def wait_for_pass(self, node: int, limit_s: float) -> CheckCall | Complaint:
+        """Repeat the command through a node until it passes, or finds the service as it was before the workload."""
+        return await self._repeat(
+            partial(self._call, node), limit_s, lambda call: call.has_passed or self._is_like_empty_service(call)
+        )
+
+    async def _repeat(
+        self,
+        make_call: Callable[[], Awaitable[CheckCall]],
+        limit_s: float,
+        is_good: Callable[[CheckCall], bool],
+        *,
+        is_strict: bool = False,
+    ) -> CheckCall | Complaint:
+        """With ``is_strict``, the first call that prints rows and exits with 0 decides."""
+        first = last = await make_call()
         began_s = called_s = trio.current_time()
         changes_s: list[float] = []
-        while not last.has_passed:
-            if is_strict and last.status == 0:
+        while not is_good(last):
+            if is_strict and last.has_rows:
                 return Complaint(last, last, is_steady=True)
             if last.status is None or called_s - began_s >= limit_s:
                 return Complaint(first, last, is_steady=not has_recent_gain(changes_s, began_s, called_s))
@@ -145,21 +165,25 @@ class CheckCommand(ServiceCheck):
             await trio.sleep(min(PAUSE_S, limit_s))
             previous = last
             called_s = trio.current_time()
-            last = await self._call(node)
+            last = await make_call()
             if (last.status, last.stdout.digest) != (previous.status, previous.stdout.digest):
                 changes_s.append(called_s)
         return last
 
-    async def _ask_all_nodes(self, limit_s: float, *, is_strict: bool = False) -> Complaint | None:
-        """Each instance may have data of its own, so the command gets each as its HOST."""
-        passed = None
+    async def _ask_all_nodes(
+        self, limit_s: float, is_good: Callable[[CheckCall], bool], *, is_strict: bool = False
+    ) -> list[CheckCall]:
+        """Return the good calls, up to a complaint. Each instance may have data of its own, so each is a HOST."""
+        make_call = self._call_under_load if is_strict else self._call
+        passed: list[CheckCall] = []
         for node in self.cluster.sites:
-            result = await self.wait_for_pass(node, limit_s, is_strict=is_strict)
+            result = await self._repeat(partial(make_call, node), limit_s, is_good, is_strict=is_strict)
             if isinstance(result, Complaint):
-                return result
-            passed = result
-        self._last_pass = passed
-        return None
+                self._complaint = result
+                return passed
+            passed.append(result)
+        self._last_pass = passed[-1]
+        return passed
 
     # --- the phases ---
 
@@ -167,14 +191,19 @@ class CheckCommand(ServiceCheck):
         if not self.system.description.check:
             return
         self.run.enter("running `check` before the workload")
-        self._complaint = await self._ask_all_nodes(min(SET_UP_S, self.system.patience_s) * self.run.time_scale)
+        limit_s = min(SET_UP_S, self.system.patience_s) * self.run.time_scale
+        calls = await self._ask_all_nodes(limit_s, lambda call: call.is_silent)
         if self._complaint:
             rule = "`check` must exit with 0 and print nothing before the workload"
             self._reason = f"{rule}, but it {self._complaint.last.complaint}"
             raise SetUpFailed(self._reason)
+        self._usual_empty_lines = max(call.stdout.line_count for call in calls)
+        self._first_errors = {call.error for call in calls if call.error}
 
     async def before_faults(self) -> None:
         self._is_under_load.set()
+        if self.system.description.check_always and self.params.faults and not self.params.crash_states:
+            await trio.sleep(CALM_S)
 
     async def during_workload(self) -> None:
         if not self.system.description.check_always:
@@ -196,16 +225,17 @@ class CheckCommand(ServiceCheck):
         if nodes[number].state != "up":
             number = next((other for other in self.cluster.sites if nodes[other].state == "up"), number)
         starts = nodes[number].starts
-        call = await self._call(number)
+        call = await self._call_under_load(number)
         if self.params.loses_power and (nodes[number].state == "down" or nodes[number].starts != starts):
             return  # it may have read NODE_DIR while the harness was rolling that back
         if call.has_passed:
             self._last_pass = call
             self._passes_under_load += 1
-        elif call.status == 0:
+        elif call.has_rows:
             self._complaint = Complaint(call, call, is_steady=True)
             self._conclude("invalid", f"during the workload, `check` {call.complaint}")
         else:
+            self._failures_under_load += 1
             self._failure_under_load = call.complaint
 
     async def after_final_reads(self) -> None:
@@ -217,9 +247,11 @@ class CheckCommand(ServiceCheck):
         patience_s = self.system.patience_s
         self.run.enter(f"running `check` until it passes, for up to {patience_s:g} s")
         self.run.display.expect_delay(patience_s)
-        complaint = self._complaint = await self._ask_all_nodes(patience_s, is_strict=description.check_always)
-        if complaint:
-            await self._judge_complaint(complaint)
+        await self._ask_all_nodes(patience_s, lambda call: call.has_passed, is_strict=description.check_always)
+        if self._complaint:
+            await self._judge_complaint(self._complaint)
+        elif self._unexplained:
+            self._judge_unexplained(self._unexplained)
         elif description.check_always and not self._passes_under_load:
             self._conclude("unknown", f"no call succeeded during the workload. The last {self._failure_under_load}")
         else:
@@ -235,6 +267,14 @@ class CheckCommand(ServiceCheck):
             self._conclude("invalid", f"after the workload, `check` {said}")
         else:
             self._conclude("invalid", f"{self.system.patience_s:g} s after the workload, `check` still {said}")
+
+    def _judge_unexplained(self, call: CheckCall) -> None:
+        self._complaint = Complaint(call, call, is_steady=False)
+        self._last_pass = self._pass_before_unexplained
+        moment = f"at {call.ended_ns / NS_PER_S:.1f} s"
+        if not call.has_empty_rows:
+            moment += ", while no fault was active"
+        self._conclude("unknown", f"{moment}, it {call.complaint}. {call.advice}")
 
     async def _why_not_recovered(self) -> str:
         for node in self.cluster.nodes.values():
@@ -258,6 +298,8 @@ class CheckCommand(ServiceCheck):
         text = "`check` passed before and after the workload"
         if self._passes_under_load:
             text += f", and {plural(self._passes_under_load, 'time')} during it"
+        if self._failures_under_load:
+            text += f"; {plural(self._failures_under_load, 'call')} failed harmlessly, and client.log has the output"
         if self._last_pass and self._last_pass.stderr:
             text += ", but wrote to stderr"
         return f"{text} (not checked: {'; '.join(self._gaps)})" if self._gaps else text

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import signal
@@ -62,7 +63,9 @@ class Output:
 
     head: bytes = b""
     tail: bytes = b""
-    _newlines: int = 0
+    _newlines: int = 0  # from the beginning of ``head``
+    _all_newlines: int = 0
+    _ends_within_line: bool = False
     _sum_of_lines: int = 0
     _open_line: int = 0  # the checksum of the line that has not ended yet
 
@@ -72,6 +75,10 @@ class Output:
             self._sum_of_lines += zlib.crc32(line, self._open_line) ** 2  # plain sums of similar lines often collide
             self._open_line = 0
         self._open_line = zlib.crc32(rest, self._open_line)
+
+        self._all_newlines += len(ended)
+        if chunk:
+            self._ends_within_line = bool(rest)
 
         kept = chunk if self.head else chunk.lstrip()
         self.head += kept[: KEPT_BYTES - len(self.head)]
@@ -85,6 +92,16 @@ class Output:
     def digest(self) -> int:
         """Identifies all lines in any order, since a query may return the same rows in another."""
         return self._sum_of_lines + self._open_line**2
+
+    @property
+    def line_count(self) -> int:
+        """The number of lines, including empty ones."""
+        return self._all_newlines + (1 if self._ends_within_line else 0)
+
+    def kept_lines(self) -> list[str]:
+        """Return the lines of the beginning and of the end, which may overlap."""
+        tail = self.tail.removesuffix(DAEMON_NOTE)
+        return _lines(tail) if len(self.head) < KEPT_BYTES else [*_lines(self.head), *_lines(tail)]
 
     def first_lines(self) -> list[str]:
         lines = _lines(self.head)
@@ -148,6 +165,11 @@ class Call:
         if self.status is None:
             return "timed out"
         return f"was killed by signal {-self.status}" if self.status < 0 else f"exited with status {self.status}"
+
+    def log(self, key: str, variables: str) -> None:
+        """Keep the output of a failed call of this key. A run sends it to client.log, whose size is bounded."""
+        lines = [self.end, *self.stdout.last_lines(), *self.stderr.last_lines()]
+        logging.getLogger(key).warning("%s %s", variables, "\n  ".join(lines))
 
     def describe_failure(self) -> str:
         return ": ".join(filter(None, [self.end, self.stderr.ending() or self.stdout.ending()]))

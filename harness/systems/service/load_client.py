@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from harness.systems.service.commands import Call, Invocation
 from harness.systems.system import UnknownOutcome
-
-_LOG = logging.getLogger("load")  # a run sends it to client.log, whose size is bounded
 
 
 @dataclass(frozen=True)
@@ -26,7 +23,6 @@ class LoadClient:
             await call.run(self.invocation(value))
         finally:
             if call.status != 0:
-                lines = [call.end, *call.stdout.last_lines(), *call.stderr.last_lines()]
-                _LOG.warning("HOST=%s UNIQUE=%s %s", self.host, value, "\n  ".join(lines))
+                call.log("load", f"HOST={self.host} UNIQUE={value}")
         if call.status != 0:
             raise UnknownOutcome(call.describe_failure())

@@ -38,6 +38,7 @@ def check_of(kind, cluster=None, system=None, **params):
         enter=lambda phase: None,
         observer=None,
         nemesis=None,
+        time_scale=1,
         liveness="",
     )
     return Context(run, system, SystemParams(**fields | params)).need(kind)

@@ -7,9 +7,11 @@ import pytest
 import trio
 
 from harness.cluster.restart_policy import RestartPolicy
+from harness.report.result_keys import SystemKeys
 from harness.run.backlog import Shortfall
 from harness.run.recorded_calls import Completion, SetUpFailed
-from harness.systems.checks.check_command import CheckCommand
+from harness.systems.check_calls import CheckCall
+from harness.systems.checks.check_command import CheckCommand, Complaint
 from harness.systems.checks.load_command import Balancer, TrafficWatcher
 from harness.systems.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
 from harness.systems.service.tests.test_commands import BOTH, adapter
@@ -17,6 +19,9 @@ from harness.systems.system import NotDone
 
 PASS = (0, "", "")
 ROWS = (0, "row\n", "")
+FAILS = (1, "the total is 99\n", "")
+RESET = (1, "", "ConnectionResetError: [Errno 104] Connection reset by peer")
+NO_TABLE = (0, "", "Error: no such table: orders")
 REFUSED = (2, "", "psql: Connection refused")
 HANG = (None, "", "")
 
@@ -48,6 +53,7 @@ def prepared(tmp_path):
         check.system.is_healthy = AsyncMock()
         check.context.end_faults = Mock()
         record(check, tmp_path, [FAULT])
+        check.run.recorder.now_ns = lambda: round((1 + trio.current_time()) * 1e9)
         answering(check, before)
         await check.before_workload(1, None)
         return check
@@ -65,7 +71,11 @@ async def test_failure_before_the_workload_is_a_mistake(prepared, autojump_clock
     ("answer", "expected"),
     [
         (PASS, "valid"),
-        ((0, "", "ERROR: no such table"), "valid check-wrote-errors"),
+        ((0, "", "NOTICE: all is well"), "valid check-wrote-errors"),
+        ((0, "", "ERROR: no such table"), UNDECIDED),
+        (lambda at_s, node: (0, "", "ERROR: shutting down") if at_s < 5 else PASS, "valid"),
+        ((0, "\n\n", ""), UNDECIDED),
+        (lambda at_s, node: (0, " \n", "") if node == 3 else PASS, UNDECIDED),
         (lambda at_s, node: ROWS if at_s < 19 else PASS, "valid"),
         (ROWS, "invalid"),
         (lambda at_s, node: ROWS if node == 3 else PASS, "invalid"),
@@ -125,21 +135,143 @@ async def test_complaint_proves_nothing_before_a_recovery(prepared, autojump_clo
     [
         (lambda at_s, node: ROWS if 2 < at_s < 3 else PASS, "invalid"),
         (lambda at_s, node: ROWS if at_s > 1 else HANG, "invalid"),
-        (lambda at_s, node: (1, "an error page", "") if at_s > 2 else PASS, "valid"),
+        (lambda at_s, node: FAILS if 2 < at_s < 3 else PASS, UNDECIDED),
+        (lambda at_s, node: (1, "", "AssertionError") if 2 < at_s < 3 else PASS, UNDECIDED),
+        (lambda at_s, node: (0, "", "ERROR: division by zero") if 2 < at_s < 3 else PASS, UNDECIDED),
+        (lambda at_s, node: (0, "\n", "") if 2 < at_s < 3 else PASS, UNDECIDED),
+        (lambda at_s, node: (1, "", "database is locked") if 2 < at_s < 3 else PASS, "valid"),
         (REFUSED, UNDECIDED),
     ],
 )
-async def test_under_load_only_the_output_of_a_successful_call_counts(prepared, autojump_clock, answer, expected):
+async def test_under_load_a_failure_is_a_doubt_and_output_a_violation(prepared, autojump_clock, answer, expected):
     check = await prepared("check_always = true")
+    await run_under_load(check, answer)
+    assert outcome(check, VALID) == expected
+    assert check.context.end_faults.called == (expected == "invalid")
+
+
+async def run_under_load(check, answer, fault_s=(), duration_s=5.1, afterwards=PASS):
+    """The times of ``answer`` and of the fault count from the start of the workload."""
+    nemesis = check.run.nemesis = SimpleNamespace(started={}, active={})
+    began_s = trio.current_time()
     answering(check, answer)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(check.during_workload)
         await check.before_faults()
-        await trio.sleep(5.1)
-        answering(check, PASS)
+        if fault_s:
+            await trio.sleep_until(began_s + fault_s[0])
+            nemesis.started["kill"] = nemesis.active[0] = "kill"
+            await trio.sleep_until(began_s + fault_s[1])
+            nemesis.active.clear()
+        await trio.sleep_until(began_s + duration_s)
+        answering(check, afterwards)
         await check.after_final_reads()
+
+
+@pytest.mark.parametrize(
+    ("fault_s", "failure", "spans_s", "expected"),
+    [
+        ((4.2, 6.2), FAILS, [(4.2, 6.2)], "valid"),
+        ((4.2, 6.2), FAILS, [(4.2, 20)], "valid"),
+        ((4.2, 6.2), FAILS, [(4.2, 6.2), (8, 8.6)], "valid"),
+        ((4.1, 4.2), FAILS, [(4.2, 9)], "valid"),
+        ((4.2, 6.2), RESET, [(15, 16)], "valid"),
+        ((4.2, 6.2), FAILS, [(2, 3)], UNDECIDED),
+        ((4.2, 6.2), FAILS, [(4.2, 8), (15, 16)], UNDECIDED),
+        ((4.2, 6.2), FAILS, [(4.2, 29)], UNDECIDED),
+        ((4.2, 6.2), RESET, [(28, 29)], UNDECIDED),
+    ],
+)
+async def test_fault_excuses_failures_until_its_recovery(prepared, autojump_clock, fault_s, failure, spans_s, expected):
+    check = await prepared("check_always = true")
+
+    def answer(at_s, node):
+        return failure if any(from_s < at_s < until_s for from_s, until_s in spans_s) else PASS
+
+    await run_under_load(check, answer, fault_s, duration_s=30)
     assert outcome(check, VALID) == expected
-    assert check.context.end_faults.called == (expected == "invalid")
+
+
+async def test_faults_wait_for_some_calls_that_they_cannot_excuse(prepared, autojump_clock):
+    check = await prepared("check_always = true")
+    await run_under_load(check, lambda at_s, node: FAILS if at_s > 2 else PASS, fault_s=(0, 5))
+    assert outcome(check, VALID) == UNDECIDED
+
+
+async def test_first_failure_after_the_workload_counts_too(prepared, autojump_clock):
+    check = await prepared("check_always = true")
+    await run_under_load(check, PASS, afterwards=lambda at_s, node: FAILS if at_s < 0.1 else PASS)
+    assert outcome(check, VALID) == UNDECIDED
+
+
+async def test_failed_calls_are_logged_and_the_first_is_shown(prepared, autojump_clock, caplog):
+    check = await prepared("check_always = true")
+    await run_under_load(check, lambda at_s, node: (1, f"total {at_s}", "") if 2 < at_s < 3.2 else PASS)
+    keys = SystemKeys()
+    check.describe(merged(check, VALID), keys)
+    assert (keys.check.stdout, keys.check.status) == (["total 2.5"], 1)
+    assert keys.check.passed_ns < keys.check.failed_ns
+    assert [record.getMessage().split()[-1] for record in caplog.records] == ["2.5", "3.0"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [
+        ((0, "\n", ""), (0, "\n", ""), "valid"),
+        ((0, "\n", ""), (0, " \n\n", ""), UNDECIDED),
+        (NO_TABLE, PASS, "valid"),
+        (NO_TABLE, NO_TABLE, UNDECIDED),
+    ],
+)
+@pytest.mark.parametrize("more", ["", "check_always = true"])
+async def test_output_before_the_workload_is_compared(prepared, autojump_clock, more, before, after, expected):
+    check = await prepared(more, before)
+    await run_under_load(check, lambda at_s, node: before if at_s < 1 else after, afterwards=after)
+    assert outcome(check, VALID) == expected
+
+
+@pytest.mark.parametrize(("answer", "passes"), [(NO_TABLE, True), ((0, "", "Error: malformed"), False)])
+async def test_crash_image_may_be_as_empty_as_the_service_began(prepared, autojump_clock, answer, passes):
+    check = await prepared(before=NO_TABLE)
+    answering(check, answer)
+    assert isinstance(await check.wait_for_pass(1, 1), Complaint) != passes
+
+
+ERRORS = [
+    'psql:a.sql:1: ERROR:  column "note" does not exist',
+    "ERROR 1054 (42S22) at line 1: Unknown column 'info'",
+    "Parse error near line 1: no such table: orders",
+    "curl: (52) Empty reply from server",
+    "jq: error (at <stdin>:1): Cannot iterate over null (null)",
+    "a.sh: 3: jq: not found",
+    "a.sh: line 2: [: -ne: unary operator expected",
+    "grep: notes/info.txt: No such file or directory",
+    "KeyError: 'total'",
+    "panic: runtime error: index out of range",
+    'Exception in thread "main" java.sql.SQLException',
+    "2 checks failed",
+]
+
+NOTICES = [
+    "mysql: [Warning] Using a password on the command line interface can be insecure.",
+    'psql:a.sql:1: NOTICE:  table "seen" does not exist, skipping',
+    "perl: warning: Setting locale failed.",
+    'could not change directory to "/home/ann": Permission denied',
+    "a.py:3: DeprecationWarning: this will be an error",
+    '  warnings.warn("this will be an error")',
+    "ERROR: ld.so: object 'a.so' from LD_PRELOAD cannot be preloaded: ignored.",
+    "checked 30 orders: 0 failed, no errors",
+    "{'rows': 3, 'error': null}",
+    "+ psql -v ON_ERROR_STOP=1",
+    "100    17  100    17    0     0   8500      0 --:--:--",
+]
+
+
+@pytest.mark.parametrize("line", ERRORS + NOTICES)
+def test_error_is_told_from_a_notice(line):
+    call = CheckCall(node=1, began_ns=0, status=0)
+    call.stderr.add(f"{line}\n".encode() + b"NOTICE: done\n" * 30)
+    assert call.error == (line if line in ERRORS else "")
 
 
 async def test_output_during_a_power_loss_of_its_node_does_not_count(prepared, autojump_clock):
