@@ -44,10 +44,17 @@ MAX_DEQUEUES = 100_000
 FIRST_PROCESS = 10**7
 """Above the process numbers of the run's clients, some of whose calls stay pending."""
 
-ASKS_TO_WAIT = re.compile(
+STATUS = re.compile(
+    r"\b(?:status(?: code)?|HTTP(?:/[\d.]+| Error)?):? ([45]\d\d)\b|\b([45]\d\d) (?:Internal |Server |Client )+Error",
+    re.IGNORECASE,
+)
+"""An HTTP status, as ``[http]`` and common libraries quote it."""
+
+WAIT_STATUSES = (429, 502, 503, 504)
+
+NAMES_RECOVERY = re.compile(
     r"""
-      \b(status\ (429|50[234]) | recovering | in\ recovery | replaying | rebuilding | warming | in\ progress)\b
-    | \b(not\ ready | not\ yet | try\ again | retry | later | please\ wait | temporarily | busy | unavailable)\b
+      \b(recovering | in\ recovery | replaying | rebuilding | warming | in\ progress | not\ ready | not\ yet)\b
     | \b(leader | quorum | peers?)\b
     | timed?\ ?out | connection\ ?refused
     | \bstarting\b(?!\ (at|from|with)\b)                               # not "string starting at line 1"
@@ -55,6 +62,12 @@ ASKS_TO_WAIT = re.compile(
     """,
     re.IGNORECASE | re.VERBOSE,
 )
+
+ASKS_TO_WAIT = re.compile(r"\b(try again|retry|later|please wait|temporarily|busy|unavailable)\b", re.IGNORECASE)
+"""In a protocol without statuses, these words stand for 503. An error page has them whatever has happened."""
+
+GENERIC_ERROR = re.compile(r"something went wrong|internal (server )?error|unexpected error", re.IGNORECASE)
+"""The text of an error page, which a client may quote without its status."""
 
 Verb = Literal["restart", "read its data", "write", "pass `check`"]
 
@@ -73,7 +86,15 @@ class Symptom(NamedTuple):
 def is_refusal(failure: Value) -> bool:
     """Return whether an unsuccessful call has reached the node, and got an error that does not ask to wait."""
     has_answer = failure.get("method") == "ask" and not failure["timed_out"]
-    return has_answer and not ASKS_TO_WAIT.search(str(failure["detail"]))
+    return has_answer and not _asks_to_wait(str(failure["detail"]))
+
+
+def _asks_to_wait(error: str) -> bool:
+    if NAMES_RECOVERY.search(error):
+        return True
+    if status := STATUS.search(error):
+        return int(status[1] or status[2]) in WAIT_STATUSES
+    return bool(ASKS_TO_WAIT.search(error)) and not GENERIC_ERROR.search(error)
 
 
 class _Stuck(Exception):

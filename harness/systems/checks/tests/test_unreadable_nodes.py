@@ -10,7 +10,7 @@ from harness.run.runner import WARM_UP_S, Run
 from harness.run.workload import Request
 from harness.systems.checks import unreadable_nodes
 from harness.systems.checks.tests.support import check_of, cluster_of, record
-from harness.systems.recovery import Symptom
+from harness.systems.recovery import Symptom, is_refusal
 
 UNREADABLE = Symptom("read its data", "bad index")
 FOUND = ["node 1 cannot read its data after kill -9. Its error: bad index"]
@@ -70,6 +70,26 @@ async def test_errors_must_begin_with_a_crash_and_last(name, tmp_path, recovery)
     check = check_after(steps, tmp_path, recovery)
     await check.before_stop()
     assert check.run.restarts.found == found
+
+
+@pytest.mark.parametrize(
+    ("error", "refuses"),
+    [
+        ("status 500 Something went wrong. Please try again later.", True),
+        ("status 500 The page is temporarily unavailable", True),
+        ("status 404 Not found. Retry in a moment", True),
+        ("HTTPError: HTTP Error 500: please wait and retry", True),
+        ("500 Server Error for url /busy", True),
+        ("An unexpected error occurred; try again later", True),
+        ("status 500 the database is recovering; try again later", False),
+        ("status 500 no leader", False),
+        *((f"status {status} Something went wrong", False) for status in (429, 502, 503, 504)),
+        ("HTTP Error 502: Bad Gateway", False),
+        ("BUSY, try again", False),
+    ],
+)
+def test_polite_words_do_not_excuse_an_error_page(error, refuses):
+    assert is_refusal({"method": "ask", "timed_out": False, "detail": error}) == refuses
 
 
 @pytest.mark.parametrize("excuse", ["", "peer", "slow", "serves", "control"])
