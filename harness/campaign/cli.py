@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 import typer
 
-from harness.campaign.processes import Jobs, P, R, Results, Runner
+from harness.campaign.processes import Jobs, Notice, P, R, Results, Runner
 from harness.campaign.seeds import BaseSummary, seed_name
 from impl.runtime.extras import missing_extra
 from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
@@ -25,7 +25,7 @@ from linearizability.display.ci_report import CheckResult, write_ci_reports
 from linearizability.display.closing_lines import closing_lines
 from linearizability.report.formatting import plural
 from linearizability.verdict import EXIT_CODES
-from model_checks.cli.common import status_line
+from model_checks.cli.common import ERASE_LINE, status_line
 
 SEED_LIMIT = 1 << 32
 MAX_SEEDS = 100_000_000
@@ -102,6 +102,18 @@ def progress_display() -> Iterator[Callable[[str], None]]:
 
     with status_line() as rewrite:
         yield show
+
+
+def notice_display() -> Callable[[Notice], None]:
+    """Return a function that prints the first notice of each subject, above the line of ``progress_display``."""
+    subjects: set[str] = set()
+
+    def show(notice: Notice) -> None:
+        if notice.subject not in subjects:
+            subjects.add(notice.subject)
+            ERROR.write_line(f"{ERASE_LINE if sys.stderr.isatty() else ''}{notice.text}")
+
+    return show
 
 
 def progress(summary: BaseSummary, more: str) -> str:

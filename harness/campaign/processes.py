@@ -44,6 +44,13 @@ class NoResult(msgspec.Struct, frozen=True):
     reason: str
 
 
+class Notice(msgspec.Struct, frozen=True):
+    """What a plan's process may send to the caller before its result. Several plans may have the same ``subject``."""
+
+    subject: str
+    text: str
+
+
 class RunnerError(Exception):
     """No further plans can be run. The message says why, and what to do."""
 
@@ -64,6 +71,7 @@ def run_in_processes(
     supervise: Callable[[P, Connection], R | NoResult],
     *,
     ordered: bool = True,
+    notify: Callable[[Notice], None] = lambda notice: None,
 ) -> Results[P, R]:
     """Run up to ``jobs`` plans at a time, each by a call of ``supervise`` in its supervisor.
 
@@ -87,8 +95,12 @@ def run_in_processes(
             unfinished = [connection for _, connection in started if connection not in results]
             for connection in wait(unfinished):
                 assert isinstance(connection, Connection)
-                with connection:
-                    results[connection] = _receive(connection) or NoResult("the process that supervised it died")
+                received = _receive(connection)
+                if isinstance(received, Notice):
+                    notify(received)
+                    continue
+                connection.close()
+                results[connection] = received or NoResult("the process that supervised it died")
             yield from take_finished(started, results, ordered=ordered)
     finally:
         for _, connection in started:

@@ -117,6 +117,9 @@ class Display:
     def expect_delay(self, longest_s: float) -> None:
         """Take note that the workload is over, and that the verdict needs a wait of up to ``longest_s``."""
 
+    def operation_fails(self, f: str, text: str) -> None:
+        """Take note that the last event, ``text``, quotes the error of an operation that has never succeeded."""
+
     def close(self) -> None:
         """Restore the terminal."""
 

@@ -2,7 +2,7 @@
 
     start       the nodes; once more if a port was taken, or if they cannot run traced
     set up      what the workload needs, without faults
-    control     with ``--system``, one client alone; a violation here skips to the stop
+    control     with ``--system``, the clients' first updates, then one client alone; its violation skips to the stop
     work        ``duration_s`` of workload and faults, once updates succeed; longer if the machine is busy
     heal        all faults end, and nodes that are down restart
     progress    a write and a read through each node (liveness)
@@ -652,7 +652,9 @@ class Run(ABC, Generic[C]):
                 if not tally.ok and tally.completed >= FAILURES_SHOWN_AFTER and f not in shown:
                     shown.add(f)
                     error = " ".join(self.recorder.last_errors[f].split())  # it may quote a page of HTML
-                    self._note(f"no {f} has succeeded yet: {visible(error)}")
+                    text = f"no {f} has succeeded yet: {visible(error)}"
+                    self._note(text)
+                    self.display.operation_fails(f, text)
 
     async def refresh_display(self) -> None:
         while True:

@@ -29,7 +29,7 @@ import typer
 from msgspec.structs import replace
 
 from harness import report as run_report
-from harness.campaign.processes import NoResult, Results, Runner, RunnerError
+from harness.campaign.processes import NoResult, Notice, Results, Runner, RunnerError
 from harness.campaign.real.crash_findings import add_findings
 from harness.campaign.real.pace import Pace
 from harness.campaign.real.processes import RunOutcome, RunPlan
@@ -162,6 +162,7 @@ class CampaignRun:
     pace: Pace
     folder: RunFolder
     show: Callable[[Summary, str], None] = lambda summary, activity: None
+    notify: Callable[[Notice], None] = lambda notice: None
     clock: Callable[[], float] = time.monotonic
     _kinds: Counter[str] = field(default_factory=Counter)
     _last_seed: int = 0
@@ -308,6 +309,8 @@ class CampaignRun:
         replay = _replay_command(outcome.folder) if is_kept else self.campaign.command(range(seed, seed + 1))
         if kind == "unknown":
             summary.without_result.append(SeedWithoutResult(seed, result.reason, replay))
+            cause, _ = violation_headline.first_sentence(result.reason)
+            self.notify(Notice("an unknown run", f"seed {seed} is unknown: {cause}"))
             if result.has_failed_control and not summary.unknown_control:
                 summary.unknown_control = [f"Seed {seed}: {sentence(result.failed_control)}", *result.contradiction]
         elif outcome.violations and summary.count_failure(kind):

@@ -4,12 +4,21 @@ from __future__ import annotations
 
 import shlex
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import typer
 
 from harness import report as run_report
-from harness.campaign.cli import choose_runner, conclude, describe_seeds, progress, progress_display, usable_cores
+from harness.campaign.cli import (
+    choose_runner,
+    conclude,
+    describe_seeds,
+    notice_display,
+    progress,
+    progress_display,
+    usable_cores,
+)
 from harness.campaign.real.campaign import WRAP_UP_S, Campaign, CampaignRun
 from harness.campaign.real.pace import OVERHEAD_S, Pace
 from harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
@@ -40,8 +49,10 @@ def execute_campaign(
     if campaign.budget_s < (run_s := params.duration_s + OVERHEAD_S + WRAP_UP_S):
         message = f"a campaign of one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
         raise typer.BadParameter(message, param_hint="--minutes")
+    notify = notice_display()
+    local = run_plans if scheduler else partial(run_plans, notify=notify)  # a worker has no terminal
     # One task per thread of a Dask worker, because a queued run would end late.
-    runner = choose_runner(run_plans, pace.jobs, scheduler, params.user_file, tasks_per_thread=1, ordered=False)
+    runner = choose_runner(local, pace.jobs, scheduler, params.user_file, tasks_per_thread=1, ordered=False)
     try:
         if scheduler is None:
             FORK_SERVER.start()  # before the signal mask changes, which nodes would inherit
@@ -52,7 +63,7 @@ def execute_campaign(
             what = describe_seeds(campaign.seeds, campaign.budget_s, pace.jobs(), scheduler)
             ERROR.write_line(f"running {what}{'' if jobs or scheduler else ' or more'}")
         with sigterm_as_interrupt(), progress_display() as show:
-            running = CampaignRun(campaign, runner, pace, folder, lambda *state: show(progress(*state)))
+            running = CampaignRun(campaign, runner, pace, folder, lambda *state: show(progress(*state)), notify)
             summary = running.run()
         FORK_SERVER.stop()  # waits for the nodes of canceled runs
         running.remove_other_runs()

@@ -9,7 +9,8 @@ import shutil
 import sys
 import tarfile
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from importlib import import_module
 from multiprocessing.connection import Connection, Pipe
@@ -19,13 +20,15 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from harness.campaign.processes import ForkServer, Jobs, NoResult, Results, call_in_child, run_in_processes
+from harness.campaign.processes import ForkServer, Jobs, NoResult, Notice, Results, call_in_child, run_in_processes
 from harness.cluster.reaper import adopt_orphans, kill_descendants
 from harness.report.crash_findings import FOLDER
+from harness.report.doubts import NeverSucceeded
+from harness.report.remarks import HARNESS_RUN
 from harness.report.result import Result
 from harness.run.display import Display
 from harness.run.params import Params
-from harness.run.runner import run
+from harness.run.runner import FAILURES_SHOWN_AFTER, run
 from harness.systems.run_setup import enter_network, run_class
 
 TIMEOUT_S = 900.0
@@ -74,9 +77,15 @@ class RunOutcome(msgspec.Struct, frozen=True):
         return list(result.violations or [result.violation_class or "violation"]) if result.verdict == "invalid" else []
 
 
-def run_plans(plans: Iterable[RunPlan], jobs: Jobs) -> Results[RunPlan, RunOutcome]:
+class NeverWorked(NoResult, frozen=True):
+    """A canceled run in which an operation had only failed, so that more time would not have helped."""
+
+
+def run_plans(
+    plans: Iterable[RunPlan], jobs: Jobs, notify: Callable[[Notice], None] = lambda notice: None
+) -> Results[RunPlan, RunOutcome]:
     """Execute up to ``jobs`` runs at a time, and yield each as it ends, so that a stalled one hides no violation."""
-    return run_in_processes(plans, jobs, FORK_SERVER, _supervise, ordered=False)
+    return run_in_processes(plans, jobs, FORK_SERVER, _supervise, ordered=False, notify=notify)
 
 
 def warm_up() -> None:
@@ -87,10 +96,19 @@ FORK_SERVER = ForkServer(warm_up)
 
 
 class _Supervised(Display):
-    """Shows nothing, but extends the run's time limit by its waits. A run that is canceled in one has no verdict."""
+    """Extends the run's time limit by its waits, since a run that is canceled in one has no verdict.
 
-    def __init__(self, supervisor: Connection) -> None:
+    It passes on only the errors of operations that never succeed.
+    """
+
+    def __init__(self, seed: int, supervisor: Connection, campaign: Connection) -> None:
+        self._seed = seed
         self._supervisor = supervisor
+        self._campaign = campaign
+
+    def operation_fails(self, f: str, text: str) -> None:
+        with suppress(ConnectionError):  # the campaign has just canceled this run
+            self._campaign.send(Notice(f, f"seed {self._seed}: {text}"))
 
     def expect_delay(self, longest_s: float) -> None:
         self._supervisor.send(longest_s)
@@ -102,11 +120,11 @@ def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
     timeout_s = min(TIMEOUT_S + TIMEOUT_PER_DURATION * plan.params.duration_s, plan.deadline - time.time())
     extensions, supervisor = Pipe(duplex=False)
     with extensions, supervisor:
-        execute = partial(_execute, plan, _Supervised(supervisor))
+        execute = partial(_execute, plan, _Supervised(plan.params.seed, supervisor, caller))
         result, _, _ = call_in_child(execute, "the run", max(timeout_s, 0), [caller], STOP_GRACE_S, extensions)
     kill_descendants()
     if isinstance(result, NoResult):
-        is_late = time.time() >= plan.deadline
+        is_late = time.time() >= plan.deadline and not isinstance(result, NeverWorked)
         late = NoResult(f"it was canceled at the time limit; use a shorter --duration or more time ({result.reason})")
         return late if is_late else result
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -119,6 +137,9 @@ def _execute(plan: RunPlan, display: Display) -> RunOutcome | NoResult:
     kind = run_class(plan.params)
     done = trio.run(partial(run, plan.params, plan.out, display, kind, report=plan.report, deadline=plan.deadline))
     if done.interrupted and done.result.verdict != "invalid":
+        for doubt in done.result.coded_doubts:
+            if isinstance(doubt, NeverSucceeded) and doubt.calls >= FAILURES_SHOWN_AFTER:
+                return NeverWorked(doubt.sentence(HARNESS_RUN))
         return NoResult(f"after {time.monotonic() - started:.0f} s, {done.result.reason}")
     folder = done.folder.path
     files = {}

@@ -31,6 +31,7 @@ class FakeSystem:
         self.rule, self.rng = rule, random.Random(luck)
         self.now_s, self.plans = 0.0, []
         self.activities = []  # of the progress line
+        self.notices = []
 
     def _show(self, summary, activity):
         self.activities.append(activity)
@@ -72,7 +73,9 @@ class FakeSystem:
         """Run a campaign, and return its summary."""
         campaign = Campaign(params_of, lambda seeds: f"run {seeds[0]}..{seeds[-1]}", seeds, **options)
         folder = new_folder(out, "campaign", seeds[0])
-        running = CampaignRun(campaign, self.run, Pace(1), folder, self._show, clock=lambda: self.now_s)
+        running = CampaignRun(
+            campaign, self.run, Pace(1), folder, self._show, self.notices.append, clock=lambda: self.now_s
+        )
         summary = running.run()
         running.remove_other_runs()
         self.notes = running.notes()

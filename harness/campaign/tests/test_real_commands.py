@@ -14,8 +14,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from harness.campaign.processes import NoResult
-from harness.campaign.real.processes import FORK_SERVER, RunPlan, run_plans
+from harness.campaign.cli import notice_display
+from harness.campaign.processes import NoResult, Notice
+from harness.campaign.real.processes import FORK_SERVER, NeverWorked, RunPlan, run_plans
 from harness.campaign.testing import assert_valid_under_faults
 from harness.campaign.tests.support import DaskCluster, wait_until
 from harness.chat.params import ChatParams
@@ -28,6 +29,18 @@ from harness.systems.tests import small_system
 pytestmark = pytest.mark.long
 
 STORE = small_system.__file__
+
+WRONG_ROUTE = """
+import os
+from harness.systems import NotDone
+from harness.systems.tests import small_system
+
+class WrongRoute(small_system.SmallStore):
+    def ask(self, connection, f, key, value):
+        if f == "write":
+            raise NotDone(f"status 404 in process {os.getpid()}")
+        return super().ask(connection, f, key, value)
+"""
 
 
 @pytest.mark.parametrize(
@@ -138,6 +151,33 @@ def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_
     assert not processes_using(tmp_path)
     assert isinstance(result, NoResult)
     assert "canceled at the time limit" in result.reason
+
+
+def test_error_of_every_update_arrives_before_the_result_and_explains_the_deadline(tmp_path):
+    adapter = tmp_path / "wrong_route.py"
+    adapter.write_text(WRONG_ROUTE)
+    params = params_for(ChatParams(seed=1, duration_s=600, nodes=1, faults=()), str(adapter), "", [], chose_faults=True)
+    notices = []
+
+    def interrupt(notice):
+        notices.append(notice)
+        os.kill(int(notice.text.split()[-1]), signal.SIGTERM)  # as at a deadline, but never too early
+
+    try:
+        [(_, result)] = run_plans([RunPlan(params, tmp_path)], 1, interrupt)
+    finally:
+        FORK_SERVER.stop()
+    assert [notice.subject for notice in notices] == ["write"]
+    assert "status 404" in notices[0].text
+    assert isinstance(result, NeverWorked)
+    assert "status 404" in result.reason
+
+
+def test_notices_of_one_subject_are_printed_once(capsys):
+    show = notice_display()
+    for notice in (Notice("add", "seed 1"), Notice("add", "seed 2"), Notice("read", "seed 3")):
+        show(notice)
+    assert capsys.readouterr().err == "seed 1\nseed 3\n"
 
 
 @pytest.mark.nightly

@@ -79,3 +79,9 @@ def test_helper_warns_without_failing_a_valid_campaign(monkeypatch):
     with warnings.catch_warnings(record=True, action="error") as issued:
         testing.assert_valid_under_faults("service.toml")
     assert [warning.filename for warning in issued] == [__file__] * 2
+
+
+def test_unknown_run_is_announced_before_the_campaign_ends(tmp_path):
+    system = FakeSystem(lambda plan, rng: "unknown" if plan.params.seed == 2 else "valid")
+    system.campaign(tmp_path, range(1, 4))
+    assert [notice.text for notice in system.notices] == ["seed 2 is unknown: the reason"]
