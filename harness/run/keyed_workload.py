@@ -60,6 +60,8 @@ AGREEMENT_TIMEOUT_S = 20.0
 
 AGREEMENT_POLL_S = 1.0
 
+POLL_S = 0.01
+
 BACKLOG_POLL_SHARE = 0.1
 """The pause between reads of a backlog grows to this share of the wait so far, since each read enlarges the history."""
 
@@ -128,6 +130,7 @@ class KeyedWorkload:
         self._wait = wait
         self.shortfall: Shortfall | None = None
         """How the wait ended, if the final reads still lacked acknowledged adds."""
+        self._recorder = recorder
         self._ledger = recorder.ledger
         pool = KeyPool(params.shape, first_generation)
         self._progress_key = progress_key(pool)
@@ -155,6 +158,22 @@ class KeyedWorkload:
 
     def stop(self) -> None:
         self._stopping = True
+
+    async def run_first_updates(self, updates: int, longest_s: float) -> None:
+        """Run all clients until this many updates have succeeded, and let their pending operations finish.
+
+        ``run`` may follow, and continues with the same keys.
+        """
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.run)
+            with self._move_on_after(longest_s):
+                while self._ledger.updates < updates:  # noqa: ASYNC110
+                    await trio.sleep(POLL_S)
+            self.stop()
+            while self._recorder.in_flight:  # noqa: ASYNC110
+                await trio.sleep(POLL_S)
+            nursery.cancel_scope.cancel()  # at a low rate, a client may sleep for long
+        self._stopping = False
 
     async def _work(self, lane: Lane) -> None:
         async def act() -> bool:
@@ -348,9 +367,13 @@ class KeyedWorkload:
                         unread.pop()
                         self._allow_step(limit)
 
+    @property
+    def used_keys(self) -> list[Any]:
+        return sorted(self._keys, key=str)
+
     def _final_reads(self) -> dict[Any, Request]:
         """Return the read of each key that was used."""
-        return {key: read for key in sorted(self._keys, key=str) if (read := self._workload.read_request(key))}
+        return {key: read for key in self.used_keys if (read := self._workload.read_request(key))}
 
     async def _wait_for_agreement(self) -> None:
         """Give an eventually consistent system time to converge. If it does not, the final reads show that."""

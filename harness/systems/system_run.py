@@ -265,14 +265,14 @@ class SystemRun(Run[SystemCluster]):
 
     async def inject_faults(self, cluster: SystemCluster, observer: StatusObserver) -> None:
         cluster.links.replies_before_workload = cluster.links.reply_bytes()
-        for check in self._run_checks:
-            await check.before_faults()
         self._faults_deadline_s = trio.current_time() + self._time_for_faults_s()
         outages_s = outage.usual_time_s(self.schedule.faults, self._schedule_scale)
         if outages_s:
             self.display.expect_delay(outages_s)
         with trio.move_on_at(self._faults_deadline_s + outages_s) as limit:
             self._check_context.end_faults = limit.cancel
+            for check in self._run_checks:
+                await check.before_faults()
             await super().inject_faults(cluster, observer)
         if limit.cancelled_caught:
             self.display.expect_delay(CLOSING_S)  # a busy machine may need longer, and only the verdict is missing
@@ -532,7 +532,10 @@ class SystemRun(Run[SystemCluster]):
         return f" within {self.system.patience_s:g} s. {message}{advice}"
 
     async def check(self) -> HistoryCheck:
-        history = await self._check_with({**self.params.check_options, **self._check_context.check_options})
+        context = self._check_context
+        history = context.history_check or await self._check_with(
+            {**self.params.check_options, **context.check_options}
+        )
         for check in self._run_checks:
             with trio.CancelScope() as self._scope:
                 await check.after_stop()

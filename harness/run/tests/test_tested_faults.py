@@ -11,9 +11,11 @@ from harness.faults.tests.support import plan, target
 from harness.run.built_in_workloads import WORKLOADS, Mix
 from harness.run.operation_effects import OperationEffects
 from harness.run.recorder import Recorder
+from harness.run.runner import WARM_UP_S
 from harness.run.tests.records import verdict_record
 from harness.run.workload import Request, Workload
 from harness.systems import NotDone
+from harness.systems.checks.control import FIRST_UPDATES_S
 from harness.systems.tests.scripted_system import SITES
 from harness.systems.tests.table_system import VALID, Table, system_run
 
@@ -154,7 +156,7 @@ async def test_one_early_kill_of_a_correct_node_is_tested(model, settings, tmp_p
 
 @pytest.mark.long
 async def test_a_node_that_serves_only_after_its_kill_is_unknown(tmp_path, autojump_clock):
-    record = await killed_at_once(tmp_path, "set", serves_from_s=21)
+    record = await killed_at_once(tmp_path, "set", serves_from_s=FIRST_UPDATES_S + WARM_UP_S + 1)
     assert (record["verdict"], record["faults_missed"]) == ("unknown", ["kill"])
     assert record["reason"].startswith("requested faults tested nothing: kill")
     assert "(untested: no acknowledged update was at stake)" in record["fault_notes"][0]

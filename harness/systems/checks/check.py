@@ -41,6 +41,7 @@ class Context:
     first_generation: int = 0  # of the workload's keys
     check_options: dict[str, str] = field(default_factory=dict)  # for the check of the history
     ends_early: bool = False  # without the workload, the faults and the final reads
+    history_check: HistoryCheck | None = None  # of a run that ends early, instead of the check of its whole history
 
     # The run sets these.
     workload: Workload | None = None  # the instance that its clients use

@@ -1,14 +1,22 @@
-"""Begins the history with one client that uses one node, one call at a time, and ends the run if that is invalid.
+"""Lets one client use one node, one call at a time, before the faults, and ends the run if that is invalid.
 
 A mistake in the set-up nearly always shows there, and a race never does. So this one check stands in for a detector of
 each mistake. It cannot tell a mistake from a bug that needs no concurrency, so it names both, and excuses nothing.
+
+Many stores set something up at their first update, and no restart repeats a race in that. So all clients make the first
+updates together, and then pause for the control. It is judged as if their outcomes were unknown, so that it cannot be
+blamed for a race among them.
 """
 
 from __future__ import annotations
 
+import tempfile
+from collections.abc import Iterator
 from copy import deepcopy
+from pathlib import Path
 from typing import Any, NamedTuple
 
+import msgspec
 import trio
 
 from harness.report.result_keys import SystemKeys
@@ -34,6 +42,11 @@ class Round(NamedTuple):
     is_strict: bool  # it ends at an update of unknown outcome, which may overlap the next call
 
 
+FIRST_UPDATES_PER_CLIENT = 2
+
+FIRST_UPDATES_S = 2.0
+"""The longest time for which the clients begin calls before the control."""
+
 TEST = Round(60, 3.0, 0.75, is_strict=True)
 
 EVIDENCE = Round(240, 10.0, 0.0, is_strict=False)
@@ -51,17 +64,27 @@ MAX_FAILURES = 5
 PROBES = 3
 """If this many acknowledged updates do not change a key, the system may have only the workload's keys."""
 
+EARLIER_PROCESSES = 10**7
+"""Above the process numbers of the run's clients."""
+
 MISSED_ADDS = ("lost-write", "stale-read", "undercount")
 """The anomalies as which an add shows that takes effect after its reply."""
 
 
 class Control(Check):
+    _first_index = 0  # of the control's calls in the history
     _failure = ""
     _violation: HistoryCheck | None = None  # before any doubt has excused it
 
     async def before_clients(self, clients: KeyedWorkload) -> None:
         workload = self.system.workload()
         if workload.settle_s or self.params.model_name not in WORKLOADS:
+            return
+
+        self.run.enter("making the first updates")
+        await clients.run_first_updates(FIRST_UPDATES_PER_CLIENT * self.params.clients, FIRST_UPDATES_S)
+        self._first_index = self.run.recorder.records
+        if any(map(_may_still_take_effect, self._records())):
             return
 
         self.run.enter("trying one client alone")
@@ -71,7 +94,7 @@ class Control(Check):
         rate = min(self.params.clients * self.params.rate_per_client, MAX_CALLS_PER_S)
         client = LoneClient(clients, workload, node, rate)
         await client.run(TEST)
-        if not await trio.to_thread.run_sync(self._is_invalid):
+        if (await trio.to_thread.run_sync(self._check_alone)).verdict != "invalid":
             self.run.recorder.begin_counting()
             return
 
@@ -82,15 +105,34 @@ class Control(Check):
         await client.run(EVIDENCE)
         await trio.sleep(SETTLE_S)
         await client.read_all_keys()
+        self.context.history_check = await trio.to_thread.run_sync(self._check_alone)
 
-    def _is_invalid(self) -> bool:
-        """The model is built in, and no calls overlap, so this needs no process of its own."""
+    def _records(self) -> Iterator[dict[str, Any]]:
+        with self.run.folder.history.open("rb") as lines:
+            yield from map(msgspec.json.decode, lines)
+
+    def _check_alone(self) -> HistoryCheck:
+        """The model is built in, and few calls overlap, so this needs no process of its own."""
         params = self.params
         options = {**params.check_options, **self.context.check_options}
-        check = check_history(
-            self.run.folder.history, params.check_deadline_s, params.model_name, params.partition_by, options
-        )
-        return check.verdict == "invalid"
+        with tempfile.NamedTemporaryFile(suffix=".jsonl") as history:
+            history.writelines(msgspec.json.encode(record) + b"\n" for record in self._without_earlier_outcomes())
+            history.flush()
+            path = Path(history.name)
+            return check_history(path, params.check_deadline_s, params.model_name, params.partition_by, options)
+
+    def _without_earlier_outcomes(self) -> Iterator[dict[str, Any]]:
+        """Yield the history. A process ends with an unknown outcome, so each earlier call gets one of its own."""
+        invoked: dict[int, int] = {}  # the index of each process's last invocation
+        for record in self._records():
+            process = record["process"]
+            if record["index"] < self._first_index and isinstance(process, int):
+                if record["type"] == "invoke":
+                    invoked[process] = record["index"]
+                elif record["type"] == "ok":
+                    record["type"] = "info"
+                record["process"] = EARLIER_PROCESSES + invoked[process]
+            yield record
 
     def judge(self, history: HistoryCheck) -> Found:
         if self._failure and history.verdict == "invalid":
@@ -116,6 +158,11 @@ class Control(Check):
         else:  # a doubt names the cause
             core = violation.core[:MAX_CORE_SIZE]
             keys.contradiction = contradiction_lines(self.run.folder.history, core, violation.labels)
+
+
+def _may_still_take_effect(record: dict[str, Any]) -> bool:
+    """An update that has timed out may overlap the control."""
+    return record["type"] == "info" and bool(record["value"].get("timed_out"))
 
 
 class LoneClient:
@@ -190,8 +237,9 @@ class LoneClient:
         return False
 
     async def read_all_keys(self) -> None:
+        """Include those of the first updates, since other checks look for a pattern in the whole history."""
         self._until_s = trio.current_time() + EVIDENCE.longest_s
-        for key in self._keys:
+        for key in dict.fromkeys([*self._clients.used_keys, *self._keys]):
             await self._call(self._workload.read_request(key))
 
     @property

@@ -14,7 +14,7 @@ from harness.run.tests.conclusion import idle_run
 from harness.run.verdict import sanity_rows
 from harness.systems import NotDone
 from harness.systems.adapter_calls import SystemCaller
-from harness.systems.checks.control import PROBES, Control
+from harness.systems.checks.control import FIRST_UPDATES_S, PROBES, TEST, Control
 from harness.systems.checks.read_values import WrittenValues
 from harness.systems.checks.registry import checks_of
 from harness.systems.checks.tests.support import (
@@ -27,12 +27,13 @@ from harness.systems.checks.tests.support import (
     outcome,
     record,
 )
+from harness.systems.service.tests.line_store import Store
 from harness.systems.system_run import SystemRun
 from harness.systems.tests.scripted_system import SITES
 
 
-async def controlled(folder, system, leader=None, options=(), **params):
-    """Return the check after its calls, and the checker's result."""
+async def controlled(folder, system, leader=None, options=(), first_updates=False, **params):
+    """Return the check after its calls, and the checker's result. By default, only the lone client makes calls."""
     workload = system.workload()
     checker = {"model": workload.model, "partition_by": workload.partition_by}
     check = check_of(Control, cluster_of(), system, checker=checker, **params)
@@ -42,6 +43,9 @@ async def controlled(folder, system, leader=None, options=(), **params):
     clients = KeyedWorkload(
         check.params, check.run.recorder, lambda lane: SystemCaller(system, SITES, lane, workload.reads), workload
     )
+    check.clients = clients
+    if not first_updates:
+        clients.run_first_updates = AsyncMock()
     await check.before_clients(clients)
     return check, check_history(history, 60, **checker)
 
@@ -72,7 +76,7 @@ def only_prepared_keys(apply, f, key, value):
 
 @pytest.mark.parametrize("model", ["register", "set", "counter", "unordered-queue", "list-append"])
 async def test_store_that_ignores_unknown_keys_passes_on_those_of_the_workload(tmp_path, autojump_clock, model):
-    check, history = await controlled(tmp_path, MemoryStore(model, only_prepared_keys, delay_s=0.1))
+    check, history = await controlled(tmp_path, MemoryStore(model, only_prepared_keys, 0.1), first_updates=True)
     assert (check.context.ends_early, history.verdict) == (False, "valid")
 
 
@@ -109,8 +113,10 @@ MISTAKES = {
 @pytest.mark.parametrize("mistake", MISTAKES)
 async def test_mistake_ends_the_run_and_keeps_its_doubt(tmp_path, autojump_clock, mistake):
     model, flaw, expected = MISTAKES[mistake]
-    check, history = await controlled(tmp_path, MemoryStore(model, flaw))
+    check, _ = await controlled(tmp_path, MemoryStore(model, flaw), first_updates=True)
+    history = check.context.history_check
     assert check.context.ends_early
+    assert min(history.core) >= check._first_index > 0
     assert outcome(check, history, *check.context.need(WrittenValues).judge(history)) == expected
 
 
@@ -147,6 +153,56 @@ class StaleReplicas(MemoryStore):
 async def test_bug_that_needs_a_second_client_or_node_passes(tmp_path, autojump_clock, kind):
     check, history = await controlled(tmp_path, kind("counter"))
     assert (check.context.ends_early, history.verdict) == (False, "valid")
+
+
+class LateTable(MemoryStore):
+    """The first updates each install an empty table. A bank instead loses money in its first transfers."""
+
+    has_table = False
+    waiting = 0
+
+    async def ask(self, connection, f, key, value):
+        is_update = f not in ("read", "get", "dequeue") and (f != "txn" or "append" in str(value))
+        if is_update and not self.has_table:
+            self.waiting += 1
+            await trio.sleep(0.2 + 0.02 * self.waiting)
+            if self.has_table:
+                self.store = Store(self.model)
+                self.balances["ann"] -= 1
+            self.has_table = True
+        return await super().ask(connection, f, key, value)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("model", [model for model in WORKLOADS if not model.startswith("eventual")])
+@pytest.mark.parametrize("kind", [MemoryStore, LateTable])
+async def test_race_in_a_set_up_is_found_but_not_blamed_on_the_control(tmp_path, autojump_clock, model, kind):
+    check, _ = await controlled(tmp_path, kind(model, delay_s=0.01), first_updates=True)
+    assert not check.context.ends_early
+    assert check.run.recorder.uncounted.total() > check._first_index / 2 + 60
+
+    assert await check.clients.read_everything() == ""
+    workload = check.system.workload()
+    history = check_history(check.run.folder.history, 60, workload.model, workload.partition_by)
+    assert history.verdict == ("invalid" if kind is LateTable else "valid")
+
+
+async def test_first_update_that_timed_out_leaves_out_the_control(tmp_path, autojump_clock):
+    check, _ = await controlled(tmp_path, MemoryStore(delay_s=60), first_updates=True)
+    assert check.run.recorder.records == check._first_index > 0
+
+
+async def test_clients_with_a_low_rate_do_not_delay_the_control(tmp_path, autojump_clock):
+    await controlled(tmp_path, MemoryStore(), first_updates=True, rate_per_client=0.05)
+    assert trio.current_time() < FIRST_UPDATES_S + TEST.longest_s + 0.1
+
+
+async def test_run_reports_the_violation_of_its_failed_control(tmp_path):
+    run = idle_run(SystemRun, check_of(Control).params, tmp_path)
+    run.system = MemoryStore()
+    run._check_context.checks = {}
+    run._check_context.history_check = invalid()
+    assert await run.check() is run._check_context.history_check
 
 
 async def test_no_call_follows_an_update_of_unknown_outcome(tmp_path, autojump_clock):

@@ -6,16 +6,13 @@ import pytest
 import trio
 
 from harness.run.checker_process import check_history
-from harness.run.keyed_workload import KeyedWorkload
 from harness.run.tests.conclusion import idle_run
 from harness.run.verdict import sanity_rows, success_row
-from harness.systems.adapter_calls import SystemCaller
 from harness.systems.checks.shared_files import DataFiles
 from harness.systems.checks.tests.support import VALID, MemoryStore, check_of, cluster_of, outcome
 from harness.systems.checks.tests.test_control import controlled
 from harness.systems.checks.tests.test_initial_data import examined
 from harness.systems.system_run import SystemRun
-from harness.systems.tests.scripted_system import SITES
 
 
 class GetOrCreate(MemoryStore):
@@ -34,13 +31,10 @@ class GetOrCreate(MemoryStore):
 
 async def test_race_for_the_first_update_of_a_key_stays_invalid(tmp_path, autojump_clock):
     system = GetOrCreate()
-    check, history = await controlled(tmp_path, system)
-    assert history.verdict == "valid"
+    check, _ = await controlled(tmp_path, system, first_updates=True)
+    assert not check.context.ends_early
 
-    recorder = check.run.recorder
-    clients = KeyedWorkload(check.params, recorder, lambda lane: SystemCaller(system, SITES, lane), system.workload())
-    with trio.move_on_after(0.4):
-        await clients.run()
+    await check.clients.read_everything()
     assert check_history(check.run.folder.history, 60, "set", "key").verdict == "invalid"
 
 

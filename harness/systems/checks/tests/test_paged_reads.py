@@ -43,7 +43,7 @@ def test_sets_are_paged_only_if_all_stop_at_one_size(tmp_path, added, read, size
 @pytest.mark.long
 async def test_pages_fail_the_control_and_excuse_only_losses(tmp_path, autojump_clock):
     system = MemoryStore("set", lambda apply, *call: (reply := apply(*call)) and reply[:10])
-    control, result = await controlled(tmp_path, system)
+    control, result = await controlled(tmp_path, system, first_updates=True)
     check = control.context.need(PagedReads)
     assert control.context.ends_early
     assert outcome(check, result) == outcome(check, invalid(follows_fault=True)) == "unknown reads-paged"
