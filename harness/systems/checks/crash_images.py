@@ -161,12 +161,17 @@ class CrashImages(Check):
         for problem in search.problems[:1]:
             self._doubt(problem)
 
+        # A valid verdict says that every image has passed, which the mere absence of findings and doubts does not show.
+        groups = group(search.failures)
+        left = len(search.takes) - len(search.passed)
+        if left and not groups and not self._doubts:
+            self._doubt(f"the crash images of {left:,} of {plural(places, 'place')} have no verdict")
+
         visits: Counter[str] = Counter()
         for previous, kind in search.takes:
             if kind:  # no call follows the end of the workload
                 visits[printable(kind)] += takes.visits[previous, kind]
 
-        groups = enumerate(group(search.failures), 1)
         self._outcome = CrashOutcome(
             states=list(self.params.crash_states),
             places=places,
@@ -174,7 +179,7 @@ class CrashImages(Check):
             checked=search.checked,
             starts=starts,
             call_kinds=sorted(visits, key=lambda kind: (visits[kind], kind)),
-            findings=[save(number, failures, self.context, search.histories) for number, failures in groups],
+            findings=[save(number, bug, self.context, search.histories) for number, bug in enumerate(groups, 1)],
         )
 
     def _doubt(self, detail: str) -> None:

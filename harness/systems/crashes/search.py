@@ -72,7 +72,7 @@ class Search:
         self._latest_use = {image: take for take in takes.takes for image in take.images.values()}
 
         self._outcomes: dict[int, Outcome] = {}
-        self._passed: set[tuple[Place, CrashState]] = set()
+        self._passed: set[tuple[Place, int, CrashState]] = set()  # each with the time of its take
         self._slow: list[tuple[Take, CrashState]] = []
         self._slow_s = self._patience_s
         self._has_control = False
@@ -88,10 +88,19 @@ class Search:
         return len({image for takes in self.takes.values() for image in takes[0].images.values()})
 
     @property
+    def passed(self) -> set[Place]:
+        """The places whose last visit has passed in every state, and that have never failed."""
+        passed = {
+            place
+            for place, takes in self.takes.items()
+            if all((place, takes[0].at_ns, state) in self._passed for state in self._states)
+        }
+        return passed - {failure.take.place for failure in self.failures}
+
+    @property
     def checked(self) -> int:
         """The number of places that have passed in every state, or failed in one."""
-        passed = {place for place in self.takes if all((place, state) in self._passed for state in self._states)}
-        return len(passed | {failure.take.place for failure in self.failures})
+        return len(self.passed | {failure.take.place for failure in self.failures})
 
     async def check_places(self, show: Callable[[], None]) -> None:
         """Check the last visit of each place. Raises ``Undecided``."""
@@ -190,7 +199,7 @@ class Search:
         elif check.verdict == "unknown" and self.histories.has_update_at(take):
             self.problems.append(f"{when}, the history has no verdict: {check.reason}")
         else:
-            self._passed.add((take.place, state))
+            self._passed.add((take.place, take.at_ns, state))
 
     async def _restore(self, request: Restore) -> None:
         await trio.to_thread.run_sync(self._disk.restore, request)

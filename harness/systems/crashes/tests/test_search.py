@@ -21,10 +21,7 @@ LOST = Files(value=1)
 
 
 @pytest.fixture
-def search(tmp_path, monkeypatch):
-    async def at_once(function, *arguments, **options):  # the clock would jump while a thread works
-        return function(*arguments)
-
+def search(tmp_path, monkeypatch, without_threads):
     async def search(*takes, **traits):
         check = prepared(tmp_path, takes, **traits)
         await check.before_faults()
@@ -34,7 +31,6 @@ def search(tmp_path, monkeypatch):
         verdict = " ".join(anomaly_of(failures[0]) for failures in found) or ("unknown" if doubts else "valid")
         return SimpleNamespace(verdict=verdict, doubts=doubts, found=found, store=check.system, outcome=check._outcome)
 
-    monkeypatch.setattr(trio.to_thread, "run_sync", at_once)
     monkeypatch.setattr(crash_images, "save", lambda number, failures, *rest: failures)
     monkeypatch.setattr(crash_images, "CrashOutcome", SimpleNamespace)
     return search
