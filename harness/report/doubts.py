@@ -248,14 +248,24 @@ class NoProgress(Doubt, code="no-progress"):
 
 
 class StillCatchingUp(Doubt, code="still-catching-up"):
-    """Acknowledged updates were missing after a wait of ``waited_s``, but the reads were still gaining."""
+    """Acknowledged updates were missing after a wait of ``waited_s``, but the reads were still gaining.
+
+    ``is_overtaken`` is present if the last update had arrived before them.
+    """
 
     waited_s: float
+    is_overtaken: bool = Field(default=False, exclude_if=lambda is_overtaken: not is_overtaken)
 
     def sentence(self, command: Command) -> str:
+        advice = f"; raise `patience_s`, or use a lower --rate{command.redirect('--rate')}"
+        if self.is_overtaken:
+            advice = (
+                ". Later updates have overtaken them, so they may be waiting for a lease to expire or for a retry; "
+                "shorten that delay, or raise `patience_s`"
+            )
         return (
             f"acknowledged updates were still arriving after a wait of {self.waited_s:.0f} s, so the missing ones may "
-            f"only be late; raise `patience_s`, or use a lower --rate{command.redirect('--rate')}"
+            f"only be late{advice}"
         )
 
 

@@ -33,6 +33,7 @@ class Shortfall(NamedTuple):
     waited_s: float
     was_gaining: bool
     is_total: bool = False  # no add has arrived at all
+    is_overtaken: bool = False  # the last add has arrived, so the missing ones are not simply waiting for their turn
 
 
 @dataclass
@@ -62,6 +63,7 @@ class Backlog:
         self._readings: dict[tuple[Hashable, int], _Reading] = {}
         self._gains_s: list[float] = []
         self._gained = 0
+        self._last_key: Hashable = None  # of the last acknowledged add
         self.has_lagged = False
         """Whether any read has lacked acknowledged adds."""
 
@@ -74,6 +76,7 @@ class Backlog:
             adds.uncertain.remove(add.value)
         if outcome == "ok":
             adds.acknowledged.append(add.value)
+            self._last_key = add.key
 
     def note_read(self, key: Hashable, node: int, reply: Any, now_s: float) -> None:
         """Take note of a read that began after the last add. A reply of the wrong type is left to the checker."""
@@ -121,6 +124,12 @@ class Backlog:
     @property
     def has_arrivals(self) -> bool:
         return any(reading.level for reading in self._readings.values())
+
+    @property
+    def has_last_add(self) -> bool:
+        """Whether the key of the last acknowledged add lacks nothing. A sum does not show single adds."""
+        readings = [reading for (key, _), reading in self._readings.items() if key == self._last_key]
+        return bool(readings) and not any(reading.missing for reading in readings)
 
     def describe(self) -> str:
         """Return what the run is waiting for."""

@@ -298,7 +298,8 @@ class KeyedWorkload:
         problem = await self._read_keys(reads)
         if wait and wait.backlog.missing():
             is_gaining = wait.backlog.is_gaining(began_s - self._workload.settle_s, ended_s)
-            self.shortfall = Shortfall(ended_s - began_s, is_gaining, is_total=not wait.backlog.has_arrivals)
+            is_total = not wait.backlog.has_arrivals
+            self.shortfall = Shortfall(ended_s - began_s, is_gaining, is_total, wait.backlog.has_last_add)
         return problem
 
     async def _read_keys(self, reads: Mapping[Any, Request]) -> str:
@@ -310,25 +311,29 @@ class KeyedWorkload:
         # Pinned writers need no new connections, which the system may limit. But theirs may be broken, and a dequeue
         # of unknown outcome could excuse a lost element. Those of the first client have just been tested.
         keys_by_node = {node: list(reads) for node in self.nodes}
+        done: set[tuple[Any, int]] = set()  # the keys and nodes of the reads that have succeeded
         if len(reads) > FEW_KEYS and not self._workload.read_removes:
             async with trio.open_nursery() as nursery:
                 for lane in self._writers:
                     if lane.node in keys_by_node:
-                        nursery.start_soon(self._read_while_connected, lane, reads, keys_by_node[lane.node])
+                        nursery.start_soon(self._read_while_connected, lane, reads, keys_by_node[lane.node], done)
 
-        left = {(key, node) for node, keys in keys_by_node.items() for key in keys}
-        unread = [pair for pair in product(reads, self.nodes) if pair in left]
+        unread = [pair for pair in product(reads, self.nodes) if pair not in done]
         await self._read_with_retries(self._lanes[0], reads, unread)
         keys = {key for key, _ in unread}
         error = f": {self._lanes[0].error}" if self._lanes[0].error else ""
         return f"{len(keys)} keys could not be read through every node at the end{error}" if keys else ""
 
-    async def _read_while_connected(self, lane: Lane, reads: Mapping[Any, Request], keys: list[Any]) -> None:
-        """Read keys through a pinned writer's node and remove them from ``keys``, until reads keep failing."""
+    async def _read_while_connected(
+        self, lane: Lane, reads: Mapping[Any, Request], keys: list[Any], done: set[tuple[Any, int]]
+    ) -> None:
+        """Move ``keys`` to ``done`` by reading them through a pinned writer's node, until reads keep failing."""
+        assert lane.node is not None
         failures = 0
         while keys and failures < MAX_FAILED_READS:
             key = keys.pop()
             if await self.call(lane, reads[key], lane.node):
+                done.add((key, lane.node))
                 failures = 0
             else:
                 keys.append(key)

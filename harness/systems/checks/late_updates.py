@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from harness.report import doubts
+from harness.run.backlog import Shortfall
 from harness.run.checker_process import HistoryCheck
 from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.merge import UNSETTLED, Excuse
@@ -21,7 +22,7 @@ class LateUpdates(Check):
         if history.verdict != "invalid" or not self.system.workload().settle_s:
             return
 
-        waited_s, was_gaining, is_total = self.context.shortfall or (0.0, False, False)
+        waited_s, was_gaining, is_total, is_overtaken = self.context.shortfall or Shortfall(0.0, was_gaining=False)
         self.after_wait = f" after a wait of {waited_s:.0f} s" if waited_s >= 1 else ""
         if not self.context.has_read_everything:
             self.unsettled = "the final reads did not finish"
@@ -31,7 +32,9 @@ class LateUpdates(Check):
             self.unsettled = "the reads were still gaining" if was_gaining else ""
 
         if self.unsettled:
-            doubt = doubts.StillCatchingUp(waited_s=round(waited_s, 1)) if was_gaining else None
+            doubt = (
+                doubts.StillCatchingUp(waited_s=round(waited_s, 1), is_overtaken=is_overtaken) if was_gaining else None
+            )
             reason = f"the last reads lack acknowledged writes, but {self.unsettled}, so they may be stale"
             yield Excuse(doubt, only=UNSETTLED, reason=reason)
 

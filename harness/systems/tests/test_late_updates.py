@@ -71,6 +71,11 @@ def steady(number, at_s):
     return number
 
 
+def leased(number, at_s):
+    """The first jobs return to the empty queue one by one, since their worker has died."""
+    return 28 + 5 * number if number < 5 else at_s
+
+
 def batches(period_s, size):
     return lambda number, at_s: period_s * (1 + number // size)
 
@@ -149,6 +154,29 @@ async def test_a_backlog_that_outlasts_the_wait_is_unknown(model, due, patience_
     assert (record["verdict"], codes(record)[0], record["violations"]) == ("unknown", "still-catching-up", {})
     assert f"a wait of {patience_s} s" in record["reason"]
     assert record["adapter"]["works"]
+
+
+@both_models
+@pytest.mark.parametrize(
+    ("due", "advice", "other"),
+    [(steady, "--rate", "lease"), (leased, "lease", "--rate")],
+    ids=["backlog", "leases"],
+)
+async def test_a_lower_rate_is_advised_only_for_a_backlog(model, due, advice, other, tmp_path, autojump_clock):
+    record = (await run_against(JobQueue(model, due), tmp_path)).record
+    assert (record["verdict"], codes(record)[0]) == ("unknown", "still-catching-up")
+    assert advice in record["reason"]
+    assert other not in record["reason"]
+
+
+@both_models
+@pytest.mark.parametrize("position", [0, -1], ids=["first", "last"])
+async def test_a_single_missing_job_is_lost(model, position, tmp_path, autojump_clock):
+    complete = JobQueue(model, delayed(0))
+    await run_against(complete, tmp_path)
+    missing = range(len(complete.jobs))[position]
+    system = JobQueue(model, lambda number, at_s: math.inf if number == missing else at_s)
+    assert (await run_against(system, tmp_path)).record["verdict"] == "invalid"
 
 
 @both_models

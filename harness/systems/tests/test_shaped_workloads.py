@@ -171,6 +171,33 @@ async def test_many_keys_of_a_slow_store_are_read_concurrently_through_every_nod
     assert store.connections == 0
 
 
+@pytest.mark.parametrize("node", SITES)
+@pytest.mark.parametrize("position", [0, -1])
+async def test_one_key_of_many_that_one_node_cannot_read_is_missed(node, position, tmp_path, autojump_clock):
+    class Damaged(Store):
+        unreadable = None
+
+        async def ask(self, connection, f, key, value):
+            if (key, connection) == self.unreadable:
+                raise NotDone("bad page")
+            return await super().ask(connection, f, key, value)
+
+    store = Damaged("register")
+    run = system_run(store, tmp_path, io.BytesIO(), shape=Shape(key_updates=1))
+    clients = KeyedWorkload(
+        run.params,
+        run.recorder,
+        lambda lane: SystemCaller(store, SITES, lane),
+        WORKLOADS["register"],
+        pinned_writers=PINNED_WRITERS,
+    )
+    while len(store.rows) <= FEW_KEYS:
+        await clients.run_one_client(1)
+
+    store.unreadable = sorted(store.rows)[position], node
+    assert "could not be read through every node" in await clients.read_everything()
+
+
 @pytest.mark.parametrize(("clients", "limit"), [(8, 20), (8, 14), (24, 20)])
 async def test_store_that_limits_its_connections_is_read_to_the_end(clients, limit, tmp_path, autojump_clock):
     class Limited(Store):
