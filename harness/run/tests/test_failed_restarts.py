@@ -267,6 +267,60 @@ async def test_a_start_has_worked_once_it_outlasts_the_watch(
     assert check.try_requests.called == has_stayed_up
 
 
+async def live_through(node, check, replies, served):
+    """Run the node once for each number of replies. A run that would last for ever ends in a kill."""
+    for count in served:
+        await node.start()
+        check.node_changed(node)
+        replies[node.node_id] += count
+        await trio.sleep(1)
+        node.note_crash()
+        await node.kill()
+        check.node_changed(node)
+
+
+async def failed_restarts(check, folder, *nodes):
+    for node in nodes:
+        (folder / str(node.node_id)).mkdir()
+    cluster = SimpleNamespace(nodes={node.node_id: node for node in nodes}, has_taken_port=lambda number: False)
+    await check.start_again(cluster, ())
+    await check.conclude(control_in=folder)
+    return [text.partition(" cannot restart")[0] for text in check.found]
+
+
+async def test_an_earlier_crash_excuses_nothing_once_the_node_has_served_again(tmp_path, autojump_clock):
+    node = TimedNode([0.5, math.inf, 0.5, 0.5, math.inf, math.inf])
+    replies = Counter()
+    check = RestartCheck(replies, lambda phase: None)
+    await live_through(node, check, replies, served=(5, 5, 0))
+    assert await failed_restarts(check, tmp_path, node) == ["node 1"]
+
+
+async def test_each_node_needs_its_own_excuse(tmp_path, autojump_clock):
+    excused = TimedNode([math.inf, 0.5, 0.5, 0.5])
+    broken = TimedNode([math.inf, 0.5, 0.5, math.inf, math.inf])
+    vars(broken).update(node_id=2, label="node 2")
+    replies = Counter()
+    check = RestartCheck(replies, lambda phase: None)
+    for node in (excused, broken):
+        await live_through(node, check, replies, served=(5, 0))
+    assert await failed_restarts(check, tmp_path, excused, broken) == ["node 2"]
+
+
+@pytest.mark.parametrize(("error", "found"), [("bad header at 7", []), ("no peers", ["node 1"])])
+async def test_after_a_loss_only_the_same_error_in_the_control_is_an_excuse(error, found, tmp_path, autojump_clock):
+    node = TimedNode([math.inf, 0.5, 0.5])
+    node.traced_disk = RecordedDisk(tmp_path, EMPTIED)
+    node.log_tail = lambda lines: "bad header at 512"
+    control = TimedNode([0.5])
+    control.log_tail = lambda lines: error
+    node.as_new = lambda log: control
+    replies = Counter()
+    check = RestartCheck(replies, lambda phase: None)
+    await live_through(node, check, replies, served=(5, 0))
+    assert await failed_restarts(check, tmp_path, node) == found
+
+
 @pytest.mark.parametrize(
     ("log", "chosen"),
     [

@@ -191,6 +191,17 @@ def test_each_required_fault_family_must_be_tested(
     assert [family for family in missed if family not in reason] == []
 
 
+@pytest.mark.parametrize(("harmless", "word"), [((True, True), "valid"), ((True, False), "unknown")])
+def test_a_required_family_is_excused_only_if_each_miss_is_harmless(harmless: tuple[bool, ...], word: str) -> None:
+    found = findings(faults_required=("pause",), unreached={"pause": [Unreached("why", "", one) for one in harmless]})
+    found.fault_outcomes["pause"] = {"tested": 0, "untested": 2, "missed": 0}
+    assert verdict(found)[0] == word
+
+
+def test_a_run_that_ended_early_is_unknown_even_if_no_check_says_why() -> None:
+    assert verdict(findings(has_ended_early=True, faults={}, operations={}))[0] == "unknown"
+
+
 VIOLATIONS = {
     "lost-write": {"history_check": HistoryCheck("invalid", "why", anomaly="lost-write"), "lost": "one is missing"},
     "not-deterministic": {"workload_violations": {"kept-bytes": "", "not-deterministic": "they differ"}},

@@ -6,7 +6,8 @@ import pytest
 
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import HistoryCheck, check_history
-from harness.run.tests.conclusion import concluded, idle_run
+from harness.run.tests.conclusion import codes, concluded, idle_run
+from harness.run.verdict import MIN_UPDATES
 from harness.run.words import words_of
 from harness.run.workload import FINAL_READ
 from harness.systems import checks
@@ -108,3 +109,19 @@ def test_every_check_is_registered(tmp_path):
         for kind in checks_of(system)
     }
     assert {module.name for module in iter_modules(checks.__path__)} - used == {"check", "merge", "registry", "tests"}
+
+
+@pytest.mark.parametrize("tested", [("kill",), ("pause",), ("kill", "pause")])
+def test_run_is_valid_only_if_its_ledger_has_tested_each_requested_family(tmp_path, tested):
+    run = run_of(tmp_path, faults=("kill", "pause"), has_leader=False)
+    ledger = run.recorder.ledger
+    for _ in range(MIN_UPDATES):
+        ledger.acknowledge([("add", "a")], ledger.tick())
+    for family in tested:
+        entry = ledger.start(family, family)
+        entry.took_effect = True
+        ledger.healed(entry)
+    ledger.acknowledge([("read", "a")], ledger.tick())
+
+    _, result = concluded(run)
+    assert (result["verdict"], codes(result)) == (("valid", []) if len(tested) == 2 else ("unknown", ["faults-missed"]))

@@ -47,7 +47,10 @@ def test_writes_that_may_still_arrive_are_not_counted(tmp_path, unsettled):
 
 
 def write_history(folder, steps, update="add", read="read"):
-    """Record a step every two seconds: ``a+1`` adds to a key, ``a=12`` reads two elements, and ``K1`` is a kill."""
+    """Record a step every two seconds: ``a+1`` adds to a key, ``a=12`` reads two elements, and ``K1`` is a kill.
+
+    A call goes through node 1, unless it ends like ``@2``.
+    """
     with (path := folder / "history.jsonl").open("wb") as stream:
         recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
         for step in steps.split():
@@ -57,11 +60,13 @@ def write_history(folder, steps, update="add", read="read"):
                 for phase in ("start", "end"):
                     recorder.nemesis("kill", {"phase": phase, "description": step, "nodes": [1]})
             else:
-                values = list(map(int, step[2:]))
+                digits, _, node = step[2:].partition("@")
+                values = list(map(int, digits))
                 f = update if "+" in step else read
                 request = {"key": step[0]} | ({"value": values[0]} if f == update else {})
                 recorder.invoke(0, f, request)
-                recorder.complete(0, "ok", {"request": request, "reply": values if f == "read" else None, "node": 1})
+                reply = values if f == "read" else None
+                recorder.complete(0, "ok", {"request": request, "reply": reply, "node": int(node or 1)})
     return path
 
 
@@ -78,6 +83,12 @@ def write_history(folder, steps, update="add", read="read"):
 )
 def test_blame_begins_at_the_last_read_that_had_the_value(tmp_path, steps, blamed):
     assert lost_writes(write_history(tmp_path, steps)).faults == blamed
+
+
+def test_write_is_lost_if_any_node_lacks_it(tmp_path):
+    sentence = lost_writes(write_history(tmp_path, "a+1 a+2 a+3 a=12 a=1@2")).sentence
+    assert sentence.startswith("2 of 3 acknowledged adds are missing")
+    assert "node 2 lacks 1 that node 1 has, no node has the other 1" in sentence
 
 
 def test_old_element_of_a_queue_is_lost_with_the_newer_ones(tmp_path):

@@ -26,19 +26,26 @@ MANY = "+" * 10
 
 
 def write_history(stream, steps, is_counter):
-    """``+`` adds a job, ``!`` does the oldest and reads, ``-`` drops it, ``/`` erases results, and a letter kills."""
+    """``+`` adds a job, ``!`` does the oldest and reads, ``-`` drops it, ``/`` erases results, and a letter kills.
+
+    ``*`` adds a job to another key, and finds it done.
+    """
     recorder = Recorder(stream, lanes=1, clock_ns=count(0, 10**9).__next__)
     queue = []
     done = []
 
-    def call(f, value=None):
-        request = Request(f, "a", value).recorded
-        reply = len(done) if is_counter else done
+    def call(f, value=None, key="a"):
+        request = Request(f, key, value).recorded
+        results = done if key == "a" else [1]
+        reply = len(results) if is_counter else results
         recorder.invoke(0, f, request)
         recorder.complete(0, "ok", {"request": request, "reply": None if f == "add" else reply, "node": 1})
 
     for number, step in enumerate(steps):
-        if step == "+":
+        if step == "*":
+            call("add", 1, "b")
+            call(FINAL_READ, key="b")
+        elif step == "+":
             queue.append(number)
             call("add", 1 if is_counter else number)
         elif step == "!":
@@ -78,10 +85,12 @@ def result_after(folder, steps, model="eventual-set", anomaly=""):
         (f"AB+!{MANY}", "Processing stopped", "after: kill B. "),
         (f"+!B{MANY}", "Processing stopped", "logs of shipper and the top-level nodes (shipper.log, 1.log"),
         (f"+!B/{MANY}", "Processing stopped", "are gone too"),
+        (f"*A{MANY}", "Processing stopped", "after: kill A. "),
         (f"A{MANY}", "Processing never began", "shipper"),
         (f"+!B{MANY[1:]}", "Acknowledged jobs did not arrive", "within `patience_s`"),
         (f"+{MANY}!B", "Acknowledged jobs did not arrive", "may be lost"),
         (f"{MANY}A----------+!", "Acknowledged jobs did not arrive", "may be lost, or may wait in the queue"),
+        (f"{MANY}A*", "Acknowledged jobs did not arrive", "may be lost"),
     ],
 )
 def test_headline_says_what_happened_to_the_jobs(tmp_path, model, anomaly, steps, title, words):
@@ -96,8 +105,9 @@ def test_headline_says_what_happened_to_the_jobs(tmp_path, model, anomaly, steps
 
 
 @pytest.mark.parametrize("model", ["eventual-set", "eventual-counter"])
-def test_no_lease_explains_a_result_that_was_read_and_is_gone(tmp_path, model):
-    assert "lease" not in headline_text(result_after(tmp_path, "+!+!A/+!", model), HARNESS_RUN)
+@pytest.mark.parametrize("steps", ["+!+!A/+!", "+!+!A/+!*"])
+def test_no_lease_explains_a_result_that_was_read_and_is_gone(tmp_path, model, steps):
+    assert "lease" not in headline_text(result_after(tmp_path, steps, model), HARNESS_RUN)
 
 
 def test_no_lease_is_blamed_for_a_sum_that_a_repeated_add_explains(tmp_path):
