@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
 import re
 import signal
@@ -11,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.cluster.reaper import HOLD, STANDARD_OUTPUT, fork_below_reaper
+from harness.cluster.reaper import HOLD, STANDARD_OUTPUT, fork_below_reaper, reset_signals
 from impl.runtime.supervisor import Process, children_of
 
 STANDARD_INPUT = 0
@@ -53,9 +54,19 @@ class ProcessTree:
         enter_machine: Callable[[], None] | None = None,
         before_exec: Callable[[], None] | None = None,
     ) -> ProcessTree:
-        """Start the command through ``spawn``, which takes ``before_exec``. Raises ``OSError``."""
+        """Start the command through ``spawn``, which takes ``before_exec``. Raises ``OSError``.
+
+        The command inherits no ignored or blocked signal.
+        """
+        _keep_exit_statuses()
+
+        def prepare_alone() -> None:
+            reset_signals()
+            if before_exec is not None:
+                before_exec()
+
         if not with_reaper and enter_machine is None:
-            process = spawn(before_exec=before_exec)
+            process = spawn(before_exec=prepare_alone)
             return cls(process, process.pid)
 
         harness = os.getpid()
@@ -151,6 +162,12 @@ class Shutdown:
     def close(self) -> None:
         """Let the reaper kill what is left, and exit."""
         self.tree.signal_reaper(signal.SIGTERM)
+
+
+def _keep_exit_statuses() -> None:
+    """If the harness's caller ignores SIGCHLD, the kernel discards them, and every command seems to exit with 0."""
+    if signal.getsignal(signal.SIGCHLD) == signal.SIG_IGN:
+        ctypes.CDLL(None).signal(int(signal.SIGCHLD), None)  # Python allows that only in the main thread
 
 
 def _signal(pid: int, number: int) -> None:

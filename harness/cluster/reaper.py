@@ -61,12 +61,22 @@ def _kill_children() -> list[int]:
     return killed
 
 
+def reset_signals() -> None:
+    """Give a newly forked process the signals of a container: default actions, and none blocked.
+
+    A shell ignores SIGINT and SIGQUIT in a background job, nohup ignores SIGHUP, and an exec keeps all that.
+    """
+    for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+
+
 def fork_below_reaper(harness: int) -> None:
     """Turn a newly forked child of ``harness`` into the reaper, and return in a child of the reaper.
 
     As part of a ``preexec_fn``, this leaves the exec and its errors to ``subprocess``, and does not delay the command.
     """
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # they stay pending through the exec
+    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # they stay pending through the exec
     adopt_orphans()
     _signal_at_exit_of(harness, signal.SIGTERM)
     reaper = os.getpid()
@@ -82,7 +92,7 @@ def fork_below_reaper(harness: int) -> None:
     os.dup2(writer, LOG)
     _signal_at_exit_of(reaper, signal.SIGKILL)
     os.setpgid(0, 0)  # a script may signal its whole group
-    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    reset_signals()
 
 
 def _signal_at_exit_of(parent: int, number: int) -> None:

@@ -152,3 +152,36 @@ async def test_error_says_if_the_command_has_daemonized(tmp_path, script, is_exp
     await run_until_exit(node)
     assert "exited unexpectedly" in node.crashed
     assert ("a wrapper that stays" in node.crashed) == is_explained
+
+
+CARELESS_CALLER = """
+import pathlib, signal, sys, trio
+from harness.cluster.node import SupervisedNode
+from harness.cluster.tracer.messages import TracerSettings
+from harness.cluster.tracer.traced_disk import TracedDisk
+
+for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
+    signal.signal(number, signal.SIG_IGN)
+signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+
+async def main(folder):
+    command = ["grep", "-E", "^Sig(Ign|Blk)", "/proc/self/status", "absent", "-hs"]  # exits with 2
+    for way in ("reaper", "alone", "traced"):
+        node = SupervisedNode(1, folder / way, lambda: [command], directory=folder, graceful=way == "alone")
+        if way == "traced":
+            node.traced_disk = TracedDisk(TracerSettings(folder, folder / "disk", loses_unsynced=False))
+        for start in range(2):
+            await node._spawn()
+            while not node.has_exited:
+                await trio.sleep(0.01)
+            node.note_crash()
+            print(node.exit_code, *node.log_tail().split())
+
+trio.run(main, pathlib.Path(sys.argv[1]))
+"""
+
+
+def test_nodes_have_default_signals_and_exit_codes_whatever_the_caller_ignores_or_blocks(tmp_path):
+    command = [sys.executable, "-c", CARELESS_CALLER, str(tmp_path)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=True)
+    assert done.stdout.splitlines() == [f"2 SigBlk: {0:016} SigIgn: {0:016}"] * 6

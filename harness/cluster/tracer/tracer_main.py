@@ -106,6 +106,7 @@ class NodeTracer:
         wakeups, wakeup_writer = os.pipe2(os.O_NONBLOCK)
         signal.set_wakeup_fd(wakeup_writer, warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGCHLD})  # the harness's caller may have blocked it
 
         while True:
             timeout_s = POLL_S if self._held else None
