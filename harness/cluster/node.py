@@ -35,6 +35,7 @@ from harness.cluster.process_tree import ProcessTree
 from harness.cluster.restart_policy import RestartPolicy
 from harness.cluster.step_log import StepLog
 from harness.cluster.stop_signal import StopSignal
+from harness.cluster.tracer.refused_calls import ADVICE, describe_refusal
 from harness.cluster.tracer.traced_disk import TracedDisk
 from impl.runtime.supervisor import (
     POLL_S,
@@ -120,6 +121,7 @@ class SupervisedNode:
         self.first_commands: Sequence[Sequence[str]] = ()  # the command lines of the first start
         self.crashed = ""  # why it exited by itself since the last start, or failed to start
         self.exit_code = 0  # of the last exit by itself
+        self.refusal_before_exit = ""  # the ``refusal`` of the last start that had one, and then exited by itself
         self.awaits_restart = False  # by its policy, or since a tracer that only aimed kills has withdrawn with it
         self.restart_policy: RestartPolicy | None = None
         self.on_restart: Callable[[str], None] = lambda exit_summary: None  # called for an exit that the policy covers
@@ -211,6 +213,11 @@ class SupervisedNode:
     def has_failed_sync(self) -> bool:
         """Return whether a fault has made a sync fail since the last start, after which the node may exit."""
         return self.traced_disk is not None and self.traced_disk.query().has_failed_sync
+
+    def refusal(self) -> str:
+        """Name the system calls that the harness has refused since the last start, or return ""."""
+        calls = self.traced_disk and self.traced_disk.query().refused_calls
+        return describe_refusal(calls) if calls else ""
 
     def harness_files(self) -> list[Path]:
         """Return the files that the node writes for the harness, and that a power loss does not affect."""
@@ -408,6 +415,7 @@ class SupervisedNode:
         if self.state == "down" or (returncode := self._returncode) is None:
             return False
         self.exit_code = returncode
+        self.refusal_before_exit = self.refusal() or self.refusal_before_exit
         disk = self.traced_disk
         was_killed_by_tracer = disk is not None and disk.has_killed_node()
         if was_killed_by_tracer and disk is not None and disk.has_workload_begun:
@@ -444,8 +452,11 @@ class SupervisedNode:
 
     def _note(self, failure: str) -> str:
         how = "" if self._returncode is None else f" ({describe_exit(self._returncode)})"
-        summary = f"{self.label} {failure}{how}"
+        refusal = self.refusal()
+        summary = f"{self.label} {failure}{how}" + (f" after {refusal}" if refusal else "")
         message = f"{summary}; its log ends:\n{self.log_tail()}"
+        if refusal:
+            message += f"\nThe refusal may be the cause. {ADVICE}."
         if self.machine is not None and (advice := self.machine.advice(self.log_tail())):
             message += f"\n{advice}"
         elif self.machine is not None and self._returncode == 0:

@@ -5,7 +5,8 @@ A crash alone is only a doubt. It becomes a violation on this evidence:
 1. The node was killed, with or without a power loss, and no other fault has damaged its files or failed its syncs.
    Failed syncs are no excuse if the node went on syncing the file without writing the dropped pages again.
 2. The node exited before it had served a client again, and its ports are free.
-3. It exits again when it is started once more.
+3. It exits again when it is started once more. If the harness has refused one of its system calls, it must also exit
+   without the tracer.
 4. In a control, it starts in an empty directory, is killed without any loss, and restarts. The same error there shows
    that the cause is the adapter or the machine, such as a command that works only once.
 
@@ -184,6 +185,10 @@ class RestartCheck:
             lost = _lost(node)
             self._enter(f"checking whether a {'power loss' if lost else 'kill'} keeps {node.label} from starting")
             error = await _start(node, self._watch_s.get(number, 0.0))
+            if error is not None and (refusal := node.refusal()):
+                error = await _start_untraced(node, self._watch_s.get(number, 0.0))
+                if error is None:
+                    self.notes.append(f"{node.label} exited after {refusal}, and starts if nothing is refused")
             has_failed_tracer = disk is not None and disk.status.problem and not disk.settings.only_aims
             if error is None and not has_failed_tracer:
                 idle.append(node)
@@ -272,6 +277,18 @@ async def _start(node: SupervisedNode, watch_s: float) -> str | None:
 
     node.failures.clear()  # the first exit has been reported
     return exit_error(node) if node.starts > starts and node.crashed else None
+
+
+async def _start_untraced(node: SupervisedNode, watch_s: float) -> str | None:
+    """Many programs only probe for a call, and work without it. So only this start shows whether a refusal matters."""
+    disk = node.traced_disk
+    assert disk is not None
+    await trio.to_thread.run_sync(disk.end)
+    node.traced_disk = None
+    try:
+        return await _start(node, watch_s)
+    finally:
+        node.traced_disk = disk
 
 
 async def _wait_for_exit(node: SupervisedNode) -> None:

@@ -172,6 +172,7 @@ class TracerStatus:
     written: set[str] = field(default_factory=set)  # the paths opened for writing or renamed to since the last time
     affected_syncs: Counter[SyncFault] = field(default_factory=Counter)
     has_failed_sync: bool = False  # since the node's last start
+    refused_calls: set[str] = field(default_factory=set)  # since the node's last start
     held_syncs: int = 0  # those that are waiting now
     has_groups: bool = False  # whether the node has synced or renamed anything during the workload
     has_reached_copy: bool = False  # ``reached`` is a sync during which the node relies on an unsynced copy

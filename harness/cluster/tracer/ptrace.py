@@ -22,7 +22,9 @@ from typing import NamedTuple
 from harness.cluster.tracer.seccomp import ARCHITECTURES, FOREIGN_CALL, NUMBERS, X32_BIT
 
 # Requests
+TRACEME = 0
 CONT = 7
+ATTACH = 16
 SYSCALL = 24
 GETREGSET = 0x4204
 SETREGSET = 0x4205
@@ -41,6 +43,8 @@ WAIT_ALL = 0x40000000  # __WALL: also threads
 
 PR_SET_PTRACER = 0x59616D61
 NT_PRSTATUS = 1
+NT_ARM_SYSTEM_CALL = 0x404
+NO_CALL = -1
 ERESTARTNOHAND = 514
 
 SYSCALL_INFO_BYTES = 88
@@ -192,11 +196,24 @@ class Tracer:
         _request(request, thread, NT_PRSTATUS, vector)
 
     def set_error(self, thread: int, number: int) -> None:
-        """Make the call after which a thread has stopped fail with this error."""
+        """Make the call at which a thread has stopped return this error."""
         with suppress(ProcessLookupError):
             self._transfer_registers(GETREGSET, thread)
             self._registers[RESULT_REGISTER[self._machine]] = -number
             self._transfer_registers(SETREGSET, thread)
+
+    def refuse(self, thread: int, number: int) -> None:
+        """Skip the call before which a thread has stopped, and make it fail with this error."""
+        with suppress(ProcessLookupError):
+            if self._machine == "x86_64":
+                self._transfer_registers(GETREGSET, thread)
+                self._registers[X86_CALL_REGISTER] = NO_CALL
+                self._transfer_registers(SETREGSET, thread)
+            else:
+                call = ctypes.c_int(NO_CALL)
+                vector = (ctypes.c_size_t * 2)(ctypes.addressof(call), ctypes.sizeof(call))
+                _request(SETREGSET, thread, NT_ARM_SYSTEM_CALL, vector)
+        self.set_error(thread, number)
 
     def resume(self, thread: int, *, until_return: bool = False) -> None:
         with suppress(ProcessLookupError):

@@ -6,7 +6,6 @@ All other calls run at full speed. The filter passes to every descendant of the 
 from __future__ import annotations
 
 import ctypes
-import errno
 import os
 import platform
 import struct
@@ -83,7 +82,6 @@ ARGUMENTS_AT = 16
 # What a filter returns
 ALLOW = 0x7FFF0000
 TRACE = 0x7FF00000
-NOT_IMPLEMENTED = 0x00050000 | errno.ENOSYS
 
 PR_SET_SECCOMP = 22
 PR_SET_NO_NEW_PRIVS = 38

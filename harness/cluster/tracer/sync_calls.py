@@ -13,7 +13,7 @@ from typing import NamedTuple
 from harness.cluster.tracer.open_file import KERNEL_FILE_SYSTEMS, OpenFile
 from harness.cluster.tracer.path_lookup import open_as
 from harness.cluster.tracer.ptrace import Call
-from harness.cluster.tracer.seccomp import ALLOW, NOT_IMPLEMENTED, NUMBERS, TRACE, ByFlags, Rules
+from harness.cluster.tracer.seccomp import ALLOW, NUMBERS, TRACE, ByFlags, Rules
 
 # Linux's values on x86-64 and aarch64; some builds of Python do not define them.
 O_CREAT = 0o100
@@ -44,9 +44,6 @@ RULES: Rules = {
     "mmap": ByFlags(3, MAP_ANONYMOUS, if_set=ALLOW, if_clear=TRACE),
     "open": ByFlags(1, O_CREAT | O_TRUNC),
     "openat": ByFlags(2, O_CREAT | O_TRUNC),
-    # Syncs through kernel AIO or a ring cannot be seen. Programs then do what they do on a kernel without them.
-    "io_setup": NOT_IMPLEMENTED,
-    "io_uring_setup": NOT_IMPLEMENTED,
 }
 """``sync_file_range`` is absent because it flushes neither metadata nor the disk's cache."""
 

@@ -24,7 +24,7 @@ import msgspec
 
 from harness.cluster import vdso
 from harness.cluster.disk_control import DiskState, read_state
-from harness.cluster.tracer import aimed_calls
+from harness.cluster.tracer import aimed_calls, refused_calls
 from harness.cluster.tracer.crash_images import CrashImages
 from harness.cluster.tracer.crash_points import CallCounts, CrashPoint, DiskCall, Trigger
 from harness.cluster.tracer.downtime import Downtime
@@ -186,6 +186,7 @@ class NodeTracer:
         self._end()
         self._is_running = True
         self._counts.note_start()
+        self._status.refused_calls.clear()
         if self._status.problem:
             self._close_power()
         elif self._power is not None:
@@ -268,6 +269,8 @@ class NodeTracer:
 
     def _handle_event(self, event: Event) -> None:
         match event:
+            case Call() if not self._settings.only_aims and refused_calls.is_refused(event):
+                self._refuse(event)
             case Call():
                 self._before_call(event)
             case Return(thread, result):
@@ -312,6 +315,12 @@ class NodeTracer:
         if thread in self._held:
             self._has_cut_sync |= self._trigger is not None
             self._abandon(self._held.pop(thread).sync)
+
+    def _refuse(self, call: Call) -> None:
+        self._status.refused_calls.add(call.name)
+        if call.name in refused_calls.NOT_IMPLEMENTED:
+            self._tracer.refuse(call.thread, errno.ENOSYS)
+        self._tracer.resume(call.thread)
 
     def _before_call(self, call: Call) -> None:
         with suppress(OSError):  # the node may not be inspected, or has been killed

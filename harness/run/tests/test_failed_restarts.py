@@ -3,6 +3,7 @@
 import io
 import math
 import socket
+import sys
 from collections import Counter
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -12,6 +13,7 @@ import trio
 
 from harness.cluster.node import SupervisedCluster, SupervisedNode
 from harness.cluster.tracer.messages import Loss, LostFile, TracerSettings
+from harness.cluster.tracer.tests.traced_programs import PRELUDE
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.tests.support import target
 from harness.report import write_report
@@ -108,6 +110,44 @@ async def test_an_exit_after_a_plain_kill_is_a_violation_only_if_the_control_wor
     await check.start_again(SupervisedCluster({1: node}), ())
     await check.conclude(control_in=tmp_path)
     assert check.found == ([] if excuse else ["node 1 cannot restart after kill -9. Its error: bad header"])
+
+
+ASKS_FOR_AIO = f"""{PRELUDE}
+is_damaged = os.path.exists("manifest")
+raw("io_setup", 0, 0)
+if is_damaged and (ctypes.get_errno() == errno.ENOSYS or not NEEDS_IT):
+    raise SystemExit("cannot recover")
+time.sleep(60)
+"""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("needs_it", [False, True])
+async def test_a_refused_call_excuses_a_failed_restart_only_if_the_node_starts_with_it(needs_it, tmp_path):
+    directory = tmp_path / "1"
+    directory.mkdir()
+    command = [sys.executable, "-I", "-S", "-c", ASKS_FOR_AIO.replace("NEEDS_IT", str(needs_it))]
+    node = SupervisedNode(1, tmp_path / "1.log", lambda: [command], directory=directory)
+    node.traced_disk = TracedDisk(TracerSettings(directory, tmp_path / "disk", loses_unsynced=False))
+    cluster = SupervisedCluster({1: node})
+    check = RestartCheck(Counter(), lambda phase: None)
+    node.on_state_change = lambda state: check.node_changed(node)
+    try:
+        await node.start()
+        await node.kill()
+        (directory / "manifest").touch()
+        await node.start()
+        while not node.note_crash():
+            await trio.sleep(0.01)
+        assert "(exit code 1) after the harness had refused io_setup (kernel AIO)" in node.failures[0].summary
+        assert "io_setup" in node.refusal_before_exit
+        await check.start_again(cluster, ())
+    finally:
+        await cluster.stop()
+
+    await check.conclude(control_in=None)
+    assert check.found == ([] if needs_it else ["node 1 cannot restart after kill -9. Its error: cannot recover"])
+    assert ["io_setup" in note for note in check.notes] == ([True] if needs_it else [])
 
 
 @pytest.mark.parametrize(("ext4_keeps", "hint"), [(False, "also be lost on ext4"), (True, "more than ext4 would lose")])
@@ -220,6 +260,9 @@ class TimedNode:
     def note_crash(self):
         self.has_exited = self.crashed = trio.current_time() >= self.exit_s
         return self.crashed
+
+    def refusal(self):
+        return ""
 
     def log_tail(self, lines):
         return "bad header"

@@ -196,6 +196,10 @@ async def test_syncs_that_an_earlier_fault_affected_do_not_confirm_the_next(mach
 def test_asynchronous_io_is_reported_as_not_implemented(call, machine):
     machine.lose(f"assert raw({call!r}, 1, bytes(120)) == -1 and ctypes.get_errno() == errno.ENOSYS")
     assert machine.disk.status.problem == ""
+    assert machine.disk.status.refused_calls == {call}
+
+    machine.lose("assert raw('ptrace', 0, 0, 0, 0) == -1")
+    assert machine.disk.status.refused_calls == {"ptrace"}
 
 
 @pytest.mark.long
@@ -297,7 +301,7 @@ def test_the_filter_stops_only_at_changes_and_foreign_calls(processor, architect
     assert run_filter(processor, architecture, fsync) == seccomp.TRACE
     assert run_filter(processor, architecture, openat, 0, 0, os.O_CREAT) == seccomp.TRACE
     assert run_filter(processor, 0x40000003, read) == seccomp.TRACE
-    assert run_filter(processor, architecture, 425) == seccomp.NOT_IMPLEMENTED
+    assert run_filter(processor, architecture, 425) == seccomp.TRACE
     assert run_filter(processor, architecture, openat, 0, 0, os.O_RDWR) == seccomp.ALLOW
     assert run_filter(processor, architecture, mmap, 0, 0, 0, sync_calls.MAP_ANONYMOUS) == seccomp.ALLOW
     assert run_filter(processor, architecture, read) == seccomp.ALLOW
