@@ -19,14 +19,14 @@ from __future__ import annotations
 
 import itertools
 import random
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import asdict, replace
 
 import msgspec
 
-from harness.cluster.tracer.ext4_journal import follows_timer
 from harness.faults.chain import draw_chain
 from harness.faults.family import Draw, FaultPlan, Track
+from harness.faults.journal_timer import with_timers
 from harness.faults.kill import Kill, draw_crashes
 from harness.faults.outage import is_outage
 from harness.faults.tier_schedule import place_tier_faults
@@ -142,8 +142,8 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
         )
         for index, fault in enumerate(placed)
     )
-    turns = itertools.count()
-    faults = tuple(_with_crashes(plan, params, turns) for plan in faults)
+    faults = tuple(_with_crashes(plan, params) for plan in faults)
+    faults = with_timers(faults, [plan for plan in faults if plan.crashes and _cuts_power(plan, params)])
     return Schedule(params.seed, params.duration_s, _with_chains(faults, params))
 
 
@@ -175,8 +175,12 @@ def _overlaps(plan: FaultPlan, plans: Iterable[FaultPlan], params: ScheduleParam
     return any(other.start_ms < plan.end_ms and plan.start_ms < other.end_ms for other in others)
 
 
-def _with_crashes(plan: FaultPlan, params: ScheduleParams, turns: Iterator[int]) -> FaultPlan:
-    """Return the plan with its crash points, if it is a kill and this run aims those. ``turns`` counts power losses."""
+def _cuts_power(kill: FaultPlan, params: ScheduleParams) -> bool:
+    return params.lose_unsynced or params.families[kill.family].requires == "power"
+
+
+def _with_crashes(plan: FaultPlan, params: ScheduleParams) -> FaultPlan:
+    """Return the plan with its crash points, if it is a kill and this run aims those."""
     family = params.families[plan.family]
     if not isinstance(family, Kill) or is_outage(plan):
         return plan
@@ -185,14 +189,9 @@ def _with_crashes(plan: FaultPlan, params: ScheduleParams, turns: Iterator[int])
         return plan
 
     rng = substream(params.seed, "schedule", "crashes", plan.index)
-    cuts_power = params.lose_unsynced or family.requires == "power"
+    cuts_power = _cuts_power(plan, params)
     crashes = draw_crashes(rng, cuts_power=cuts_power)
-    if cuts_power:
-        crashes = tuple(
-            msgspec.structs.replace(point, after_timer=follows_timer(params.seed, turn) and not point.keeps_power)
-            for turn, point in enumerate(crashes, next(turns))
-        )
-    elif params.topology.tiers:  # rare calls and further crashes test only the database itself
+    if params.topology.tiers and not cuts_power:  # rare calls and further crashes test only the database itself
         crashes = (msgspec.structs.replace(crashes[0], wait_ms=TIER_AIMING_MS),)
     return msgspec.structs.replace(plan, crashes=crashes)
 

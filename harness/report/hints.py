@@ -40,14 +40,27 @@ class FaultsNotTried(Hint, code="faults-not-tried"):
         return f"use --faults all,power-loss{command.redirect('--faults')}" if "power-loss" in self.families else ""
 
 
-class TierFaultsLeftOut(Hint, code="tier-faults-left-out"):
-    """These kills of a tier, outages, or losses of replies between tiers did not fit into the run or tested nothing."""
+class FaultsLeftOut(Hint):
+    """Faults that a valid verdict names, because it does not cover them although their family was tested."""
 
     faults: list[str]
 
     def sentence(self, command: Command) -> str:
         advice = f"unless a fault note says why, use a longer --duration{command.redirect('--duration')}"
         return f"left out: {', '.join(self.faults)} ({advice})"
+
+
+class TierFaultsLeftOut(FaultsLeftOut, code="tier-faults-left-out"):
+    """These kills of a tier, outages, or losses of replies between tiers did not fit into the run or tested nothing."""
+
+
+class PowerLossesLeftOut(FaultsLeftOut, code="power-losses-left-out"):
+    """No power loss came before the journal's timer, or none after it. ``faults`` says which bug could not show."""
+
+    def sentence(self, command: Command) -> str:
+        if command.has_schedule:
+            return f"left out: {', '.join(self.faults)} (see `after_timer` in `telegraft manual reference/schedules`)"
+        return super().sentence(command)
 
 
 class CoverMore(Hint, code="cover-more"):

@@ -78,7 +78,7 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         # A user's ``Run`` may have replaced the reason, which is then shown as it is.
         if self.coded_doubts and self.reason in self.doubts:
             return self.coded_doubts[0].sentence(command)
-        missed = self.hint_sentences(command, doubts.FaultsMissed, hints.TierFaultsLeftOut)
+        missed = self.hint_sentences(command, doubts.FaultsMissed, hints.FaultsLeftOut)
         if self.verdict == "valid" and missed and self.reason.startswith(self.history_reason):
             others = [outcome.reason for outcome in (self.check, self.protocol) if outcome]
             return "; ".join([self.history_reason, *others, *missed])

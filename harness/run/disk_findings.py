@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from harness.cluster.topology import NO_TIERS, node_label
+from harness.cluster.topology import NO_TIERS, Topology, node_label
 from harness.cluster.tracer.lost_files import DATA_DROPPED, DATA_LOST
-from harness.cluster.tracer.messages import LostFile
+from harness.cluster.tracer.messages import LostFile, TracerStatus
 from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.report.remarks import HARNESS_RUN, Suspicion
+from harness.report.hints import PowerLossesLeftOut, tier_label
+from harness.report.remarks import HARNESS_RUN, Hint, Suspicion
 from harness.report.result_keys import PowerLossKeys, UnjudgedFile
 from harness.report.warnings import StartupNamesKept
 from harness.run.words import ADAPTER, Words
@@ -152,6 +154,32 @@ def warnings(disks: Mapping[int, TracedDisk]) -> list[Suspicion]:
     named = ", ".join(map(printable, sorted(paths)[:FILES_NAMED]))
     more = f" and {len(paths) - FILES_NAMED:,} more" if len(paths) > FILES_NAMED else ""
     return [StartupNamesKept(detail=named + more)]
+
+
+def hints(disks: Mapping[int, TracedDisk], topology: Topology = NO_TIERS) -> list[Hint]:
+    """Name the states that no power loss has left, in each tier that writes files and has lost power."""
+    tiers: defaultdict[str, list[TracerStatus]] = defaultdict(list)
+    for number, disk in disks.items():
+        if disk.status.has_seen_writes and disk.status.losses and not disk.settings.crash_states:
+            tiers[topology.tier_of(number)].append(disk.status)
+
+    faults = [
+        f"a power loss of {tier_label(tier)} {state}" if topology.tiers else f"a power loss {state}"
+        for tier, statuses in tiers.items()
+        for state in _states_left_out(statuses)
+    ]
+    return [PowerLossesLeftOut(faults=faults)] if faults else []
+
+
+def _states_left_out(statuses: Sequence[TracerStatus]) -> Iterator[str]:
+    losses = [loss for status in statuses for loss in status.losses]
+    if all(loss.has_kept_names for loss in losses):
+        yield "before the journal's timer, which shows a missing directory sync"
+
+    # If the nodes have made an unsynced copy, a loss at any other moment says nothing about it.
+    needs_copy = any(status.has_seen_copy for status in statuses)
+    if not any(loss.is_after_timer and (loss.was_at_copy or not needs_copy) for loss in losses):
+        yield "after the journal's timer, which shows an unsynced compaction"
 
 
 def _unjudged_files(disks: Mapping[int, TracedDisk]) -> list[UnjudgedFile]:

@@ -597,6 +597,7 @@ class Run(ABC, Generic[C]):
             crashes=self.crashes,
             problems=list(self.problems),
             warnings=disk_findings.warnings(self._traced_disks),
+            hints=disk_findings.hints(self._traced_disks, self.params.topology),
             liveness=disk_findings.with_lost_files(self.liveness, self._traced_disks, names),
             interrupted=self.interrupted,
             obstacle=self.obstacle,

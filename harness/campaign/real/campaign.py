@@ -42,7 +42,7 @@ from harness.faults.ledger import OUTCOMES
 from harness.report import violation_headline
 from harness.report.counts import operation_totals, with_outcomes
 from harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
-from harness.report.hints import FaultsNotTried, FilesLost, StartupNamesLost, TierFaultsLeftOut
+from harness.report.hints import FaultsLeftOut, FaultsNotTried, FilesLost, StartupNamesLost
 from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
 from harness.report.result_keys import CrashOutcome
 from harness.report.scope import Scope, add_crash_images, faults_left_out, scope_of_checks
@@ -241,7 +241,7 @@ class CampaignRun:
         return f"to find a missing fsync, {advice}" if advice else "to search further, run fresh seeds with --minutes"
 
     def _describe_left_out(self, faults: list[str]) -> str:
-        text = TierFaultsLeftOut(faults=faults).sentence(HARNESS_RUN)
+        text = FaultsLeftOut(faults=faults).sentence(HARNESS_RUN)
         if self._deadline < math.inf:
             text += ". A run also leaves out faults when its --minutes are nearly over"
         return text
@@ -294,7 +294,7 @@ class CampaignRun:
         summary.faults_not_tried = [name for name in result.faults_not_tried if name not in summary.faults_by_kind]
         for name in OUTCOMES:
             summary.fault_outcomes[name] += result.fault_totals[name]
-        left_out = [name for hint in result.coded_hints if isinstance(hint, TierFaultsLeftOut) for name in hint.faults]
+        left_out = [name for hint in result.coded_hints if isinstance(hint, FaultsLeftOut) for name in hint.faults]
         self._left_out = [name for name in left_out if self._left_out is None or name in self._left_out]
         self._scope.add(scope_of_checks(result))
         if result.check:

@@ -15,14 +15,6 @@ from typing import NamedTuple
 from harness.cluster.tracer.file_tree import Content, FileId
 
 
-def follows_timer(seed: int, turn: int) -> bool:
-    """Return whether the timer commits just before this power loss of a run. The two states take turns.
-
-    A seed's parity already decides about the first start, so both kinds of seed must get each state first.
-    """
-    return (seed // 2 + turn) % 2 == 1
-
-
 class Extra(NamedTuple):
     """Something of a file that the next commit saves."""
 

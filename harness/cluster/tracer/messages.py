@@ -45,6 +45,9 @@ class Loss(NamedTuple):
     files: tuple[LostFile, ...]  # by path
     startup_names: tuple[str, ...] = ()  # the paths that have lost a name or content from before the workload
     spared_names: tuple[str, ...] = ()  # the paths whose name or content only ``keeps_startup_names`` has saved
+    is_after_timer: bool = False  # it was to follow the journal's timer
+    has_kept_names: bool = False  # and did, which beyond ext4 needs an unsynced copy
+    was_at_copy: bool = False  # see ``PowerLoss.relies_on_unsynced_copy``
 
 
 class Take(NamedTuple):
@@ -175,6 +178,7 @@ class TracerStatus:
     refused_calls: set[str] = field(default_factory=set)  # since the node's last start
     held_syncs: int = 0  # those that are waiting now
     has_groups: bool = False  # whether the node has synced or renamed anything during the workload
+    has_seen_copy: bool = False  # whether the node has relied on an unsynced copy at any sync of the workload
     has_reached_copy: bool = False  # ``reached`` is a sync during which the node relies on an unsynced copy
     reached: DiskCall | None = None  # the call of the current crash point, once it has come
     losses_during_sync: int = 0

@@ -643,7 +643,9 @@ class PowerLoss:
         """
         self.wait_for_writers()
         current = self.scan()
-        if is_after_timer and (self._settings.follows_ext4 or self.relies_on_unsynced_copy()):
+        is_at_copy = self.relies_on_unsynced_copy()
+        keeps_names = is_after_timer and (self._settings.follows_ext4 or is_at_copy)
+        if keeps_names:
             self._ext4.finish_commit(self._ext4.begin_commit(next(self._numbers)))
             surviving = on_ext4 = list(self._names.unsynced)
         else:
@@ -670,7 +672,8 @@ class PowerLoss:
         files = lost_files.describe(self._directory, before, after, Image(ext4_tree, kept_by_ext4), dropped)
         lost = self._relative(self._lost_startup_names(surviving, current) | self._lost_startup_content(before, after))
         spared = self._relative(self._spared_names(after) | self._spared_content(after))
-        self._status.losses.append(Loss(time.monotonic_ns(), tuple(files), lost, spared))
+        loss = Loss(time.monotonic_ns(), tuple(files), lost, spared, is_after_timer, keeps_names, is_at_copy)
+        self._status.losses.append(loss)
 
         if self._arrivals:
             self._move_back(current, self._names.unsynced.keys() - surviving)

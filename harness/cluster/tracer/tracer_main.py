@@ -89,7 +89,6 @@ class NodeTracer:
         self._held: dict[int, HeldSync] = {}  # by thread
         self._written: deque[str] = deque(maxlen=MAX_WRITTEN_PATHS)
         self._is_running = False
-        self._has_seen_copy = False  # see ``PowerLoss.relies_on_unsynced_copy``
         self._has_workload_begun = False
         self._downtime: Downtime | None = None  # after a plain kill
 
@@ -332,8 +331,8 @@ class NodeTracer:
         if call.name in RENAMES or (watched is not None and watched.is_sync):
             disk_call = aimed_calls.decode(call, self._settings.directory)
             self._counts.add(disk_call, time.monotonic())
-            if self._has_workload_begun and not self._has_seen_copy:
-                self._has_seen_copy = self._is_at_copy(disk_call)
+            if self._has_workload_begun and not self._status.has_seen_copy:
+                self._status.has_seen_copy = self._is_at_copy(disk_call)
 
         if self._settings.only_aims and self._trigger is None:  # saves the second stop
             self._tracer.resume(call.thread)
@@ -371,7 +370,7 @@ class NodeTracer:
             return False
 
         point = self._trigger.point
-        awaits_copy = point.after_timer is True and point.group is not None and self._has_seen_copy
+        awaits_copy = point.after_timer is True and point.group is not None and self._status.has_seen_copy
         if awaits_copy:
             is_reached = moment == "before" and self._is_at_copy(call)
         else:

@@ -223,9 +223,3 @@ async def test_a_wait_in_vain_is_not_repeated_until_something_succeeds(succeeds,
     async with trio.open_nursery() as nursery:
         await Nemesis(Schedule(1, 30, faults), target(), recorder, announce, recovery_limit=limit).run()
     assert len(limits) == waits
-
-
-@pytest.mark.parametrize(("seed", "first"), [(1, False), (2, True), (3, True), (4, False)])
-def test_every_second_power_loss_follows_the_timer(seed, first):
-    faults = draw_schedule(ChatParams(seed=seed, faults=("power-loss",), duration_s=30)).faults
-    assert [fault.crashes[0].after_timer for fault in faults[:3]] == [first, not first, first]
