@@ -1,7 +1,8 @@
 """Disrupts links between clients and nodes, so that clients retry operations that may have been applied.
 
-*lose-replies* forwards requests, drops the responses and then resets the connections. *silence* blocks both directions.
-*reset* repeatedly resets all connections. None of them takes a node out of the quorum.
+*lose-replies* forwards requests, drops the responses and then resets the connections. *lose-replies-close* closes them
+cleanly instead, as a pooler does when it restarts; some drivers repeat a write only then. *silence* blocks both
+directions. *reset* repeatedly resets all connections. None of them takes a node out of the quorum.
 
 The clients of a tier are the nodes of the other tiers, or only the plan's ``callers``. A call to a database takes many
 round trips, and the reply whose loss matters is often the last, such as that to COMMIT. If all replies stopped at once,
@@ -20,8 +21,13 @@ from harness.cluster.network.proxy import BOTH, Direction, Exemption, Link
 from harness.faults.family import Draw, FaultMissed, FaultPlan, LinkFamily, Target, Track, format_nodes, require_traffic
 
 LOSE_REPLIES = "lose-replies"
+LOSE_REPLIES_CLOSE = "lose-replies-close"
+
+ENDINGS = {LOSE_REPLIES: "a reset", LOSE_REPLIES_CLOSE: "a clean close"}
+"""The kinds that drop replies, and how their connections end."""
 
 KINDS = (LOSE_REPLIES, "silence", "reset")
+"""Those that are drawn for the workload's clients. A clean close would test only their driver, and not the system."""
 
 RESETS = 3
 """Resets per *reset* fault: enough to hit in-flight requests at 25 operations per second per client."""
@@ -38,7 +44,7 @@ ONSET_SHARE = 0.5
 class ClientLink(LinkFamily):
     name = "client-link"
     by_default = True
-    variants = KINDS
+    variants = (*KINDS, LOSE_REPLIES_CLOSE)
     # Shorter than a client's timeout: most retries succeed, and only some outcomes stay unknown.
     track = Track("clients", window_s=6.0, fault_s=(0.2, 1.2))
 
@@ -49,12 +55,12 @@ class ClientLink(LinkFamily):
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         who = format_nodes(hit, target)
+        fate = f"dropped, ending in {ENDINGS[plan.kind]}" if plan.reset and plan.kind in ENDINGS else "held back"
         if isinstance(plan.callers, str):
-            return "responses from one tier to another are dropped"
+            return f"responses from one tier to another are {fate}"
         clients = format_nodes(plan.callers, target) if plan.callers else "clients"
-        fate = "held back" if plan.callers and not plan.reset else "dropped"
         return {
-            LOSE_REPLIES: f"responses from {who} to {clients} are {fate}",
+            **dict.fromkeys(ENDINGS, f"responses from {who} to {clients} are {fate}"),
             "silence": f"traffic between {clients} and {who} is blocked",
             "reset": f"client connections to {who} are reset",
         }[plan.kind]
@@ -72,14 +78,14 @@ class ClientLink(LinkFamily):
                 await trio.sleep(RESET_INTERVAL_S)
             return
 
-        directions = (Direction.BACKWARD,) if plan.kind == LOSE_REPLIES else BOTH
+        directions = (Direction.BACKWARD,) if plan.kind in ENDINGS else BOTH
         links.cut_clients(self.holder(plan), with_clients, directions, target.ports)
         for link in from_tiers:
             link.close(self.holder(plan), directions)
 
         # If the workload's clients get no replies either, they send too little to use up the replies that pass.
         stops_workload = any(node not in target.topology.names for node in with_clients)
-        if plan.kind == LOSE_REPLIES and not stops_workload:
+        if plan.kind in ENDINGS and not stops_workload:
             await self._begin_gradually(plan, from_tiers)
 
     async def _begin_gradually(self, plan: FaultPlan, links: list[Link]) -> None:
@@ -96,6 +102,9 @@ class ClientLink(LinkFamily):
     async def confirm(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         if plan.kind != "reset":  # which blocks nothing
             await super().confirm(plan, hit, target)
+
+    async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        target.cluster.links.heal(self.holder(plan), reset=plan.reset, cleanly=plan.kind == LOSE_REPLIES_CLOSE)
 
 
 def _links_from_tiers(plan: FaultPlan, hit: tuple[int, ...], target: Target) -> list[Link]:

@@ -12,7 +12,7 @@ import msgspec
 
 from harness.cluster.topology import ALL_TIERS, FRONT, Topology
 from harness.cluster.tracer.crash_points import CrashPoint
-from harness.faults.client_link import ClientLink
+from harness.faults.client_link import ENDINGS, ClientLink
 from harness.faults.crash_images import NOT_SCHEDULED
 from harness.faults.family import Chain, Draw, Family, FaultPlan, group_sizes, target_names
 from harness.faults.kill import Kill
@@ -156,7 +156,7 @@ def _plan(entry: Entry, index: int, after_s: float, params: ScheduleParams) -> F
         aim=draw.aim,
         count=draw.count,
         order=(*nodes, *rest),
-        reset=entry.reset or kind == "lose-replies",
+        reset=entry.reset or kind in ENDINGS,
         seed=params.seed,
         crashes=entry.crashes,
         chain=entry.chain,

@@ -8,7 +8,7 @@ tiers have used. The completed plan has the called tier as its victims and lists
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -59,7 +59,7 @@ def link_of(plan: FaultPlan, topology: Topology) -> TierLink | None:
     return TierLink(topology.tier_of(plan.callers[0]), plan.tier)
 
 
-async def with_link(plan: FaultPlan, earlier: Iterable[FaultPlan], target: Target) -> FaultPlan:
+async def with_link(plan: FaultPlan, earlier: Collection[FaultPlan], target: Target) -> FaultPlan:
     """Return the plan with its link, once that carries replies. If the tiers have used none, it stays as it is."""
     if not isinstance(plan.callers, str):
         await _active_pairs([(caller, callee) for caller in plan.callers for callee in plan.order], target)
@@ -73,8 +73,10 @@ async def with_link(plan: FaultPlan, earlier: Iterable[FaultPlan], target: Targe
 
     rng = plan.rng()
     rng.shuffle(candidates)
-    turns = Counter(link_of(other, topology) for other in earlier if other.reset == plan.reset)
-    link = min(candidates, key=turns.__getitem__)
+    similar = [other for other in earlier if other.reset == plan.reset]
+    turns = Counter(link_of(other, topology) for other in similar)
+    turns_of_kind = Counter(link_of(other, topology) for other in similar if other.kind == plan.kind)
+    link = min(candidates, key=lambda link: (turns_of_kind[link], turns[link]))
 
     caller, _ = rng.choice(await _active_pairs(used[link], target) or used[link])
     callers = (caller,) if plan.callers == "one" else topology.members[link.caller]

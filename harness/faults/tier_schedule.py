@@ -2,8 +2,9 @@
 
 An application's bugs show when one particular tier or link fails while the others work. Uniformly drawn victims
 would often miss it. So the schedule begins as a list of wanted faults, the most important first: a kill of each tier,
-dropped replies on each link, one fault of every other family, and replies that come late. It takes those that fit, adds
-random ones if there is time left, and runs them one at a time. Within each ``Stage``, their order is random.
+dropped replies on each link with either ending, one fault of every other family, and replies that come late. It takes
+those that fit, adds random ones if there is time left, and runs them one at a time. Within each ``Stage``, their order
+is random.
 The outages of ``harness.faults.outage`` follow after ``duration_s``, so they displace nothing.
 
 The gaps are short, because the schedule stops after each fault until the tiers are at work again.
@@ -19,7 +20,7 @@ from itertools import cycle
 from typing import NamedTuple
 
 from harness.cluster.topology import ALL_TIERS, FRONT
-from harness.faults.client_link import LOSE_REPLIES, ClientLink
+from harness.faults.client_link import ENDINGS, LOSE_REPLIES, ClientLink
 from harness.faults.family import Callers, Draw, Family, group_sizes
 from harness.faults.kill import Kill
 from harness.faults.outage import OUTAGE_S, UNDER_LOAD, WHEN_IDLE
@@ -103,6 +104,7 @@ class _Planner:
     def __init__(self, params: ScheduleParams) -> None:
         self._params = params
         self._rng = substream(params.seed, "schedule", "tiers")
+        self._endings = cycle(ENDINGS)
         self._brief_s = params.fault_duration_s or BRIEF_S
 
         families = [params.families[name] for name in params.faults]
@@ -159,9 +161,9 @@ class _Planner:
             return fault._replace(draw=draw)
         return fault
 
-    def _lost_replies(self, end: str, one_caller_share: float = ONE_CALLER_SHARE) -> Wanted:
+    def _lost_replies(self, end: str, kind: str = "", one_caller_share: float = ONE_CALLER_SHARE) -> Wanted:
         callers: Callers = "one" if self._rng.random() < one_caller_share else "all"
-        draw = Draw(LOSE_REPLIES, "anyone", 1, reset=True, tier=end, callers=callers)
+        draw = Draw(kind or next(self._endings), "anyone", 1, reset=True, tier=end, callers=callers)
         return Wanted(ClientLink.name, draw, self._brief_s)
 
     def _late_replies(self, end: str) -> Wanted:
@@ -191,7 +193,9 @@ class _Planner:
             del waiting[family][:count]
             return [self._first_fault(family, victims) for victims in taken]
 
-        first = _in(Stage.FIRST, (self._lost_replies(end, one_caller_share=0) for end in ends))
+        first = _in(
+            Stage.FIRST, (self._lost_replies(end, kind, one_caller_share=0) for end in ends for kind in ENDINGS)
+        )
         yield from first[:1]
         for family in named:
             yield from _in(Stage.EARLY, take(family, 1))
@@ -199,7 +203,6 @@ class _Planner:
             if isinstance(family, Kill):
                 yield from _in(Stage.EARLY, take(family))
         yield from first[1:]
-        yield from map(self._lost_replies, ends)
 
         for family in self._families:
             if family not in named:
@@ -208,7 +211,8 @@ class _Planner:
         yield from map(self._late_replies, ends)
         for family in named:
             yield from take(family)
-        yield from map(self._lost_replies, ends + ends)
+        yield from (self._lost_replies(end, one_caller_share=1) for end in ends)
+        yield from map(self._lost_replies, ends)
 
     def main_timeline(self) -> Iterator[Placed]:
         if not self._families:

@@ -9,6 +9,7 @@ now runs from end to end:
   until its next retransmission, for as long again as the fault has lasted.
 - A cut in one direction passes bare acknowledgments. Otherwise the other direction would stall too.
 - A reset answers the last segment from each end, and every later one, with an RST.
+- A clean close sends the caller a FIN instead, right after the last byte that it has acknowledged.
 
 Unlike with proxies, a node can lose power. Nothing reaches it or comes from it then, except on the harness's direct
 address. It returns with a new device, whose kernel resets an old connection when a segment of it arrives.
@@ -70,7 +71,9 @@ class _Flow:
     last_segment: bytes = b""
     last_data: bytes = b""  # the last segment with a payload
     last_data_number: int = 0  # its place among those of all flows
+    delivery_number: int = 0  # the place of the last delivery of a payload, in the same order
     is_reset: bool = False
+    closed_at: int | None = None  # the sequence number of the FIN that its sender got in place of a reset
     has_ended: bool = False
 
 
@@ -237,6 +240,9 @@ class Forwarder(Links):
 
     def _send_segment(self, flow: _Flow, segment: bytes) -> None:
         lane = flow.lane
+        if flow.closed_at is not None:
+            self._answer_closed(flow, flow.closed_at, segment)
+            return
         if flow.is_reset:
             self._refuse(lane, segment)
             return
@@ -282,7 +288,9 @@ class Forwarder(Links):
     def _deliver(self, lane: _Lane, packet: bytes, flow: _Flow | None) -> None:
         os.write(self._boots[lane.receiver].device, packet)
         if flow is not None:
-            lane.link.count_bytes(lane.direction, packets.payload_bytes(packet))
+            if size := packets.payload_bytes(packet):
+                lane.link.count_bytes(lane.direction, size)
+                flow.delivery_number = next(self._data_numbers)
             if packet[TCP_FLAGS] & (FIN | RST):
                 self._end(flow, packet)
 
@@ -297,13 +305,39 @@ class Forwarder(Links):
             del self._flows[segment[ENDPOINTS]]
             del self._flows[reply]
 
-    def _reset(self, link: Link) -> None:
+    def _reset(self, link: Link, cleanly: bool) -> None:
         for flow in self._flows.values():
             if flow.lane.link is link and not flow.is_reset:
                 flow.is_reset = True
                 link.counts.connections_reset += flow.lane.direction is Direction.FORWARD
-                if flow.last_segment:
+                if cleanly and self._can_close(flow):
+                    self._close(flow, flow.last_segment)
+                elif flow.last_segment:
                     self._refuse(flow.lane, flow.last_segment)
+
+    def _can_close(self, flow: _Flow) -> bool:
+        """Return whether a flow comes from a caller that is connected, and not in the middle of a reply."""
+        segment = flow.last_segment
+        if flow.lane.direction is not Direction.FORWARD or not segment or not segment[TCP_FLAGS] & ACK:
+            return False
+        reply = self._flows[packets.reply_endpoints(segment)]
+        return not flow.delivery_number < reply.delivery_number < reply.last_data_number
+
+    def _close(self, flow: _Flow, segment: bytes) -> None:
+        flow.closed_at = packets.acknowledged(segment)
+        os.write(self._boots[flow.lane.sender].device, packets.acknowledgment_for(segment, flow.closed_at, FIN))
+
+    def _answer_closed(self, flow: _Flow, closed_at: int, segment: bytes) -> None:
+        """Answer as a host whose program has closed the connection. A reset could keep the caller from seeing that."""
+        after_close = (closed_at + 1) % packets.SEQUENCE_NUMBERS
+        if segment[TCP_FLAGS] & RST:
+            return
+        if packets.acknowledged(segment) not in (closed_at, after_close):  # it had delayed its acknowledgment
+            self._close(flow, segment)
+        elif packets.payload_bytes(segment):
+            self._refuse(flow.lane, segment)
+        elif segment[TCP_FLAGS] & FIN:
+            os.write(self._boots[flow.lane.sender].device, packets.acknowledgment_for(segment, after_close))
 
     def _refuse(self, lane: _Lane, segment: bytes) -> None:
         if not segment[TCP_FLAGS] & RST:

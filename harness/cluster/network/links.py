@@ -168,7 +168,10 @@ class Links:
             if i in nodes or j in nodes:
                 link.delay_s = delay_s
 
-    def heal(self, holder: Hashable, *, reset: bool) -> None:
-        """Unblock the traffic blocked under the key ``holder``. Its connections resume, or are reset if ``reset``."""
+    def heal(self, holder: Hashable, *, reset: bool, cleanly: bool = False) -> None:
+        """Unblock the traffic blocked under the key ``holder``. Its connections resume, or are reset if ``reset``.
+
+        See ``Link.reset_connections`` for ``cleanly``.
+        """
         for link in self.routes.values():
-            link.release(holder, reset=reset)
+            link.release(holder, reset=reset, cleanly=cleanly)

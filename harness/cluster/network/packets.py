@@ -20,12 +20,15 @@ PLAIN_IPV4 = 0x45
 IP_BYTES = 20
 
 # Offsets in such a packet.
+TOTAL_LENGTH = slice(2, 4)
 PROTOCOL = 9
 SOURCE = slice(12, 16)
 TARGET = slice(16, 20)
 SOURCE_SUBNET = 14
 TARGET_SUBNET = 18
 ENDPOINTS = slice(12, 24)  # both addresses, then both ports
+SEQUENCE = slice(24, 28)
+ACKNOWLEDGED = slice(28, 32)
 TCP_LENGTH = 32
 TCP_FLAGS = 33
 
@@ -35,10 +38,12 @@ RST = 0x04
 ACK = 0x10
 
 _IP = struct.Struct("!BxH4xBBH8s")
-_TCP = struct.Struct("!HHIIBB2xH2x")
+_TCP = struct.Struct("!HHIIBBHH2x")
 HEADER_BYTES = _IP.size + _TCP.size
 
 TIME_TO_LIVE = 64
+OPEN_WINDOW = 0xFFFF
+SEQUENCE_NUMBERS = 2**32
 
 
 def address_of(node: int, *, direct: bool = False) -> str:
@@ -73,9 +78,32 @@ def payload_bytes(segment: bytes) -> int:
 
 def reset_for(segment: bytes) -> bytes:
     """Return the answer of a host that does not know the segment's connection (RFC 9293, section 3.10.7.1)."""
-    source, target, sequence, acknowledged, _, flags, _ = _TCP.unpack_from(segment, IP_BYTES)
-    numbers = (acknowledged, 0) if flags & ACK else (0, (sequence + 1) % 2**32)
-    tcp = (target, source, *numbers, _TCP.size // 4 << 4, RST if flags & ACK else RST | ACK)
+    if segment[TCP_FLAGS] & ACK:
+        return _answer(segment, RST, acknowledged(segment), 0, window=0)
+    return _answer(segment, RST | ACK, 0, _sequence(segment) + 1, window=0)
+
+
+def acknowledged(segment: bytes) -> int:
+    """Return the sequence number that the segment's sender expects next."""
+    return int.from_bytes(segment[ACKNOWLEDGED])
+
+
+def acknowledgment_for(header: bytes, sequence: int, flags: int = 0) -> bytes:
+    """Return an answer without data that acknowledges all of a segment, given its first ``HEADER_BYTES``."""
+    length = int.from_bytes(header[TOTAL_LENGTH]) - IP_BYTES - 4 * (header[TCP_LENGTH] >> 4)
+    if header[TCP_FLAGS] & FIN:
+        length += 1
+    return _answer(header, ACK | flags, sequence, _sequence(header) + length, OPEN_WINDOW)
+
+
+def _sequence(segment: bytes) -> int:
+    return int.from_bytes(segment[SEQUENCE])
+
+
+def _answer(segment: bytes, flags: int, sequence: int, expected: int, window: int) -> bytes:
+    source, target = ports_of(segment)
+    numbers = (sequence % SEQUENCE_NUMBERS, expected % SEQUENCE_NUMBERS)
+    tcp = (target, source, *numbers, _TCP.size // 4 << 4, flags, window)
     ip = (PLAIN_IPV4, HEADER_BYTES, TIME_TO_LIVE, socket.IPPROTO_TCP)
 
     addresses = segment[TARGET] + segment[SOURCE]

@@ -43,6 +43,9 @@ DIAL_TIMEOUT_S = 5.0
 
 LISTEN_BACKLOG = 128
 
+LINGER_S = 5.0
+"""How long a client has to notice a clean close. What it sends meanwhile is discarded."""
+
 RECEIVE_BUFFER_BYTES = 64 * 1024
 """Of a socket that feeds a wire. The kernel would grow it to megabytes, which hides a slow wire from the sender."""
 
@@ -146,9 +149,14 @@ class Connection:
         self.far: trio.abc.HalfCloseableStream | None = None
         self.scope = trio.CancelScope()
         self.reset = False
+        self.closes_cleanly = False  # towards the client, despite ``reset``
+        self.last_delivery: Direction | None = None
+        self.is_reply_held = False
 
-    def abort(self) -> None:
-        """Close the connections to both the client and the target with a TCP reset."""
+    def abort(self, *, cleanly: bool = False) -> None:
+        """Close the connections to both the client and the target with a TCP reset; see ``Link.reset_connections``."""
+        is_within_reply = self.is_reply_held and self.last_delivery is Direction.BACKWARD
+        self.closes_cleanly = cleanly and not is_within_reply
         self.reset = True
         self.scope.cancel()
 
@@ -164,7 +172,7 @@ class Link:
         self.wires: dict[Direction, Wire] = {}  # for both directions or none; open connections keep theirs
         self.interceptor: Interceptor | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
-        self.on_reset: Callable[[], None] = lambda: None  # resets the connections that a forwarder carries instead
+        self.on_reset: Callable[[bool], None] = lambda cleanly: None  # for the connections that a forwarder carries
         self.reset_s = -math.inf  # ``time.monotonic`` when a fault last reset its connections
         self._connections: set[Connection] = set()
         self._listeners: list[trio.SocketListener] = []
@@ -186,18 +194,22 @@ class Link:
         for direction in directions:
             self.valves[direction].close(holder)
 
-    def release(self, holder: Hashable, *, reset: bool) -> None:
+    def release(self, holder: Hashable, *, reset: bool, cleanly: bool = False) -> None:
         """Remove any blocks placed under the key ``holder``; with ``reset``, first reset the blocked connections."""
         if reset and any(holder in valve.holders for valve in self.valves.values()):
-            self.reset_connections()
+            self.reset_connections(cleanly=cleanly)
         for valve in self.valves.values():
             valve.release(holder)
 
-    def reset_connections(self) -> None:
+    def reset_connections(self, *, cleanly: bool = False) -> None:
+        """End all connections. With ``cleanly``, the callers see the end of the stream instead of a reset.
+
+        That end would make half of an HTTP/1.0 response look complete, so a caller with half a reply is still reset.
+        """
         self.reset_s = time.monotonic()
         for connection in self._connections:
-            connection.abort()
-        self.on_reset()
+            connection.abort(cleanly=cleanly)
+        self.on_reset(cleanly)
 
     def statistics(self) -> LinkStatistics:
         return replace(self.counts, connections_open=len(self._connections))
@@ -229,6 +241,8 @@ class Link:
         try:
             with connection.scope:
                 await self._connect_and_pump(connection)
+            if connection.closes_cleanly:
+                await _close_cleanly(connection)
         finally:
             self._connections.discard(connection)
             self.counts.connections_reset += connection.reset
@@ -305,6 +319,7 @@ class Link:
                 chunk = await receive()
                 if valve.holders:
                     self.counts.chunks_held += 1
+                    connection.is_reply_held |= direction is Direction.BACKWARD and bool(chunk)
                     await valve.wait_open()
                 if self.delay_s:
                     await trio.sleep(self.delay_s)
@@ -313,8 +328,21 @@ class Link:
                     return
                 await sink.send_all(chunk)
                 self.count_bytes(direction, len(chunk))
+                connection.last_delivery = direction
+                connection.is_reply_held &= direction is Direction.FORWARD
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
             connection.abort()  # busy: a pipelining client caused two concurrent sends
+
+
+async def _close_cleanly(connection: Connection) -> None:
+    """Closing a socket with unread data sends a reset, so read on until the client has closed its side."""
+    if connection.far is not None:
+        await close_with_reset(connection.far)
+    with trio.move_on_after(LINGER_S), contextlib.suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+        await connection.near.send_eof()
+        while await connection.near.receive_some(CHUNK_BYTES):
+            pass
+    await trio.aclose_forcefully(connection.near)
 
 
 async def receive_forwarded(source: trio.abc.Stream, interceptor: Interceptor) -> bytes:

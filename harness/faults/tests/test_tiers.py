@@ -2,6 +2,7 @@
 
 import io
 import json
+from collections import Counter
 from dataclasses import replace
 from itertools import pairwise
 
@@ -36,8 +37,8 @@ def running(calls=CALLS):
     return here
 
 
-def lost_replies(**changes):
-    return plan("client-link", "lose-replies", **{"reset": True, "callers": "all", "seed": 1} | changes)
+def lost_replies(kind="lose-replies", **changes):
+    return plan("client-link", kind, **{"reset": True, "callers": "all", "seed": 1} | changes)
 
 
 def written(tmp_path, params, **entry):
@@ -54,7 +55,8 @@ def test_every_default_schedule_kills_each_tier_has_each_family_and_overlaps_not
         assert {fault.family for fault in faults} == set(TIER_FAULTS)
         assert {fault.kind for fault in faults if fault.family == "rolling-restart"} == {"graceful"}
         assert all(one.end_ms < following.start_ms for one, following in pairwise(faults))
-        assert (faults[0].kind, faults[0].callers, faults[0].reset) == ("lose-replies", "all", True)
+        first = Counter((fault.kind, fault.callers, fault.reset) for fault in faults[: 2 * len(TIERS)])
+        assert first == {(kind, "all", True): len(TIERS) for kind in ("lose-replies", "lose-replies-close")}
         assert faults[-2].end_ms < 30_000
         assert faults[-1].kind == "outage"
 
@@ -96,7 +98,8 @@ def test_only_copy_of_the_data_is_never_damaged(tmp_path):
 
 async def test_each_used_link_gets_its_turn_and_is_saved(autojump_clock):
     here = running()
-    drawn = tuple(lost_replies(index=n, start_ms=3000 * n) for n in range(3))
+    kinds = ["lose-replies", "lose-replies-close"] * 3
+    drawn = tuple(lost_replies(kind, index=n, start_ms=3000 * n) for n, kind in enumerate(kinds))
     nemesis = Nemesis(Schedule(1, 10, drawn), here, Recorder(io.BytesIO(), lanes=1))
     await nemesis.run()
 
@@ -109,14 +112,37 @@ async def test_each_used_link_gets_its_turn_and_is_saved(autojump_clock):
     used = used_links(here.cluster.links, TOPOLOGY)
     assert not list(left_out(params, used, saved))
     others = [fault for fault in saved if fault.callers != (7, 8)]
-    assert list(left_out(params, used, others)) == ["lost replies from db to worker"]
+    assert list(left_out(params, used, others)) == [
+        "lost replies from db to worker with a reset",
+        "lost replies from db to worker with a clean close",
+    ]
+    others = [fault for fault in saved if (fault.callers, fault.kind) != ((7, 8), "lose-replies-close")]
+    assert list(left_out(params, used, others)) == ["lost replies from db to worker with a clean close"]
+
+
+@pytest.mark.parametrize(
+    ("entry", "ending"),
+    [({}, "a reset"), ({"kind": "lose-replies"}, "a reset"), ({"kind": "lose-replies-close"}, "a clean close")],
+)
+async def test_written_fault_ends_in_a_reset_unless_it_asks_for_a_close(tmp_path, autojump_clock, entry, ending):
+    here = running()
+    endings = set()
+    for _, link in here.cluster.links.between_nodes():
+        link.on_reset = lambda cleanly: endings.add("a clean close" if cleanly else "a reset")
+    fault = FAMILIES["client-link"].prepare(
+        written(tmp_path, tiered(), family="client-link", target="db", **entry), here
+    )
+    await fault.start()
+    await fault.heal()
+    assert endings == {ending}
+    assert fault.description.endswith(f"are dropped, ending in {ending}")
 
 
 async def test_fault_for_one_caller_spares_its_peers_and_the_replication_within_the_tier(autojump_clock):
     here = running()
     fault = FAMILIES["client-link"].prepare(await with_link(lost_replies(callers="one", tier="worker"), [], here), here)
     await fault.start()
-    assert fault.description == "responses from db1, db2 and db3 to worker1 are dropped"
+    assert fault.description == "responses from db1, db2 and db3 to worker1 are dropped, ending in a reset"
     assert state(here)[1] == {f"7->{node}/backward" for node in (3, 4, 5)}
     await fault.heal()
     assert not state(here)[1]

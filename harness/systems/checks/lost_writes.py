@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from harness.cluster.topology import FRONT, short_name
-from harness.faults.client_link import LOSE_REPLIES
+from harness.faults.client_link import ENDINGS
 from harness.faults.registry import FAMILIES
 from harness.faults.tier_links import worker_nodes
 from harness.report.hints import JobsNotArrived, ProcessingStopped
@@ -191,7 +191,7 @@ def _with_faults(
         fault for fault in _within(window, recording.faults, origin) if fault.start > recording.ticks(write.ret or 0)
     ]
     suspects = []
-    if params and params.subject.tiers and not active and later and later[0].kind == LOSE_REPLIES:
+    if params and params.subject.tiers and not active and later and later[0].kind in ENDINGS:
         suspects.append(later[0])
     erasing = [fault for fault in later if fault.family in families]
     if active and not (params and params.lose_unsynced):

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from itertools import product
 
 from harness.cluster.network.links import Links
 from harness.cluster.topology import ALL_TIERS, FRONT, Topology, list_nodes
 from harness.faults import outage
 from harness.faults.activity import wait_until
-from harness.faults.client_link import ClientLink
+from harness.faults.client_link import ENDINGS, ClientLink
 from harness.faults.family import FaultPlan
 from harness.faults.kill import Kill
 from harness.faults.ledger import Entry
@@ -54,10 +55,10 @@ def left_out(params: Params, used: Collection[TierLink], tested: Collection[Faul
             yield from (f"{family} of {tier_label(tier)}" for tier in tiers if hit.isdisjoint((tier, ALL_TIERS)))
 
     if ClientLink.name in params.faults:
-        dropped = {link_of(plan, topology) for plan in tested if plan.reset}
-        for link in used:
-            if link not in dropped and not set(link).isdisjoint(tiers):
-                yield f"lost replies from {tier_label(link.callee)} to {tier_label(link.caller)}"
+        dropped = {(link_of(plan, topology), plan.kind) for plan in tested if plan.reset}
+        for link, (kind, ending) in product(used, ENDINGS.items()):
+            if (link, kind) not in dropped and not set(link).isdisjoint(tiers):
+                yield f"lost replies from {tier_label(link.callee)} to {tier_label(link.caller)} with {ending}"
 
 
 class Tiers(Check):

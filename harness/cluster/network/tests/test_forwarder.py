@@ -1,6 +1,7 @@
 """Which packets the forwarder lets through a cut or a power loss. Its hosts send single packets, in virtual time."""
 
 import socket
+import struct
 from contextlib import ExitStack
 from functools import partial
 from itertools import product
@@ -97,6 +98,49 @@ async def test_reset_connection_stays_dead_until_its_ports_are_used_again(autoju
     ((receiver, answer),) = await hosts.after(data)
     assert (receiver, answer[TCP_FLAGS]) == (1, RST)
     assert await hosts.after(opening, data) == [(2, opening), (2, data)]
+
+
+# --- clean close -----------------------------------------------------------------------------------------------------
+
+
+def numbered(flags, sequence, acknowledged, data=b""):
+    packet = bytearray(segment(1, 2, TO_PEER_PORT, flags, data))
+    struct.pack_into("!II", packet, 24, sequence, acknowledged)
+    return bytes(packet)
+
+
+def to_caller(received):
+    return [(packet[TCP_FLAGS], *struct.unpack_from("!II", packet, 24)) for node, packet in received if node == 1]
+
+
+async def lose_reply(hosts, *passing):
+    reply = partial(segment, 2, 1, TO_PEER_PORT[::-1], ACK)
+    await hosts.after(numbered(SYN, 99, 0), numbered(ACK, 100, 2**32 - 1, b"ask"))
+    await hosts.after(*map(reply, passing))
+    hosts.links.cut("fault", [(2, 1)])
+    await hosts.after(reply(b"lost"))
+    hosts.links.heal("fault", reset=True, cleanly=True)
+    return await hosts.after()
+
+
+async def test_clean_close_sends_the_caller_a_fin_and_resets_only_further_data(autojump_clock, hosts):
+    received = await lose_reply(hosts)
+    assert to_caller(received) == [(FIN | ACK, 2**32 - 1, 103)]
+    assert [packet[TCP_FLAGS] for node, packet in received if node == 2] == [RST]
+
+    assert await hosts.after(numbered(ACK, 103, 0)) == []
+    assert to_caller(await hosts.after(numbered(FIN | ACK, 103, 0))) == [(ACK, 0, 104)]
+    assert to_caller(await hosts.after(numbered(ACK, 103, 0, b"again"))) == [(RST, 0, 0)]
+    assert await hosts.after(numbered(SYN, 7, 0)) == [(2, numbered(SYN, 7, 0))]
+
+
+async def test_clean_close_is_repeated_if_the_caller_had_received_more(autojump_clock, hosts):
+    await lose_reply(hosts)
+    assert to_caller(await hosts.after(numbered(ACK, 103, 20))) == [(FIN | ACK, 20, 103)]
+
+
+async def test_caller_with_half_a_reply_is_reset_instead(autojump_clock, hosts):
+    assert to_caller(await lose_reply(hosts, b"headers")) == [(RST, 2**32 - 1, 0)]
 
 
 # --- power loss ------------------------------------------------------------------------------------------------------

@@ -299,3 +299,30 @@ async def test_over_sockets_a_slow_target_pushes_back_and_then_gets_every_byte_i
             is_intact = b"".join([chunk async for chunk in target]) == sent
             assert is_intact
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    ("cleanly", "first_part", "is_reset"), [(False, b"", True), (True, b"", False), (True, b"headers", True)]
+)
+async def test_clean_close_ends_the_stream_despite_unread_data_unless_it_would_cut_a_reply(
+    cleanly: bool, first_part: bytes, is_reset: bool, nursery: trio.Nursery
+) -> None:
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    link = Link("sockets", listener.socket.getsockname())
+    address = await link.open()
+    nursery.start_soon(link.serve)
+    async with listener, await trio.open_tcp_stream(*address) as near, await listener.accept() as far:
+        await near.send_all(b"ask")
+        await far.receive_some()
+        if first_part:
+            await far.send_all(first_part)
+            await near.receive_some()
+        link.close("fault", (Direction.BACKWARD,))
+        await far.send_all(b"lost")
+        while not link.counts.chunks_held:
+            await trio.sleep(0.001)
+
+        near.socket._sock.send(b"unread")  # without a checkpoint, at which the proxy would read it
+        link.release("fault", reset=True, cleanly=cleanly)
+        with pytest.raises(trio.BrokenResourceError) if is_reset else contextlib.nullcontext():
+            assert await near.receive_some() == b""
