@@ -136,7 +136,8 @@ class CrashImages:
 
     def _live_image(self) -> Image:
         tree, files = self._power.current_names()
-        return Image(tree, self._files.read(files, self._power.is_mapped))
+        with self._power.emptied.reading():
+            return Image(tree, self._files.read(files, self._power.is_mapped))
 
     def _check_memory(self) -> None:
         """Give up the earlier visits if the images hold too much, and stop taking if that is not enough."""

@@ -1,8 +1,9 @@
 """Tracks what ext4 makes durable beyond the promises of fsync(2), with data=ordered and auto_da_alloc.
 
 A sync that has metadata to write commits the journal. That saves all earlier changes of names, metadata and explicit
-sizes, and the data of files that have replaced others by a rename or a truncation. The journal's timer commits too,
-after 5 s, whereas other data follows only after 30 s. So a power loss may find new names without their data.
+sizes, and the data of files that have replaced others by a rename, or were emptied and then closed. The journal's timer
+commits too, after 5 s, whereas other data follows only after 30 s. So a power loss may find new names without their
+data.
 
 An ``fdatasync``, ``msync`` or ``O_DSYNC`` write that only overwrites existing data commits nothing.
 """
@@ -20,6 +21,8 @@ class Extra(NamedTuple):
 
     number: int  # its place among the node's writes and syncs
     size: int | None  # None for all of its data
+    is_emptied: bool = False  # before it got that size
+    before_close: Extra | None = None  # the one that it has replaced, which a commit in progress may still save
 
 
 class Commit(NamedTuple):
@@ -45,18 +48,28 @@ class Ext4Journal:
     def note_replacement(self, file: FileId, number: int) -> None:
         self._extras[file] = Extra(number, None)
 
+    def note_emptied(self, file: FileId, number: int) -> None:
+        self._extras[file] = Extra(number, 0, is_emptied=True)
+
+    def note_close(self, file: FileId, number: int) -> None:
+        """Note the first close of a file that was emptied, and has new data."""
+        earlier = self._extras.get(file)
+        self._extras[file] = Extra(number if earlier is None else earlier.number, None, before_close=earlier)
+
     def flushes(self, file: FileId) -> bool:
         """Return whether the next commit saves all data of this file."""
         return file in self._extras and self._extras[file].size is None
 
     def note_size(self, file: FileId, size: int, number: int) -> None:
-        if file not in self._extras or self._extras[file].size is not None:
-            self._extras[file] = Extra(number, size)
+        if not self.flushes(file):
+            is_emptied = file in self._extras and self._extras[file].is_emptied
+            self._extras[file] = Extra(number, size, is_emptied)
 
     def note_sync(self, file: FileId) -> None:
         """Note that a sync of a file has returned, which outdates the copies of commits in progress."""
-        if file in self._extras:
-            self._extras[file] = Extra(*self._extras[file])
+        if extra := self._extras.get(file):
+            # The sync may have overlapped the truncation. A later commit must not discard what it has saved.
+            self._extras[file] = Extra(extra.number, None if extra.is_emptied else extra.size)
 
     def forget(self, file: FileId, before: int) -> None:
         """Note that all earlier changes of a file have been synced, or no longer matter."""
@@ -69,7 +82,8 @@ class Ext4Journal:
         for file, extra in list(self._extras.items()):
             if extra.number > number:
                 continue
-            content = self._latest(file) if extra.size is None else self.content(file).resized(extra.size)
+            saved = Content() if extra.is_emptied else self.content(file)
+            content = self._latest(file) if extra.size is None else saved.resized(extra.size)
             if content is None:
                 del self._extras[file]
             else:
@@ -79,8 +93,9 @@ class Ext4Journal:
     def finish_commit(self, commit: Commit) -> None:
         self.committed = max(self.committed, commit.number)
         for file, (extra, content) in commit.contents.items():
-            if self._extras.get(file) is not extra:
-                continue
-            self.contents[file] = content
-            if content.size or extra.size is not None:  # an emptied file is flushed once it has its new data
+            current = self._extras.get(file)
+            if current is extra:
+                self.contents[file] = content
                 del self._extras[file]
+            elif current is not None and current.before_close is extra:
+                self.contents[file] = content

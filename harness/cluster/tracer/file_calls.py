@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
 from functools import partial
 from typing import NamedTuple
 
@@ -102,7 +103,8 @@ class FileCalls:
             return None
 
         flags = sync_calls.write_flags(call, position.flags)
-        is_synchronous = bool(flags & O_DSYNC) or file.has_sync_attribute()
+        with self.power.emptied.reading() if self.power else nullcontext():
+            is_synchronous = bool(flags & O_DSYNC) or file.has_sync_attribute()
         if is_synchronous:
             flags |= O_DSYNC
         if self.power is None:
@@ -156,7 +158,7 @@ class FileCalls:
         may_be_new = earlier is None or not os.path.samestat(earlier.status(), file.status())
         is_created = bool(flags & O_CREAT) and is_empty and may_be_new
         if flags & O_TRUNC:
-            power.note_truncation(file, 0)
+            power.note_truncation(file, 0, is_created=is_created)
         if is_created or flags & O_TRUNC:
             power.note_write(file, is_synchronous=is_created)  # a new file has no content to lose
         if is_created:

@@ -169,6 +169,10 @@ class Inotify:
         """Return the number of the watch. Raises ``OSError``."""
         return _checked(_libc().inotify_add_watch(self._events, os.fsencode(path), ctypes.c_uint32(events)), path)
 
+    def unwatch(self, watch: int) -> None:
+        """The watch may have ended by itself."""
+        _libc().inotify_rm_watch(self._events, watch)
+
     def take_events(self, only: int = -1) -> set[tuple[int, str]]:
         """Return the watch of each event since the last call, and the name if it is about one in a directory.
 

@@ -29,6 +29,7 @@ from typing import NamedTuple
 from harness.cluster.tracer import file_tree, lost_files
 from harness.cluster.tracer.dropped_pages import DroppedPages, touches
 from harness.cluster.tracer.durable_names import Change, DurableNames
+from harness.cluster.tracer.emptied_files import EmptiedFiles
 from harness.cluster.tracer.ext4_journal import Commit, Ext4Journal
 from harness.cluster.tracer.file_tree import BLOCK_BYTES, PAGE_BYTES, ZERO_BLOCK, Content, FileId, Rewrite, Tree
 from harness.cluster.tracer.lost_files import Image
@@ -136,6 +137,7 @@ class PowerLoss:
         self._synced: dict[FileId, Content] = {}
         self._dropped: dict[FileId, DroppedPages] = {}
         self._ext4 = Ext4Journal(self._synced_content, self._latest_content)
+        self.emptied = EmptiedFiles()
         self._held_bytes = 0
         self._cleanup_bytes = MAX_REMOVED_BYTES
         self._changes_until_cleanup = FIRST_CLEANUP
@@ -162,6 +164,7 @@ class PowerLoss:
 
     def close(self) -> None:
         self._watcher.close()
+        self.emptied.close()
 
     def files_inside(self) -> set[FileId]:
         return {entry.file for entry in self.scan().values()}
@@ -203,6 +206,7 @@ class PowerLoss:
 
     def note_write(self, file: OpenFile, *, is_synchronous: bool = False) -> None:
         """Call this before the write. One that syncs itself leaves nothing unsynced, if it returns."""
+        self.note_closes()
         is_below = file.is_below(self._directory)
         self._status.has_seen_writes |= is_below
         self._before_change(file, is_below=is_below)
@@ -238,19 +242,29 @@ class PowerLoss:
         if self._watcher.has_name(file.id):
             self._ext4.note_size(file.id, file.status().st_size, next(self._numbers))
 
-    def note_truncation(self, file: OpenFile, size: int) -> None:
+    def note_truncation(self, file: OpenFile, size: int, *, is_created: bool = False) -> None:
+        self.note_closes()
         if size == 0:
             self._outside.note_emptied(file.id)
             self._failed_elsewhere.discard(file.id)
         self.note_span(file, range(size + -size % PAGE_BYTES, sys.maxsize))
-        if size == 0 and self._ext4.content(file.id).size:
-            self._ext4.note_replacement(file.id, next(self._numbers))
-        else:
+        if size or is_created or not self._watcher.has_name(file.id):
             self.note_allocation(file)
+        elif self.emptied.add(file):
+            self._ext4.note_emptied(file.id, next(self._numbers))
+        else:
+            self._ext4.note_replacement(file.id, next(self._numbers))
 
         earlier = self._truncations.get(file.id)
         if earlier is None or earlier.is_durable or size < earlier.size:
             self._truncations[file.id] = Truncation(size)
+
+    def note_closes(self) -> None:
+        """Take note of the emptied files that have been closed. A power loss closes none, although its kill does."""
+        for file in self.emptied.take_closed():
+            opened = self._open(file)
+            if opened is None or opened.status().st_size:  # the watcher may not know its new name yet
+                self._ext4.note_close(file, next(self._numbers))
 
     def note_read(self, file: OpenFile) -> None:
         self._outside.note_read(file.id)
@@ -266,6 +280,7 @@ class PowerLoss:
 
     def note_names(self, changed: Name | None, removed: Name | None) -> None:
         """Call this after the change. The watcher sees those in the directory."""
+        self.note_closes()
         self._follow_names()
         is_changed_inside = changed is not None and self._is_inside(changed.directory)
         if removed is not None and not self._is_inside(removed.directory):
@@ -312,6 +327,7 @@ class PowerLoss:
             if file.status().st_nlink > 1:
                 self._watcher.invalidate(file.id)
         self._follow_names()
+        self.note_closes()
 
         sync = Sync(next(self._numbers), [file.id for file in files])
         for file, spans in files.items():
@@ -353,6 +369,7 @@ class PowerLoss:
 
     def _copy_all(self, file_system: int | None) -> Sync:
         self._follow_names()
+        self.note_closes()
         sync = Sync(next(self._numbers))
         for known, entry in list(self._watcher.names.entries.items()):
             file = self._open(known)
@@ -561,7 +578,7 @@ class PowerLoss:
         status = file.status()
         content = Content(status.st_size, {}, status.st_mtime_ns)
         durable = self._synced.get(file.id, Content())
-        with open(file.link, "rb", buffering=0) as opened:
+        with self.emptied.reading(), open(file.link, "rb", buffering=0) as opened:
             for span in [range(content.size)] if spans is None else spans:
                 for at, block in file_tree.read_blocks(opened.fileno(), content.size, span):
                     self._status.bytes_read += len(block)
@@ -588,6 +605,7 @@ class PowerLoss:
 
     def after_loss(self, state: CrashState) -> Image:
         """Return the directory as a power loss would leave it now, without changing it."""
+        self.note_closes()
         tree, files = self._layout("kill" if state == "ext4-later" else state)
         content = self._synced_content if state == "posix" else self._ext4.content
         contents = {file: content(file) for file in files}

@@ -221,6 +221,7 @@ class NodeTracer:
             return
         self._kill()
         if self._power is not None and not self._status.problem:
+            self._power.note_closes()
             self._downtime = Downtime(self._power)
 
     def _end_downtime(self, power: PowerLoss) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from harness.cluster.tracer import crash_images, file_tree, live_files, places
 from harness.cluster.tracer.crash_images import END_OF_WORKLOAD, CrashImages
+from harness.cluster.tracer.emptied_files import EmptiedFiles
 from harness.cluster.tracer.file_tree import BLOCK_BYTES
 from harness.cluster.tracer.messages import Restore, TracerSettings, TracerStatus
 from harness.cluster.tracer.outside_files import OutsideFiles
@@ -114,6 +115,7 @@ def images(tmp_path, monkeypatch):
     (tmp_path / "data").touch()
     layout = Layout({}, {file_tree.identify(tmp_path / "data"): tmp_path / "data"})
     power = SimpleNamespace(current_names=lambda: layout, is_mapped=bool, wait_for_writers=lambda: None)
+    power.emptied = EmptiedFiles()
     power.synced = {}  # without `after_loss`, which a run that only kills must not need
     monkeypatch.setattr(places, "describe", lambda call, directory: call)
     monkeypatch.setattr(crash_images, "TAKES_PER_SIZE_CHECK", 1)
