@@ -182,6 +182,6 @@ trio.run(main, pathlib.Path(sys.argv[1]))
 
 
 def test_nodes_have_default_signals_and_exit_codes_whatever_the_caller_ignores_or_blocks(tmp_path):
-    command = [sys.executable, "-c", CARELESS_CALLER, str(tmp_path)]
+    command = [sys.executable, "-P", "-c", CARELESS_CALLER, str(tmp_path)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=True)
     assert done.stdout.splitlines() == [f"2 SigBlk: {0:016} SigIgn: {0:016}"] * 6
