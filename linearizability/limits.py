@@ -22,6 +22,8 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import TypeVar
 
+from linearizability._reasons import Reason, marked
+
 Item = TypeVar("Item")
 
 MAX_CONFIGURATIONS = 2_000_000
@@ -47,6 +49,11 @@ ITEMS_PER_TICK = 2_048
 
 class Exhausted(Exception):
     """A limit was reached. The message completes the sentence "the check ended because ..."."""
+
+    @property
+    def reason(self) -> str:
+        """The message, with its parts."""
+        return self.args[0] if self.args and isinstance(self.args[0], Reason) else str(self)
 
 
 def process_bytes() -> int | None:
@@ -119,7 +126,7 @@ class Limits:
     def tick(self) -> None:
         """Check the deadline, and periodically the memory cap. Raise ``Exhausted`` if either is reached."""
         if self.deadline_s is not None and self.elapsed_s() >= self.deadline_s:
-            raise Exhausted(f"the deadline of {self.deadline_s:g} s was reached")
+            raise Exhausted(marked(f"the deadline of {self.deadline_s:g} s was reached", is_deadline=True))
         self._until_sample -= 1
         if self._until_sample <= 0:
             self._sample_memory()

@@ -20,6 +20,7 @@ from enum import IntEnum
 from itertools import takewhile
 from typing import Any, NamedTuple
 
+from linearizability._reasons import prefixed, sentences
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, Model
@@ -39,13 +40,19 @@ CONDITIONAL = ("cas", "txn")
 
 NOTHING = "nothing to check: "
 
-NO_UPDATE_TRIED = Decision(Verdict.UNKNOWN, f"{NOTHING}the history has no update. Add some to the workload")
+NO_UPDATE_TRIED = Decision(
+    Verdict.UNKNOWN, sentences(f"{NOTHING}the history has no update", "Add some to the workload")
+)
 NO_UPDATE = Decision(
-    Verdict.UNKNOWN, f"{NOTHING}no update was acknowledged or seen by a read. Find out why none took effect"
+    Verdict.UNKNOWN,
+    sentences(f"{NOTHING}no update was acknowledged or seen by a read", "Find out why none took effect"),
 )
 NO_READ = Decision(
     Verdict.UNKNOWN,
-    f"{NOTHING}no read returned data after an update had taken effect. Add reads, or find out why they return none",
+    sentences(
+        f"{NOTHING}no read returned data after an update had taken effect",
+        "Add reads, or find out why they return none",
+    ),
 )
 
 _WRONG_REPLY = object()
@@ -149,17 +156,17 @@ def find_gaps(
     furthest = max(progress.values(), default=_Progress.UNCHANGED)
     if furthest is _Progress.UNCHANGED and (updates := _count_lost_updates(model, recorded, tick)) >= MANY_CALLS:
         fault = f"none of {updates:,} updates was acknowledged or seen by a read"
-        return Gaps(f"{NOTHING}{fault}. Find out why the system accepts none")
+        return Gaps(sentences(NOTHING + fault, "Find out why the system accepts none"))
 
     if furthest is not _Progress.TESTED:
         lost = len({op.index for op in lost_reads()})
         calls = "1 call that reads the state" if lost == 1 else f"{lost:,} calls that read the state"
-        advice = f"{calls} failed or had no recorded reply. Find out why"
+        advice = sentences(f"{calls} failed or had no recorded reply", "Find out why")
         if lost and not any(map(probe.is_read, answered())):
-            return Gaps(f"{NOTHING}no read was answered; {advice}")
+            return Gaps(prefixed(f"{NOTHING}no read was answered; ", advice))
         if lost and furthest is _Progress.UPDATED:
-            fault = f"no read was answered after an update had taken effect; {advice}"
-            return Gaps(NOTHING + fault) if lost >= MANY_CALLS else Gaps(warnings=(fault,))
+            fault = prefixed("no read was answered after an update had taken effect; ", advice)
+            return Gaps(prefixed(NOTHING, fault)) if lost >= MANY_CALLS else Gaps(warnings=(str(fault),))
         return Gaps()
 
     warnings = []

@@ -6,10 +6,11 @@ A history is invalid if one partition is, and valid only if all are.
 from __future__ import annotations
 
 import enum
-from collections.abc import Hashable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Hashable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
+from linearizability._reasons import Parts, Reason, from_parts, marked, parts_of, prefixed
 from linearizability.history import Operation, by_end
 
 NO_VERDICT = "no verdict: "
@@ -78,6 +79,10 @@ class AnomalyExample:
     """If the history leaves the order of some writes open, cases that cover every order. ``cycle`` is one of theirs."""
     labels: Mapping[int, str] = field(default_factory=dict, hash=False)
     """By index, a description of each transaction of ``core`` with only the steps that are involved."""
+    _parts: Parts | None = field(default=None, repr=False, compare=False, kw_only=True)
+
+    def __post_init__(self) -> None:
+        _keep_parts(self, "sentence")
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +187,10 @@ class Result:
     suspect: Operation | None = None
     """If the search gave up, the reply at which it was stuck. ``explained_order`` is then the order that got furthest,
     and ``states`` has the state after it. Another order may still explain the reply."""
+    _parts: Parts | None = field(default=None, repr=False, compare=False, kw_only=True)
+
+    def __post_init__(self) -> None:
+        _keep_parts(self, "reason")
 
     @property
     def is_complete(self) -> bool:
@@ -205,6 +214,35 @@ class Result:
         return min(candidates, key=by_end, default=None)
 
 
+def _keep_parts(owner: Result | AnomalyExample, name: str) -> None:
+    """Store a ``Reason`` as a plain string beside its parts, since some serializers refuse a subclass of ``str``."""
+    text = getattr(owner, name)
+    if isinstance(text, Reason):
+        object.__setattr__(owner, name, str(text))
+        object.__setattr__(owner, "_parts", text.parts)
+    elif owner._parts is not None and owner._parts.text != text:  # ``dataclasses.replace`` gave it another text
+        object.__setattr__(owner, "_parts", None)
+
+
+def reason_of(owner: Result | AnomalyExample) -> Reason:
+    """Return the reason of a result, or the sentence of an example, with its parts."""
+    return from_parts(owner._parts or parts_of(owner.reason if isinstance(owner, Result) else owner.sentence))
+
+
+def no_verdict_reason(cause: str) -> Reason:
+    """Return the reason for an unknown verdict."""
+    return marked(prefixed(NO_VERDICT, cause), cause=str(cause))
+
+
+def with_progress(result: Result, *clauses: str, lines: Sequence[str] = ()) -> Result:
+    """Say how far an unfinished check got, in ``clauses`` that follow its cause and in further ``lines``."""
+    reason = reason_of(result)
+    ending, *earlier = reason.parts.further or ("",)
+    further = ("; ".join([ending, *clauses]), *earlier, *lines)
+    progress = (reason.parts.cause or result.reason) + "\n".join(further)
+    return replace(result, reason=marked(reason, progress=progress, further=further), progress=progress)
+
+
 def describe_check(result: Result) -> str:
     """Return a phrase such as "3 operations, model register"."""
     return f"{result.operations} operation{'' if result.operations == 1 else 's'}, model {result.model}"
@@ -214,8 +252,10 @@ def reason_lines(result: Result) -> list[str]:
     """Return a result's reason and progress as lines of text, merged into one if the progress repeats the reason."""
     if result.evidence:
         return [result.reason, *(f"  {call.input}" for call in result.evidence)]
-    why = result.reason.removeprefix(NO_VERDICT)
+    parts = reason_of(result).parts
+    if parts.further and parts.progress == result.progress:
+        return [result.reason + parts.further[0], *parts.further[1:]]
+    if result.reason in (result.progress, NO_VERDICT + result.progress):
+        return [result.reason]
     progress = result.progress.split("\n") if result.suspect is not None else [result.progress]
-    if result.progress.startswith(why):
-        return [result.reason + progress[0].removeprefix(why), *progress[1:]]
     return [result.reason, *filter(None, progress)]

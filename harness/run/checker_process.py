@@ -11,6 +11,7 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import redirect_stdout
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
@@ -18,10 +19,12 @@ import msgspec
 import trio
 
 from impl.runtime.supervisor import TimeLimit
-from linearizability.verdict import AnomalyExample, Case, Dependency
+from linearizability._reasons import violated
+from linearizability.history import HistoryError
+from linearizability.verdict import AnomalyExample, Case, Dependency, reason_of
 
 if TYPE_CHECKING:
-    from linearizability import Model, Operation
+    from linearizability import History, Model, Operation
 
 GRACE_S = 30.0
 """Time allowed beyond the check's deadline for startup, reading the history and minimizing a violation."""
@@ -42,6 +45,9 @@ class HistoryCheck(msgspec.Struct):
     ``guarantee``, ``cycle``, ``cases``, ``labels``, ``evidence``, ``coverage`` and ``warnings`` are those of
     ``linearizability.Result``. ``examples`` are its examples of the classes that ``core`` does not show, with
     operations by index.
+
+    ``summary`` is the first sentence of ``reason`` without the name of the anomaly, and ``details`` are the others. For
+    an unknown verdict, they are the cause and the advice. An empty ``summary`` stands for the whole reason.
     """
 
     verdict: Literal["valid", "invalid", "unknown"]
@@ -66,6 +72,11 @@ class HistoryCheck(msgspec.Struct):
     is_unreadable: bool = False
     follows_fault: bool = False  # a fault had started when the first violation showed
     others: list[HistoryCheck] = []  # what to report instead if this violation is excused: one of each other class
+    summary: str = ""
+    details: str = ""
+    key: str = ""  # the key that all operations of ``core`` share, if any
+    not_checked: list[str] = []  # what a valid verdict has left out
+    is_usual: bool = False  # a valid reason says no more than that the guarantee holds
 
 
 Check = TypeVar("Check", bound=HistoryCheck)
@@ -135,10 +146,9 @@ def check_history(
     history: Path, deadline_s: float, model: str, partition_by: str = "", options: Mapping[str, str] | None = None
 ) -> HistoryCheck:
     """Check the history file against ``model``, in the calling process."""
-    from linearizability import HistoryError, Verdict, check
+    from linearizability import Verdict, check
     from linearizability.formats import jsonl
     from linearizability.model import INITIAL
-    from linearizability.models.keyed import PARTITION_ADVICE
     from linearizability.report.headline import further_examples
 
     try:
@@ -148,11 +158,16 @@ def check_history(
         result = check(specification, [*operations, *recorded.failed], deadline_s=deadline_s)
         result = specification.check_recording(recorded, result, deadline_s)
     except HistoryError as error:
-        problem = str(error).removesuffix(PARTITION_ADVICE)  # a run has no such option
-        return HistoryCheck("unknown", f"the history cannot be read: {problem}", is_unreadable=True)
+        return _unreadable(error)
+    parts = reason_of(result).parts
     history_check = HistoryCheck(
         verdict=result.verdict.value,
         reason=result.reason,
+        summary=parts.summary,
+        details=parts.details,
+        key=_shared_key(recorded, result.core, result.labels),
+        not_checked=list(parts.not_checked),
+        is_usual=parts.is_usual,
         check_s=round(result.seconds, 3),
         operations=result.operations,
         core=[operation.index for operation in result.core],
@@ -165,7 +180,7 @@ def check_history(
         labels=dict(result.labels),
         evidence=[call.input for call in result.evidence],
         coverage={name: dict(counts) for name, counts in result.coverage.items()},
-        warnings=list(result.warnings),
+        warnings=list(map(str, result.warnings)),
         examples=[
             {
                 "anomaly": example.anomaly,
@@ -195,17 +210,49 @@ def check_history(
             shown_at = recording.ticks(min(max(call.ret or call.call for call in core) for core in cores))
             history_check.follows_fault = any(fault.start <= shown_at for fault in recording.faults)
             history_check.others = [
-                _instead(history_check, example, faults_at(recording.faults, example.core, recording.origin))
+                _instead(history_check, example, recorded, faults_at(recording.faults, example.core, recording.origin))
                 for example in further_examples(result)
                 if example.core and not example.is_allowed
             ]
     return history_check
 
 
-def _instead(check: HistoryCheck, example: AnomalyExample, faults: tuple[list[str], str]) -> HistoryCheck:
+def _unreadable(error: HistoryError) -> HistoryCheck:
+    from linearizability.models.keyed import RejectedWithoutKey
+
+    if isinstance(error, RejectedWithoutKey):  # its advice is about an option that a run does not have
+        error = error.without_option
+    opening = "the history cannot be read: "
+    cause = HistoryError(error.fault, source=error.source, line=error.line)
+    return HistoryCheck(
+        "unknown", f"{opening}{error}", is_unreadable=True, summary=f"{opening}{cause}", details=error.advice
+    )
+
+
+def _shared_key(recorded: History, core: Sequence[Operation], labels: Mapping[int, str]) -> str:
+    """Return the key of all recorded operations in ``core``, or "". A transaction, which has a label, has none."""
+    if not core or labels:
+        return ""
+    from harness.run.workload import Request
+
+    # The model has rewritten the operations of the core, and may have removed their keys.
+    indices = {operation.index for operation in core}
+    calls = [call for call in chain(recorded.operations, recorded.failed) if call.index in indices]
+    keys = [Request.from_record(*call.input).key for call in calls]
+    names = {"" if key is None else str(key) for key in keys}
+    return names.pop() if len(names) == 1 else ""
+
+
+def _instead(
+    check: HistoryCheck, example: AnomalyExample, recorded: History, faults: tuple[list[str], str]
+) -> HistoryCheck:
+    parts = violated(check.guarantee or "the model", reason_of(example)).parts
     return msgspec.structs.replace(
         check,
-        reason=f"{check.guarantee or 'the model'} is violated: {example.sentence}",
+        reason=parts.text,
+        summary=parts.summary,
+        details=parts.details,
+        key=_shared_key(recorded, example.core, example.labels),
         anomaly=example.anomaly,
         core=[operation.index for operation in example.core],
         cycle=list(example.cycle),

@@ -44,7 +44,7 @@ def check(request: StepRequest) -> StepCheck:
         return _check(load_protocol(source), source.name, request)
     except (Exception, SystemExit) as error:
         path = [line for note in getattr(error, "__notes__", ()) for line in note.splitlines()]
-        return StepCheck("unknown", describe_error(source, error), evidence=path, details=path)
+        return StepCheck("unknown", describe_error(source, error), evidence=path, detail_lines=path)
 
 
 def _check(model: LogModel, name: str, request: StepRequest) -> StepCheck:
@@ -58,14 +58,16 @@ def _check(model: LogModel, name: str, request: StepRequest) -> StepCheck:
     found = StepCheck(result.verdict.value, reason, steps=result.taken.total(), line=result.line)
     found.warnings = result.warnings
     found.evidence = [visible(line) for line in result.evidence]
-    found.details = [*found.evidence, *report.coverage_lines(model, [result])]
+    found.detail_lines = [*found.evidence, *report.coverage_lines(model, [result])]
     if result.verdict is Verdict.VALID:
         found.reason = f"the log of {plural(found.steps, 'step')} follows {name}"
         if result.parts:
             found.reason += f" (checked in {plural(result.parts, 'part')})"
     elif result.verdict is Verdict.INVALID and (damage := _later_damage(model, log, request.lines.sizes[-1])):
         found.verdict = "unknown"
-        found.reason = f"{damage}. Write and flush each line at once. Such damage may also explain the step {reason}"
+        found.summary = damage
+        found.details = f"Write and flush each line at once. Such damage may also explain the step {reason}"
+        found.reason = f"{found.summary}. {found.details}"
     elif result.line is not None and not result.is_unusable:
         _explain(found, model, result, request)
     return found
@@ -86,7 +88,7 @@ def _explain(found: StepCheck, model: LogModel, result: LogResult, request: Step
     details = report.detail_lines(result, trace)
     steps = list(_last_steps(result, trace, request.lines))
     found.last_steps = [step.record() for step in steps]
-    found.details[:0] = details
+    found.detail_lines[:0] = details
     found.evidence = [*map(str, steps[-EVIDENCE_STEPS:]), *details]
 
     faults = HistoryView(jsonl.read(Path(os.fsdecode(request.history)))).faults

@@ -20,6 +20,7 @@ from functools import partial
 from itertools import islice, takewhile
 from typing import Any, NamedTuple
 
+from linearizability._reasons import sentences
 from linearizability.causes.failing_part import COLLECTIONS, conflict_of, failing_part
 from linearizability.causes.trials import Trial, Trials, leaves_violation, up_to_conflict
 from linearizability.causes.value_sources import shows_old_value, supplier_test
@@ -31,7 +32,7 @@ from linearizability.search.overwrites import recent_past
 from linearizability.shrinking import Shrunk, shrink
 from linearizability.vacuity import is_update
 from linearizability.values import literal, name_operation, scalars
-from linearizability.verdict import Result, Verdict
+from linearizability.verdict import Result, Verdict, reason_of
 
 MAX_TRIED_SINGLY = 8
 """The likeliest failed writes are tried one by one, which fast checks can decide."""
@@ -76,7 +77,7 @@ def name_failed_writes(
             return result
     except Exception:  # the verdict stands, also if the model cannot handle an unknown reply
         return result
-    return replace(result, reason=f"{result.reason}. {_sentence(found)}", failed_writes=tuple(found.writes))
+    return replace(result, reason=sentences(reason_of(result), _sentence(found)), failed_writes=tuple(found.writes))
 
 
 def _may_have_happened(op: Operation) -> bool:

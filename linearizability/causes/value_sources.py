@@ -20,6 +20,7 @@ from itertools import islice, takewhile
 from operator import attrgetter
 from typing import Any, TypeAlias
 
+from linearizability._reasons import marked, sentences
 from linearizability.causes.failing_part import COLLECTIONS, failing_part
 from linearizability.contracts.subclass_overrides import built_in_name
 from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
@@ -29,7 +30,7 @@ from linearizability.models.register import register_access
 from linearizability.monitors.access import Access
 from linearizability.monitors.last_writes import observations
 from linearizability.values import name_operation
-from linearizability.verdict import Result
+from linearizability.verdict import Result, reason_of
 
 MAX_REPLIES = 4
 """A larger core gets no sources: its picture is crowded already."""
@@ -75,8 +76,10 @@ def _with_sources(model: Model[Any], operations: Sequence[Operation], result: Re
         sources = [result.sources[0]]
         readers[sources[0].index] = result.offending
 
-    sentences = [_sentence(model, readers[source.index], source, result.core) for source in sources]
-    return replace(result, sources=tuple(sorted(sources, key=by_call)), reason=". ".join([result.reason, *sentences]))
+    named = [_sentence(model, readers[source.index], source, result.core) for source in sources]
+    last_reader = readers[sources[-1].index].index if sources else None
+    reason = marked(sentences(reason_of(result), *named), last_reader=last_reader)
+    return replace(result, sources=tuple(sorted(sources, key=by_call)), reason=reason)
 
 
 def shows_old_value(model: Model[Any], result: Result) -> bool:
@@ -181,7 +184,7 @@ def overwritten_read(model: Model[Any], result: Result) -> tuple[Operation, Oper
         return None
 
     write = _overwrite(read, source, result.core)
-    if write is None or not result.reason.endswith(_sentence(model, read, source, result.core)):
+    if write is None or reason_of(result).parts.last_reader != read.index:
         return None
     return read, write
 

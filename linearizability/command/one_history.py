@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability import formats, models
+from linearizability._reasons import sentences
 from linearizability.checker import check
 from linearizability.command.arguments import DEADLINE_S, Arguments, format_options
 from linearizability.command.heap import Heap
@@ -37,7 +38,7 @@ from linearizability.report import write_report
 from linearizability.saved_runs.availability import required_share
 from linearizability.saved_runs.conclusion import conclude
 from linearizability.saved_runs.evident_model import NO_MODEL
-from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict
+from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict, no_verdict_reason, reason_of
 
 if TYPE_CHECKING:
     from linearizability.online.follow import StopReason
@@ -207,8 +208,10 @@ def _confirmed(model: Model[Any], recorded: History, violation: Result, deadline
     result = model.check_recording(recorded, violation, deadline_s)
     if result.verdict is Verdict.INVALID:
         return result
-    reason = "other records of the run may explain a reply that the history does not. Check it without --follow"
-    return Result(Verdict.UNKNOWN, result.model, result.operations, result.seconds, reason=NO_VERDICT + reason)
+    reason = sentences(
+        "other records of the run may explain a reply that the history does not", "Check it without --follow"
+    )
+    return Result(Verdict.UNKNOWN, result.model, result.operations, result.seconds, reason=no_verdict_reason(reason))
 
 
 def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: bool) -> Outcome:
@@ -248,7 +251,7 @@ def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: boo
 
 def _next_step(result: Result, arguments: Arguments) -> list[str]:
     """Return the line that says how to get a verdict, or how to see more of a violation."""
-    if result.reason.startswith(f"{NO_VERDICT}the deadline"):
+    if reason_of(result).parts.is_deadline:
         return ["To allow more time, raise --deadline."]
     if not result.core or arguments.explain or arguments.out:
         return []

@@ -21,11 +21,10 @@ from linearizability.report.headline import (
     example_title,
     found_sentences,
     invalid_partition,
-    split_reason,
     title,
 )
 from linearizability.values import literal, shorten
-from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines
+from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines, reason_of
 
 if TYPE_CHECKING:
     from linearizability.online.follow import StopReason
@@ -186,11 +185,13 @@ def text_summary(
     model: Model[Any], recorded: History, result: Result, end: StopReason | None, *, explain: bool
 ) -> list[str]:
     """Return the lines that the command prints: the verdict, its reason, the warnings, and then the details."""
+    parts = reason_of(result).parts
     reason, *more = reason_lines(result)
+    names_partition = parts.names_partition
     if result.cycle:  # the drawing has the other sentences
         from linearizability.report.cycle import cycle_lines
 
-        reason = split_reason(reason, None)[0]
+        reason = parts.first
         more = ["", *cycle_lines(result.cycle, result.cases, result.guarantee), ""]
 
     headline = verdict_line(result, result.seconds)
@@ -200,14 +201,16 @@ def text_summary(
         anomaly = result.anomaly or next(iter(counts), "" if result.guarantee or result.evidence else UNCLASSIFIED)
         headline = escaped_line(f"{result.verdict} {places.position()}: {title(anomaly)}")
         plain_reason = places.stale_read_sentence()
-        reason = plain_reason or reason
+        if plain_reason:
+            reason = plain_reason
+            names_partition = False
         if explain or not plain_reason:
             more = [*places.listing("T" if isolation_level(model) else _noun(model)), *more]
         if counts == {anomaly: 1}:  # the headline has said it
             counts = {}
 
     where = invalid_partition(model, result)
-    is_named = where is None or where in reason
+    is_named = where is None or names_partition
     text = [headline, reason if is_named else f"in {where}: {reason}", *warning_lines(result.warnings), *more]
 
     text += found_sentences(result, counts)

@@ -17,6 +17,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
+from linearizability._reasons import marked, sentences, suffixed
 from linearizability.explaining.finding import Finding, Violation, prefix_partition
 from linearizability.fast_check import Contradiction
 from linearizability.history import Operation, Outcome, by_call
@@ -80,7 +81,8 @@ def explain_violation(model: Model[Any], violation: Violation, limits: Limits, *
         if known is not None:
             return Finding.of(known)
         fallback = _unexplained_reply(model, violation.offending, violation.where)
-        return Finding(f"{fallback} (the explanation failed: {type(error).__name__}: {error})")
+        failure = f" (the explanation failed: {type(error).__name__}: {error})"
+        return Finding(suffixed(fallback, failure), unexplained=violation.offending)
 
 
 def _explain(model: Model[Any], violation: Violation, limits: Limits) -> Finding:
@@ -229,10 +231,11 @@ def _name_operation(model: Model[Any], op: Operation) -> str:
 
 def _unexplained_reply(model: Model[Any], op: Operation | None, where: str) -> str:
     if op is None:
-        return NO_ORDER + where
-    return (
+        return marked(NO_ORDER + where, names_partition=bool(where))
+    return marked(
         f"no order of the operations explains the reply to operation {op.index} of process {op.process}{where}: "
-        f"{shorten(model.describe_operation(op))}"
+        f"{shorten(model.describe_operation(op))}",
+        names_partition=bool(where),
     )
 
 
@@ -241,9 +244,9 @@ def _describe_core(model: Model[Any], core: Core, where: str) -> str:
     reported = "; ".join(_name_operation(model, op) for op in core.operations[:MAX_NAMED_OPERATIONS])
     reported += "; ..." if len(core.operations) > MAX_NAMED_OPERATIONS else ""
     rest = "whatever else happened" if core.is_open_world else "whether or not the others took effect"
-    if len(core.operations) == 1:
-        return f"this cannot be true{where}, {rest}: {reported}"
-    return f"these {len(core.operations)} operations cannot all be true{where}, {rest}: {reported}"
+    count = len(core.operations)
+    claim = "this cannot be true" if count == 1 else f"these {count} operations cannot all be true"
+    return marked(f"{claim}{where}, {rest}: {reported}", names_partition=bool(where))
 
 
 def _describe_state_before(model: Model[Any], before: StateBefore, violation: Violation) -> str:
@@ -270,7 +273,7 @@ def _describe_state_before(model: Model[Any], before: StateBefore, violation: Vi
         text.append(
             f"Concurrent updates that cannot explain it: operation{'s' * (len(concurrent) > 1)} {numbers}{more}"
         )
-    return ". ".join(text)
+    return sentences(*text)
 
 
 def _describe_causes(model: Model[Any], before: StateBefore) -> Iterator[str]:

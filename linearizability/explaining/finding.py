@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from linearizability._reasons import marked, prefixed
 from linearizability.fast_check import Contradiction
 from linearizability.history import Operation
 from linearizability.model import WHOLE, Model, name_of
@@ -16,7 +17,8 @@ if TYPE_CHECKING:
 
 
 class Finding(NamedTuple):
-    """The reason for a verdict, and the details of a violation; all but ``before`` are fields of ``Result``."""
+    """The reason for a verdict, and the details of a violation; all but ``before`` and ``unexplained`` are fields
+    of ``Result``."""
 
     reason: str
     core: tuple[Operation, ...] = ()
@@ -28,6 +30,7 @@ class Finding(NamedTuple):
     invalid_partition: tuple[Operation, ...] = ()
     cycle: tuple[Dependency, ...] = ()
     examples: tuple[AnomalyExample, ...] = ()
+    unexplained: Operation | None = None  # if there is no core, the reply that the reason names
 
     @classmethod
     def of(cls, found: Contradiction, before: StateBefore | None = None) -> Finding:
@@ -44,17 +47,17 @@ class Finding(NamedTuple):
         operations: int,
         seconds: float,
         partitions: tuple[PartitionResult, ...],
-        progress: str = "",
     ) -> Result:
         """Return the result of a check with this finding."""
         details = self._asdict()
+        del details["unexplained"]
         if (before := details.pop("before")) is not None:
             details["explained_order"] = before.order
             details["states"] = tuple(state.value if type(state) is HashableState else state for state in before.states)
             blamed = {op.index for op in self.core}
             if before.source is not None and before.offending.index in blamed and before.source.index not in blamed:
                 details["sources"] = (before.source,)
-        return Result(verdict, name_of(model), operations, seconds, partitions, progress=progress, **details)
+        return Result(verdict, name_of(model), operations, seconds, partitions, **details)
 
 
 class Violation(NamedTuple):
@@ -82,4 +85,4 @@ def partition_suffix(model: Model[Any], label: Any) -> str:
 
 def prefix_partition(text: str, where: str) -> str:
     """Prefix a violation's reason with the partition in which it occurred (``where``, such as " in key 'x'")."""
-    return f"{where.strip()}: {text}" if where else text
+    return marked(prefixed(f"{where.strip()}: ", text), names_partition=True) if where else text

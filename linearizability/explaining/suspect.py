@@ -22,7 +22,7 @@ from linearizability.model import WHOLE, Model
 from linearizability.model_wrappers import HashableState
 from linearizability.search import Engine
 from linearizability.values import name_operation
-from linearizability.verdict import Result
+from linearizability.verdict import Result, with_progress
 
 MIN_ATTEMPTS = 100
 """A search that has advanced within this many configurations is not stuck. It only ran out of time."""
@@ -58,16 +58,15 @@ def with_suspect(
         states = [format_state(model, state) for state in furthest.states]
         difference = hidden_difference(model, suspect, furthest.states)
     except Exception as error:  # the result stands
-        return replace(result, progress=f"{result.progress}; the model cannot describe that: {error!r}")
+        return with_progress(result, f"the model cannot describe that: {error!r}")
 
-    lines = [result.progress, f"suspect, not proven wrong: the search is stuck at {named}"]
+    lines = [f"suspect, not proven wrong: the search is stuck at {named}"]
     lines += [f"the order that got furthest leads to this state: {state}" for state in states]
     lines += difference
     lost = [op for op in operations if op.outcome is not OK and op.call <= (suspect.ret or 0)]
     lines.append(_advice(model, result, lost, has_version_fault))
     return replace(
-        result,
-        progress="\n".join(lines),
+        with_progress(result, lines=lines),
         suspect=suspect,
         explained_order=tuple(furthest.order),
         states=tuple(state.value if type(state) is HashableState else state for state in furthest.states),

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from linearizability._reasons import suffixed
 from linearizability.fast_check import Contradiction
 from linearizability.fast_paths.intervals import Refutation, end
 from linearizability.fast_paths.unanswered_removals import MissedDeadline
@@ -81,7 +82,7 @@ def cite_puts(found: Contradiction, history: Sequence[Operation], names: Vocabul
     arrivals = [
         f"; {shorten(literal(op.input[1]))} was {names.was_put} by operation {op.index}" for op in puts[:MAX_PUTS_CITED]
     ]
-    return replace(found, words=found.words + "".join(arrivals))
+    return replace(found, words=suffixed(found.words, "".join(arrivals)))
 
 
 def is_short(history: Sequence[Operation]) -> bool:

@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from linearizability._reasons import holds, sentences, violated
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Order, by_call, by_end, rewrite
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, Model, outcome_suffix
@@ -23,7 +24,7 @@ from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import FINAL_READ, invalid_value, parse_request
 from linearizability.vacuity import NO_READ, NO_UPDATE_TRIED, NOTHING
 from linearizability.values import field_name, literal, shorten
-from linearizability.verdict import AnomalyExample, Decision, Verdict
+from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
 
 TRANSFER = "transfer"
 OPERATIONS = (TRANSFER, "read", FINAL_READ)
@@ -121,10 +122,10 @@ class BankTotal(Model[None]):
             return None
 
         first = next(iter(firsts.values()))
-        extent = f". {audit.describe_totals(reads)}" if first.anomaly == WRONG_TOTAL and len(reads) > 2 else ""
+        extent = audit.describe_totals(reads) if first.anomaly == WRONG_TOTAL and len(reads) > 2 else ""
         return Decision(
             Verdict.INVALID,
-            f"{self.guarantee} is violated: {first.sentence}{extent}",
+            violated(self.guarantee, reason_of(first), extent),
             core=first.core,
             core_is_minimal=len(first.core) == 1,
             anomaly=first.anomaly,
@@ -135,10 +136,10 @@ class BankTotal(Model[None]):
 
     def _confirmation(self, audit: _Audit, reads: Sequence[_Snapshot]) -> Decision:
         total = format_money(audit.reference.total)
-        reason = f"{self.guarantee} holds: every read shows a total of {total} and no negative balance"
+        proof = f"every read shows a total of {total} and no negative balance"
         warning = f"no read precedes the transfers, so the bank may not have begun with {total}. Give --initial TOTAL"
         warnings = () if audit.is_opening(audit.reference) else (warning,)
-        return Decision(Verdict.VALID, f"{reason}. Reads: {len(reads):,}", warnings=warnings)
+        return Decision(Verdict.VALID, holds(self.guarantee, proof, f"Reads: {len(reads):,}"), warnings=warnings)
 
     def excerpt(self, core: Sequence[Operation], operations: Sequence[Operation]) -> Sequence[Operation]:
         """Name the accounts with strings. Jepsen uses numbers, which cannot be the keys of a JSON object."""
@@ -239,11 +240,13 @@ def _vacuity(snapshots: Sequence[_Snapshot], transfers: Sequence[_Transfer]) -> 
     states = (snapshot.funded for snapshot in snapshots if snapshot.balances)
     first = next(states, None)
     if not first:
-        return Decision(Verdict.UNKNOWN, f"{NOTHING}no read shows any money. Fund the accounts before the test")
+        return Decision(
+            Verdict.UNKNOWN, sentences(f"{NOTHING}no read shows any money", "Fund the accounts before the test")
+        )
     if not transfers:
         return NO_UPDATE_TRIED
     if all(state == first for state in states):
-        reason = f"{NOTHING}no read shows a change in any balance. Check that the transfers take effect"
+        reason = sentences(f"{NOTHING}no read shows a change in any balance", "Check that the transfers take effect")
         return Decision(Verdict.UNKNOWN, reason)
     return None
 

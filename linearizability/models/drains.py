@@ -19,6 +19,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
+from linearizability._reasons import prefixed
 from linearizability.explaining.explanation import explain_violation
 from linearizability.explaining.finding import Violation
 from linearizability.fast_check import Contradiction, FastResult, decided
@@ -263,7 +264,7 @@ class _Steps:
         operations = tuple(sorted(self._as_recorded(found.operations), key=by_call))
         ends = (op for op in found.operations if isinstance(op.index, _StepIndex) and op.input[0] == "empty")
         drains = self._as_recorded(ends)
-        words = self._loss_sentence(drains[0]) + found.words if drains else found.words
+        words = prefixed(self._loss_sentence(drains[0]), found.words) if drains else found.words
         contradiction = Contradiction(operations, words, found.anomaly, is_minimal=found.is_minimal)
         return FastResult(Verdict.INVALID, METHOD, contradiction=contradiction)
 

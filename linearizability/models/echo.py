@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
+from linearizability._reasons import holds, violated
 from linearizability.history import OK, UNKNOWN, Operation, by_end
 from linearizability.limits import ticking
 from linearizability.model import Model
@@ -45,13 +46,13 @@ class Echo(Model[None]):
                 wrong.append(op)
 
         if not wrong:
-            return Decision(Verdict.VALID, f"{self.guarantee} holds: every reply repeats its request")
+            return Decision(Verdict.VALID, holds(self.guarantee, "every reply repeats its request"))
 
         first = min(wrong, key=by_end)
         sentence = f"{name_operation(first, self.describe_operation)} did not get its request back"
         return Decision(
             Verdict.INVALID,
-            f"{self.guarantee} is violated: {sentence}",
+            violated(self.guarantee, sentence),
             core=(first,),
             anomaly=WRONG_ECHO,
             offending=first,

@@ -23,6 +23,7 @@ from dataclasses import replace
 from itertools import accumulate
 from typing import NamedTuple
 
+from linearizability._reasons import holds, sentences, violated
 from linearizability.history import FAIL, OK, Operation, by_end
 from linearizability.limits import ticking
 from linearizability.model import INITIAL
@@ -40,7 +41,7 @@ from linearizability.models.final_reads import (
 from linearizability.models.subset_sums import SubsetSums
 from linearizability.vacuity import require
 from linearizability.values import literal, shorten
-from linearizability.verdict import AnomalyExample, Decision, Verdict
+from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
 
 UNDERCOUNT = "undercount"
 OVERCOUNT = "overcount"
@@ -111,7 +112,7 @@ class EventualCounter(Counter):
         anomaly, read, _ = wrong[0]
         return Decision(
             Verdict.INVALID,
-            f"{self.guarantee} is violated: {examples[0].sentence}",
+            violated(self.guarantee, reason_of(examples[0])),
             core=(read,),
             anomaly=anomaly,
             offending=read,
@@ -149,7 +150,7 @@ class EventualCounter(Counter):
                 "explain that, but the nodes were not seen to converge",
             )
         summary = f"Reads: {len(history.reads):,}, of which {stale:,} stale"
-        reason = f"{self.guarantee} holds: every read is within its bounds. {summary}"
+        reason = holds(self.guarantee, "every read is within its bounds", summary)
         return Decision(Verdict.VALID, reason, warnings=warnings)
 
 
@@ -167,9 +168,10 @@ def _example(history: AddsAndReads, miscount: _Miscount) -> AnomalyExample:
 
 
 def _too_many_sums(read: Operation) -> str:
-    return (
+    return sentences(
         f"operation {read.index} of process {read.process} read {read.output}, and the unanswered and concurrent adds "
-        "have too many different sums to tell whether that is one of them. Use smaller amounts"
+        "have too many different sums to tell whether that is one of them",
+        "Use smaller amounts",
     )
 
 

@@ -19,6 +19,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from linearizability._reasons import holds, sentences, violated
 from linearizability.fast_paths.grow_only_set import Repeated
 from linearizability.history import FAIL, OK, Operation, by_call, by_end
 from linearizability.limits import ITEMS_PER_TICK, ticking
@@ -37,7 +38,7 @@ from linearizability.models.final_reads import (
 from linearizability.models.set import BROADCAST, Elements, Set, normalize
 from linearizability.vacuity import require
 from linearizability.values import literal, shorten, sorted_for_display
-from linearizability.verdict import AnomalyExample, Decision, Verdict
+from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
 
 ADDS = ("add", BROADCAST)
 
@@ -93,11 +94,11 @@ class EventualSet(Set):
         elif vacuous := require(has_update=_has_effective_add(history, stable), tried_update=bool(history.adds)):
             return vacuous
         elif not _are_all_read(history, tick):
-            return Decision(Verdict.UNKNOWN, f"{NO_FINAL_READ}. {summary}")
+            return Decision(Verdict.UNKNOWN, sentences(NO_FINAL_READ, summary))
         elif _absences(history, history.beside_last_read(), tick):
-            return Decision(Verdict.UNKNOWN, f"{NOT_CONVERGED}. {summary}")
+            return Decision(Verdict.UNKNOWN, sentences(NOT_CONVERGED, summary))
         else:
-            reason = f"{self.guarantee} holds: the final reads have every acknowledged element. {summary}"
+            reason = holds(self.guarantee, "the final reads have every acknowledged element", summary)
             decision = Decision(Verdict.VALID, reason, warnings=history.coverage_warnings())
 
         allowed = tuple(_example(min(group, key=_by_read), is_allowed=True) for group in (stale, repeated) if group)
@@ -117,7 +118,7 @@ class EventualSet(Set):
         )
         return Decision(
             Verdict.INVALID,
-            f"{self.guarantee} is violated: {examples[0].sentence}. {summary}",
+            violated(self.guarantee, reason_of(examples[0]), summary),
             core=examples[0].core,
             core_is_minimal=len(examples[0].core) == 1,
             anomaly=first.anomaly,

@@ -15,6 +15,7 @@ import math
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from linearizability._reasons import sentences
 from linearizability.history import OK, UNKNOWN, Operation, rewrite
 from linearizability.limits import ticking
 from linearizability.model import INITIAL
@@ -24,9 +25,9 @@ EVENTUAL_CONSISTENCY = "eventual consistency"
 
 STALE = "stale-read"
 
-NO_FINAL_READ = (
-    "no final read was answered after the last acknowledged add, so lost adds cannot be told from slow ones. "
-    "Stop the adds, wait until the system has converged, and read once more"
+NO_FINAL_READ = sentences(
+    "no final read was answered after the last acknowledged add, so lost adds cannot be told from slow ones",
+    "Stop the adds, wait until the system has converged, and read once more",
 )
 
 ASSUMED_FINAL = (
@@ -34,9 +35,10 @@ ASSUMED_FINAL = (
     "Record each read that follows convergence as final-read, or mark it with :final?"
 )
 
-NOT_CONVERGED = (
+NOT_CONVERGED = sentences(
     "no read is marked as final, and of the concurrent reads at the end some lack acknowledged adds, which may be lost "
-    "or slow. Wait until the system has converged, and record the reads after that as final-read or with :final?"
+    "or slow",
+    "Wait until the system has converged, and record the reads after that as final-read or with :final?",
 )
 
 ONLY_SEEN = "no add was acknowledged, so the verdict rests on adds that only a read has shown"

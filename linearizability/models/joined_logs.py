@@ -11,6 +11,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias
 
+from linearizability._reasons import prefixed
 from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, by_call, by_end
@@ -180,7 +181,7 @@ def _single_log_violation(
     reported = result.contradiction
     core = tuple(recorded[op.index] for op in reported.operations)
     offending = None if reported.offending is None else recorded[reported.offending.index]
-    text = f"in log {literal(name)}: {reported.words}"
+    text = prefixed(f"in log {literal(name)}: ", reported.words)
     return replace(result, contradiction=replace(reported, operations=core, offending=offending, words=text))
 
 

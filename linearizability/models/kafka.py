@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
+from linearizability._reasons import holds, sentences, violated
 from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import gc_paused, ticking
 from linearizability.model import NO_REPLY, Model, ModelError
@@ -29,7 +30,7 @@ from linearizability.models.kafka_operations import (
 from linearizability.models.kafka_order import check_poll_order, check_send_order
 from linearizability.vacuity import require
 from linearizability.values import literal
-from linearizability.verdict import Decision, Verdict
+from linearizability.verdict import Decision, Verdict, reason_of
 
 
 class Kafka(Model[None]):
@@ -80,7 +81,7 @@ class Kafka(Model[None]):
         first = found.forbidden[forbidden[0]]
         return Decision(
             Verdict.INVALID,
-            f"{self.guarantee} is violated: {first.sentence}",
+            violated(self.guarantee, reason_of(first)),
             core=first.core,
             core_is_minimal=len(first.core) == 1,
             anomaly=first.anomaly,
@@ -95,9 +96,10 @@ class Kafka(Model[None]):
         if vacuous := require(has_update=bool(delivery.committed), has_read=delivery.polled > 0):
             return vacuous
 
-        reason = (
-            f"{self.guarantee} holds: the polls agree with the sends, and leave out no earlier message. "
-            f"Messages: {acknowledged:,} acknowledged, {delivery.polled:,} polled"
+        reason = holds(
+            self.guarantee,
+            "the polls agree with the sends, and leave out no earlier message",
+            f"Messages: {acknowledged:,} acknowledged, {delivery.polled:,} polled",
         )
         if not delivery.unconfirmed:
             return Decision(Verdict.VALID, reason)
@@ -108,9 +110,9 @@ class Kafka(Model[None]):
             total = f"{len(delivery.committed):,} committed"
         unpolled = f"nobody polled {len(delivery.unconfirmed):,} of {total} messages"
         if delivery.began_final_polls:
-            reason = (
-                f"{unpolled}, which may be lost: the final polls were not answered, or ended before they reached them. "
-                "Poll until nothing is left"
+            reason = sentences(
+                f"{unpolled}, which may be lost: the final polls were not answered, or ended before they reached them",
+                "Poll until nothing is left",
             )
             return Decision(Verdict.UNKNOWN, reason)
         warning = (

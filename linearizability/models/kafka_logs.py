@@ -15,6 +15,7 @@ from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 from typing import TypeAlias
 
+from linearizability._reasons import sentences
 from linearizability.history import FAIL, OK, HistoryError, Operation
 from linearizability.limits import ticking
 from linearizability.models.kafka_anomalies import (
@@ -69,7 +70,8 @@ class Logs:
         senders = {entry.op.index for entry in entries if self.sends.get(entry.id) is entry}
         for index in sorted(senders):
             if proof := self.commit_proofs.get(index):
-                sentence += f". Operation {index} has an unknown outcome, but it committed: {describe_poll(proof)}"
+                remark = f"Operation {index} has an unknown outcome, but it committed: {describe_poll(proof)}"
+                sentence = sentences(sentence, remark)
                 operations.append(proof.op)
         self.anomalies.report(anomaly, sentence, operations)
 

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
+from linearizability._reasons import sentences
 from linearizability.history import FAIL, OK, Process
 from linearizability.limits import ticking
 from linearizability.models.kafka_anomalies import (
@@ -168,7 +169,9 @@ class _Consumer:
 
     def _report(self, jump: _Jump, excuse: str) -> None:
         if excuse:
-            self._logs.anomalies.allow(jump.anomaly, f"{jump.sentence}. {excuse}", [entry.op for entry in jump.entries])
+            self._logs.anomalies.allow(
+                jump.anomaly, sentences(jump.sentence, excuse), [entry.op for entry in jump.entries]
+            )
         else:
             self._logs.report_committed(jump.anomaly, jump.sentence, jump.entries)
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, TypeAlias
 
+from linearizability._reasons import sentences, without_period
 from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import OK, UNKNOWN, Operation, Order, Process, rewrite
@@ -27,7 +28,7 @@ from linearizability.transactions.isolation import decide, level_advice, violati
 from linearizability.transactions.levels import DEFAULT_LEVEL, LEVELS, SERIALIZABLE, STRONG
 from linearizability.transactions.register_inference import AmbiguousRead, RegisterInference
 from linearizability.values import literal, sorted_for_display
-from linearizability.verdict import Verdict
+from linearizability.verdict import Verdict, reason_of
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
 """The registers that are not null, with their values."""
@@ -114,7 +115,7 @@ class MultiRegister(Model[Values]):
         if decision.verdict is not Verdict.INVALID:
             return FastResult(decision.verdict, METHOD, decision.order or (), is_replayed=True)
         first = decision.examples[0]
-        words = f"{violation_headline(level, first)}. {first.sentence.rstrip('.')}"
+        words = sentences(violation_headline(level, first), without_period(reason_of(first)))
         contradiction = Contradiction(first.core, words, first.anomaly, is_minimal=False, example=first)
         return FastResult(Verdict.INVALID, METHOD, contradiction=contradiction)
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from linearizability._reasons import sentences
 from linearizability.contracts.subclass_overrides import built_in, overrides_rules
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import history_splitting, unique_priority_queue, unique_queue, unique_stack
@@ -33,8 +34,8 @@ from linearizability.values import PLAIN, ByContent, as_value, literal, shorten,
 EMPTY = "empty"
 """With its index, the value that an operation is ``about`` if it found the collection empty."""
 
-DRAIN_IS_NO_STEP = (
-    "a drain is not atomic, so only the fast check can judge it. Allow fast checks, or record each removal by itself"
+DRAIN_IS_NO_STEP = sentences(
+    "a drain is not atomic, so only the fast check can judge it", "Allow fast checks, or record each removal by itself"
 )
 
 

@@ -13,6 +13,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from linearizability._reasons import holds, sentences, without_period
 from linearizability.contracts.subclass_overrides import built_in_wrapper
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Order, by_call, rewrite
 from linearizability.limits import gc_paused, ticking
@@ -25,7 +26,7 @@ from linearizability.transactions.levels import CALL_PREFIX, MISSED_OWN_WRITE, S
 from linearizability.transactions.register_inference import RegisterInference
 from linearizability.transactions.sentences import show
 from linearizability.values import as_value
-from linearizability.verdict import AnomalyExample, Decision, Verdict
+from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
 
 READS = ("read", "get")
 WRITES = ("write", "put")
@@ -93,7 +94,7 @@ class SequentialRegisters(ModelWrapper):
         decision = decide_level(SEQUENTIAL, recorded, infer)
         if decision.verdict is Verdict.VALID:
             reason = "one order of all operations explains every read, and keeps the order of each process; replayed"
-            return replace(decision, reason=f"{self.guarantee} holds: {reason}")
+            return replace(decision, reason=holds(self.guarantee, reason))
         return self._violation(decision) if decision.verdict is Verdict.INVALID else decision
 
     def describe_operation(self, operation: Operation) -> str:
@@ -129,7 +130,9 @@ class SequentialRegisters(ModelWrapper):
         first, *_ = examples.values()
         return replace(
             decision,
-            reason=f"{violation_headline(SEQUENTIAL, first, _CallInference.unit)}. {first.sentence.rstrip('.')}",
+            reason=sentences(
+                violation_headline(SEQUENTIAL, first, _CallInference.unit), without_period(reason_of(first))
+            ),
             anomaly=first.anomaly,
             counts=counts,
             weakest_violated=None,

@@ -37,11 +37,10 @@ from linearizability.formats import jsonl
 from linearizability.history import UNKNOWN, History, Operation, Order, Outcome, Process, by_call
 from linearizability.limits import Exhausted
 from linearizability.model import INITIAL, Model
-from linearizability.monitors.versions.hooks import PROMISE
 from linearizability.report.history_view import name_of
 from linearizability.shrinking import shrink
 from linearizability.values import scalars
-from linearizability.verdict import Result, Verdict
+from linearizability.verdict import Result, Verdict, reason_of
 
 MAX_CONFIGURATIONS = 20_000
 """The search limit for each candidate: enough for any history that is small enough to show."""
@@ -96,7 +95,7 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
     if not recorded or len(recorded) > MAX_OPERATIONS:
         return None
 
-    trials = _Trials(model, core, pictured, result.anomaly, is_by_versions=PROMISE in result.reason)
+    trials = _Trials(model, core, pictured, result.anomaly, is_by_versions=reason_of(result).parts.is_by_versions)
     alone: Reproduction | None = None
     with suppress(_NotJson):
         excerpt = model.excerpt(recorded, operations)

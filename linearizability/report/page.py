@@ -26,7 +26,6 @@ from linearizability.report.headline import (
     faults_at,
     found_sentences,
     invalid_partition,
-    split_reason,
     term,
     title,
 )
@@ -37,7 +36,7 @@ from linearizability.report.sections import copyable
 from linearizability.report.violation_counts import Parts, count_by_class, examples_by_class
 from linearizability.search.state_table import distinct
 from linearizability.values import shorten
-from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines
+from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines, reason_of
 
 MAX_PARTITION_ROWS = 40
 """Rows in the table of partitions: invalid and unknown ones first, then the largest."""
@@ -190,7 +189,7 @@ def banner(
 
     sentences = reason_lines(result)
     if result.core:
-        sentences[0] = split_reason(sentences[0], result.anomaly)[0]
+        sentences[0] = reason_of(result).parts.summary
     if result.core and result.failed_writes:  # the reason's details name them
         writes = plural(len(result.failed_writes), "write")
         sentences.append(f"{writes} recorded as failed would explain it")
@@ -223,7 +222,7 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
     rest += valid_prefix(model, result)
     minimal = reproduction(model, view.history, result)
     drawn = sections.contradiction(
-        view, rows, split_reason(result.reason, result.anomaly)[1], rest, result.cycle, result.cases, result.guarantee
+        view, rows, reason_of(result).parts.details, rest, result.cycle, result.cases, result.guarantee
     )
     if result.guarantee and minimal is not None and not minimal.is_same:
         minimal = None  # it shows only that the operations lack the writes that they read

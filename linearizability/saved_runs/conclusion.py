@@ -9,11 +9,12 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from linearizability._reasons import sentences, violated
 from linearizability.history import History
 from linearizability.models.operation_parsing import FINAL_READ
 from linearizability.saved_runs.availability import AVAILABILITY, UNSUCCESSFUL, shortfall
 from linearizability.saved_runs.evident_model import EVENTUAL
-from linearizability.verdict import NO_VERDICT, Result, Verdict
+from linearizability.verdict import Result, Verdict, no_verdict_reason, reason_of, with_progress
 
 if TYPE_CHECKING:
     from fractions import Fraction
@@ -25,24 +26,21 @@ def conclude(result: Result, history: History, run: SavedRun | None, share: Frac
     """Return the result for the whole run. ``share`` is the required availability."""
     if run is not None and run.is_truncated and _assumes_finished_run(result, history):
         reason = f"{run.doubt}, so a write that no read shows may be lost or only late"
-        return _without_findings(result, Verdict.UNKNOWN, NO_VERDICT + reason)
+        return _without_findings(result, Verdict.UNKNOWN, no_verdict_reason(reason))
     if result.verdict is Verdict.INVALID:
         return replace(result, warnings=(*result.warnings, run.doubt)) if run and run.doubt else result
 
-    about_history = f"For the history alone: {result.reason.removeprefix(NO_VERDICT)}"
+    about_history = f"For the history alone: {reason_of(result).parts.cause or result.reason}"
     missed = None if share is None else shortfall(history, share)
     if run is not None and run.doubt:
-        sentences = [run.doubt]
-        if missed:
-            sentences.append(f"Availability was missed: {missed.description}")
-        sentences.append(about_history if history.records else "It recorded no operation")
-        reason = ". ".join(sentences)
-        return _without_findings(result, Verdict.UNKNOWN, NO_VERDICT + reason)
+        availability = f"Availability was missed: {missed.description}" if missed else ""
+        reason = sentences(run.doubt, availability, about_history if history.records else "It recorded no operation")
+        return _without_findings(result, Verdict.UNKNOWN, no_verdict_reason(reason))
     if missed:
-        reason = f"{AVAILABILITY} is violated: {missed.description}. {about_history}"
-        violated = _without_findings(result, Verdict.INVALID, reason)
+        reason = violated(AVAILABILITY, missed.description, about_history)
+        invalid = _without_findings(result, Verdict.INVALID, reason)
         counts = {UNSUCCESSFUL: missed.operations}
-        return replace(violated, guarantee=AVAILABILITY, anomaly=UNSUCCESSFUL, anomalies=counts)
+        return replace(invalid, guarantee=AVAILABILITY, anomaly=UNSUCCESSFUL, anomalies=counts)
     return result
 
 
@@ -60,14 +58,14 @@ def _assumes_finished_run(result: Result, history: History) -> bool:
 
 def _without_findings(result: Result, verdict: Verdict, reason: str) -> Result:
     """Return a result with another verdict, and nothing that explained the former one."""
-    return Result(
+    bare = Result(
         verdict,
         result.model,
         result.operations,
         result.seconds,
         reason=reason,
-        progress=reason.removeprefix(NO_VERDICT) if verdict is Verdict.UNKNOWN else "",
         warnings=result.warnings,
         guarantee=result.guarantee,
         coverage=result.coverage,
     )
+    return with_progress(bare) if verdict is Verdict.UNKNOWN else bare

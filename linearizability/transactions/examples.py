@@ -7,6 +7,7 @@ from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
+from linearizability._reasons import sentences, with_period
 from linearizability.history import OK
 from linearizability.transactions.cycles import Cycle
 from linearizability.transactions.inference import Example, Inference
@@ -100,22 +101,22 @@ def cycle_argument(inference: Inference, cycle: Cycle, reasons: Iterable[Sequenc
     operations = inference.operations
     evidence: list[Example] = []
     edges = []
+    texts: list[str] = []
     for (kind, source, target), examples in zip(edges_of(cycle), reasons, strict=True):
-        sentences = [", since ".join(example.sentence for example in examples)]
+        claims = [", since ".join(example.sentence for example in examples)]
         evidence += examples
         is_commit_shown = operations[source].outcome is OK or kind in (WR, *VISIBILITY_EDGES)
         among = _preferred(cycle).union(examples[0].transactions)
         if not is_commit_shown and (sighting := inference.explain_commit(source, among)):
-            sentences.append(f"{inference.name(source)} has no reply, but took effect: {sighting.sentence}")
+            claims.append(f"{inference.name(source)} has no reply, but took effect: {sighting.sentence}")
             evidence.append(sighting)
 
         shown_kind = WW if kind in VISIBILITY_EDGES else kind
-        sentence = ". ".join(sentences) + "."
-        edges.append(Dependency(operations[source].index, operations[target].index, shown_kind, sentence))
+        texts.append(sentences(*claims))
+        edges.append(Dependency(operations[source].index, operations[target].index, shown_kind, f"{texts[-1]}."))
 
-    text = " ".join(edge.sentence for edge in edges[:MAX_EDGES_IN_SENTENCE])
-    if len(edges) > MAX_EDGES_IN_SENTENCE:
-        text += f" The cycle has {len(edges):,} edges in all."
+    total = f"The cycle has {len(edges):,} edges in all" if len(edges) > MAX_EDGES_IN_SENTENCE else ""
+    text = with_period(sentences(*texts[:MAX_EDGES_IN_SENTENCE], total))
     return Argument(tuple(evidence), text, tuple(edges))
 
 

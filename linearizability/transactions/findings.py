@@ -12,6 +12,7 @@ from functools import cache, partial
 from math import inf
 from typing import NamedTuple, Protocol
 
+from linearizability._reasons import sentences, suffixed, without_period
 from linearizability.history import OK
 from linearizability.limits import Exhausted
 from linearizability.transactions.accesses import Schedule
@@ -195,7 +196,9 @@ def _allowing_rollbacks(findings: dict[Anomaly, Finding], rolled_back: Inference
             merged[anomaly] = finding
         elif anomaly not in merged:
             remark = "Only a read of a write that was then rolled back explains this"
-            arguments = [each._replace(sentence=f"{each.sentence.rstrip('.')}. {remark}") for each in finding.arguments]
+            arguments = [
+                each._replace(sentence=sentences(without_period(each.sentence), remark)) for each in finding.arguments
+            ]
             merged[anomaly._replace(min_strength=READ_COMMITTED)] = Finding(finding.occurrences, arguments)
     return merged
 
@@ -208,7 +211,9 @@ def _confirm(analysis: Analysis, level: Level, order: list[int] | None) -> Analy
         try:
             outcome = search(accesses, level.strength, level.form, inf, inference.tick)
         except Exhausted as limit:
-            raise Exhausted(f"{limit} in the search for an order of the {inference.writes_noun}") from None
+            raise Exhausted(
+                suffixed(limit.reason, f" in the search for an order of the {inference.writes_noun}")
+            ) from None
         assert outcome is not None, "the work is not limited"
         if isinstance(outcome, Refutation):
             analysis.findings.update(explain_refutation(inference, accesses, outcome, level))

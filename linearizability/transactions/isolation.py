@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from linearizability._reasons import holds, sentences, without_period
 from linearizability.history import Operation, Order
 from linearizability.limits import gc_paused
 from linearizability.model import Model, ModelError, State
@@ -29,7 +30,7 @@ from linearizability.transactions.levels import (
 )
 from linearizability.transactions.sentences import show
 from linearizability.vacuity import require
-from linearizability.verdict import AnomalyExample, Decision, Verdict
+from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
 
 FORBIDS_STALE_READS = level_of(SNAPSHOT_ISOLATION, STRONG)
 """The weakest level under which a read must include every write that was acknowledged before it began."""
@@ -143,7 +144,7 @@ def _violation(level: Level, forbidden: Mapping[Anomaly, Finding], examples: Seq
     levels = f"{'level violated is' if len(weakest) == 1 else 'levels violated are'} {' and '.join(names)}"
     return Decision(
         Verdict.INVALID,
-        f"{violation_headline(level, first)}; the weakest {levels}. {first.sentence.rstrip('.')}",
+        sentences(f"{violation_headline(level, first)}; the weakest {levels}", without_period(reason_of(first))),
         core=first.core,
         core_is_minimal=len(first.core) == 1,
         anomaly=first.anomaly,
@@ -157,9 +158,9 @@ def _no_violation(analysis: Analysis, level: Level, operations: Sequence[Operati
     if not analysis.is_replayed:
         return Decision(Verdict.UNKNOWN, "the order of the transactions failed its replay: the checker is wrong")
     if analysis.schedule is None or level.strength < SERIALIZABLE:
-        return Decision(Verdict.VALID, f"{level.noun} holds: the history has none of the anomalies that it forbids")
+        return Decision(Verdict.VALID, holds(level.noun, "the history has none of the anomalies that it forbids"))
 
-    reason = f"{level.noun} holds: one serial order of the committed transactions explains every read; replayed"
+    reason = holds(level.noun, "one serial order of the committed transactions explains every read; replayed")
     serial = tuple(map(operations.__getitem__, analysis.schedule.commit_order()))
     return Decision(Verdict.VALID, reason, order=serial)
 

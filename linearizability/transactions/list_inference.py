@@ -20,6 +20,7 @@ from functools import cache, partial
 from itertools import pairwise
 from typing import Any
 
+from linearizability._reasons import sentences
 from linearizability.history import OK, Operation, Process
 from linearizability.limits import ticking
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
@@ -211,8 +212,7 @@ class ListInference(Inference):
         """Report an anomaly that rests on some elements, and so involves their writers."""
         writers = {key.writers[element]: element for element in elements if element in key.writers}
         origins = [f"{self.name(each)} appended the {show(writers[each])}" for each in writers if each not in readers]
-        if origins:
-            sentence += f". {' and '.join(origins)}"
+        sentence = sentences(sentence, " and ".join(origins))
         self.report(anomaly, sentence, {key.name: elements}, *readers, *writers)
 
     def _report_lost_update(self, key: Key, rival: int, reader: int, values: Sequence[Any]) -> None:

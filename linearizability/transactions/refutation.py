@@ -14,6 +14,7 @@ from contextlib import suppress
 from itertools import pairwise, permutations
 from math import inf
 
+from linearizability._reasons import prefixed, sentences, with_period, without_period
 from linearizability.limits import Exhausted
 from linearizability.shrinking import shrink
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
@@ -182,17 +183,20 @@ class _Writes:
         if not cases[0].assumption:
             return anomaly, arguments[0]
 
-        sentences = [f"If {case.assumption}: {each.sentence}" for case, each in zip(cases, arguments, strict=True)]
-        text = " ".join(sentences[:MAX_CASES_IN_SENTENCE])
+        texts = [
+            prefixed(f"If {case.assumption}: ", without_period(each.sentence))
+            for case, each in zip(cases, arguments, strict=True)
+        ]
+        text = sentences(*texts[:MAX_CASES_IN_SENTENCE])
         if proof is None:
             cases.append(OTHER_CASES)
-            text += f" {OTHER_CASES.assumption.capitalize()}."
+            text = sentences(text, OTHER_CASES.assumption.capitalize())
         elif len(cases) > MAX_CASES_IN_SENTENCE:
-            text += f" There are {len(cases)} cases in all."
+            text = sentences(text, f"There are {len(cases)} cases in all")
         evidence = tuple(example for each in arguments for example in each.evidence)
         if proof is None:
             evidence += tuple(self._all_conflicts())
-        return anomaly, Argument(evidence, text, cases[bases.index(base)].cycle, tuple(cases))
+        return anomaly, Argument(evidence, with_period(text), cases[bases.index(base)].cycle, tuple(cases))
 
     def _all_cases(self) -> Proof | None:
         certain = list(self._observations())

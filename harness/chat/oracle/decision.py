@@ -21,6 +21,7 @@ from harness.chat.oracle.state import State
 from harness.chat.oracle.step import path_of, successors
 from harness.chat.oracle.wording import Anomaly, describe_call
 from linearizability import Model, Operation, Verdict
+from linearizability._reasons import suffixed
 from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Contradiction, FastResult
 from linearizability.limits import Exhausted, Limits, limits_of
@@ -206,7 +207,7 @@ def _search(proposal: Proposal, operations: Sequence[Operation], limits: Limits)
         while not search.run(MOVES_PER_TICK):
             stuck.evidence.tick()
     except Exhausted as exhausted:
-        raise Exhausted(f"{exhausted}, with {describe_call(stuck.call)} as the suspect,") from None
+        raise Exhausted(suffixed(exhausted.reason, f", with {describe_call(stuck.call)} as the suspect,")) from None
     return search
 
 

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from harness.chat.oracle.commands import DIRECTORY, actor_of, log_name, name_of
 from harness.chat.oracle.history_records import Call, call_order, reply_record
+from linearizability._reasons import marked
 from spec import chat as spec
 
 ANOMALIES: Mapping[str, str] = {
@@ -55,7 +56,8 @@ class Anomaly(NamedTuple):
 
     @property
     def reason(self) -> str:
-        return f"{self.name} in {log_name(self.log)}: {self.text}"
+        summary = f"in {log_name(self.log)}: {self.text}"
+        return marked(f"{self.name} {summary}", without_class=summary)
 
 
 def entry_name(log: int, seq: int) -> str:

@@ -19,22 +19,27 @@ from harness.chat.replay.order_check import OrderCheck, Violation
 from harness.chat.replay.request_file import RequestRecord
 from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, UnusableFile, read_records
 from linearizability import Model, Operation, Result, Verdict
+from linearizability._reasons import marked, sentences, suffixed
 from linearizability.history import History
 from linearizability.limits import Exhausted, Limits
 from linearizability.report.formatting import plural
 from linearizability.report.history_view import HistoryView
 from linearizability.report.violation_counts import count_by_class
-from linearizability.verdict import NO_VERDICT
+from linearizability.verdict import no_verdict_reason, reason_of
 
 ALONE = (
     f"only this history was checked. To check all commands and queries, keep it beside its run's {REQUESTS_FILE} "
     f"and {LOG_FILE}"
 )
 
-UNKNOWN_INFLUENCE = (
-    f"{NO_VERDICT}guests wrote during the run, and the history does not say what they changed. Check it beside the "
-    f"{REQUESTS_FILE} and {LOG_FILE} of the finished run"
+UNKNOWN_INFLUENCE = no_verdict_reason(
+    sentences(
+        "guests wrote during the run, and the history does not say what they changed",
+        f"Check it beside the {REQUESTS_FILE} and {LOG_FILE} of the finished run",
+    )
 )
+
+RESTORE = "Restore the file, or repeat the run"
 
 
 def check_run(
@@ -68,7 +73,10 @@ def check_run(
 
     result = searches.without(check.guest_influence()) if check.guest_writes else searched
     if result.verdict is Verdict.VALID:
-        result = replace(result, reason=f"{result.reason}; {replayed.reason}", coverage=replayed.coverage)
+        reason = suffixed(reason_of(result), f"; {replayed.reason}")
+        result = replace(
+            result, reason=marked(reason, not_checked=reason_of(replayed).parts.not_checked), coverage=replayed.coverage
+        )
 
     # The log has every user and the rules of every write, so its replay has checked what the history had to excuse.
     result = replace(result, warnings=tuple(text for text in result.warnings if not text.startswith(EXCUSED)))
@@ -121,7 +129,7 @@ class _Searches:
         if operations == list(self.operations):
             return whole
         result = self._search(operations)
-        return replace(result, reason=f"{result.reason} ({influence.describe()})")
+        return replace(result, reason=suffixed(reason_of(result), f" ({influence.describe()})"))
 
     def _search(self, operations: Sequence[Operation], share: float = 1.0) -> Result:
         """Check these operations within a share of the remaining time."""
@@ -146,10 +154,11 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
         requests = read_records(folder / REQUESTS_FILE, run_id, RequestRecord)
         check.run(entries.records, requests.records, version=requests.version)
     except UnusableFile as error:
-        return replace(unknown, reason=f"{NO_VERDICT}{error}. Restore the file, or repeat the run")
+        return replace(unknown, reason=no_verdict_reason(sentences(str(error), RESTORE)))
     except Exhausted as error:
         advice = "Use `telegraft check` with a longer --deadline"  # a run shows this too, and has no such option
-        return replace(unknown, reason=f"{NO_VERDICT}{error} in the replay of {LOG_FILE}. {advice}")
+        cause = suffixed(error.reason, f" in the replay of {LOG_FILE}")
+        return replace(unknown, reason=no_verdict_reason(sentences(cause, advice)))
     except Violation as violation:
         result = replace(
             unknown,
@@ -160,7 +169,7 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
         )
     else:
         if not check.responses:
-            return replace(unknown, reason=f"{NO_VERDICT}nothing to check: {REQUESTS_FILE} has no response")
+            return replace(unknown, reason=no_verdict_reason(f"nothing to check: {REQUESTS_FILE} has no response"))
         result = replace(unknown, verdict=Verdict.VALID, reason=_summary(check), coverage=check.coverage.counts)
 
     if entries.is_unchanged and requests.is_unchanged:
@@ -170,8 +179,8 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
     changed_file = REQUESTS_FILE if entries.is_unchanged else LOG_FILE
     changed = f"{changed_file} was changed after the run"
     if result.verdict is Verdict.INVALID:
-        return replace(result, reason=f"{result.reason} ({changed})")
-    return replace(unknown, reason=f"{NO_VERDICT}{changed}. Restore the file, or repeat the run")
+        return replace(result, reason=suffixed(reason_of(result), f" ({changed})"))
+    return replace(unknown, reason=no_verdict_reason(sentences(changed, RESTORE)))
 
 
 def _summary(check: OrderCheck) -> str:
@@ -180,9 +189,10 @@ def _summary(check: OrderCheck) -> str:
     covered = len([count for count in counts.values() if count])
     files = f" and {plural(len(check.files), 'file')}" if check.files else ""
     text = f"{covered} of the chat's {len(counts)} kinds of request{files} were tested, and follow its rules"
-    if check.guest_writes:
-        text += f" (not checked: {plural(len(check.guest_writes), 'write')} of unrecorded clients)"
-    return text
+    if not check.guest_writes:
+        return text
+    left_out = f"{plural(len(check.guest_writes), 'write')} of unrecorded clients"
+    return marked(f"{text} (not checked: {left_out})", not_checked=(left_out,))
 
 
 def _fault_intervals(history: History) -> list[tuple[int, float]]:

@@ -10,13 +10,13 @@ from linearizability import Verdict
 from linearizability.models.keyed import Keyed
 
 
-def checked(tmp_path, calls, model="register", **options):
+def checked(tmp_path, calls, model="register", key="a", **options):
     """Check calls that follow each other. Each is an operation, its value, its outcome and its reply."""
     history = tmp_path / "history.jsonl"
     with history.open("wb") as stream:
         recorder = Recorder(stream, lanes=1)
         for f, value, outcome, reply in calls:
-            request = {"key": "a", "value": value}
+            request = {"key": key, "value": value}
             recorder.invoke(0, f, request)
             recorder.complete(0, outcome, {"request": request, "reply": reply})
     return check_history(history, 60, model, "key" if model == "register" else "", options)
@@ -68,3 +68,55 @@ def test_what_the_check_of_a_recording_finds_replaces_the_result_of_the_history(
     found = checked(tmp_path, [("write", 1, "ok", None), ("read", None, "ok", 1)])
     assert (found.verdict, found.reason, found.violations) == ("invalid", "why", {"wrong-response": 2})
     assert (found.evidence, found.coverage, found.warnings) == (["GET /v1/me"], coverage, ["few"])
+
+
+def test_the_summary_of_a_violation_is_not_cut_inside_a_value(tmp_path):
+    calls = [("write", "J. Doe", "ok", None), ("write", "K. Roe", "ok", None), ("read", None, "ok", "J. Doe")]
+    found = checked(tmp_path, calls)
+    assert found.reason == f"{found.summary}. {found.details}"
+    assert "K. Roe" in found.summary
+    assert "operation 0 " in found.details
+    assert "operation 0 " not in found.summary
+
+
+@pytest.mark.parametrize("key", ["a", "b, from 1.0 s", 0, [1, 2]])
+def test_a_violation_has_the_key_of_its_calls(tmp_path, key):
+    assert checked(tmp_path, [("write", 1, "ok", None), ("read", None, "ok", 2)], key=key).key == str(key)
+
+
+def test_each_violation_of_transactions_has_its_own_summary_and_no_key(tmp_path):
+    calls = [
+        ("txn", [["append", "x", 1]], "fail", None),
+        ("txn", [["append", "x", 2]], "ok", [["append", "x", 2]]),
+        ("txn", [["r", "x", None]], "ok", [["r", "x", [1, 2]]]),
+        ("txn", [["append", "y", 1]], "ok", [["append", "y", 1]]),
+        ("txn", [["r", "y", None]], "ok", [["r", "y", []]]),
+    ]
+    found = checked(tmp_path, calls, "list-append")
+    assert found.others
+    for each in (found, *found.others):
+        assert (each.reason, each.key) == (". ".join(filter(None, [each.summary, each.details])), "")
+
+
+def test_a_reason_that_a_model_replaces_is_one_summary(tmp_path, monkeypatch):
+    reason = "the order of J. Doe is empty. It had two items"
+    monkeypatch.setattr(Keyed, "check_recording", lambda self, history, result, _: replace(result, reason=reason))
+    found = checked(tmp_path, [("write", 1, "ok", None), ("write", 2, "ok", None), ("read", None, "ok", 1)])
+    assert (found.summary, found.details) == (reason, "")
+    assert not checked(tmp_path, [("write", 1, "ok", None), ("read", None, "ok", 1)]).is_usual
+
+
+def test_a_valid_reason_is_usual_unless_it_says_more(tmp_path):
+    assert checked(tmp_path, [("write", 1, "ok", None), ("read", None, "ok", 1)]).is_usual
+    assert not checked(tmp_path, [("write", 1, "ok", None)]).is_usual
+
+
+def test_an_unknown_verdict_has_its_cause_and_its_advice(tmp_path):
+    found = checked(tmp_path, [("txn", [["r", "x", None]], "ok", [["r", "x", []]])], "list-append")
+    assert (found.verdict, found.reason) == ("unknown", f"{found.summary}. {found.details}")
+
+
+def test_a_run_gets_no_advice_about_an_option_of_the_command(tmp_path):
+    found = checked(tmp_path, [("jump", 1, "ok", None)])
+    assert (found.is_unreadable, found.reason) == (True, f"{found.summary}. {found.details}")
+    assert "--partition" not in found.reason

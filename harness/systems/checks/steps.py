@@ -49,7 +49,7 @@ class StepCheck(HistoryCheck):
     steps: int = 0
     line: int | None = None
     last_steps: list[dict[str, Any]] = msgspec.field(default_factory=list)
-    details: list[str] = msgspec.field(default_factory=list)
+    detail_lines: list[str] = msgspec.field(default_factory=list)
 
 
 async def check_steps(
@@ -129,7 +129,7 @@ class Steps(ServiceCheck):
                 steps=check.steps,
                 line=check.line,
                 last_steps=[ShownStep.model_validate(step) for step in check.last_steps],
-                details=check.details,
+                details=check.detail_lines,
             )
 
 

@@ -201,6 +201,6 @@ def signature(function: Any) -> list[str]:
     for parameter in parameters:
         is_variadic = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
         name = f"*{parameter.name}" if parameter.kind is parameter.KEYWORD_ONLY else parameter.name
-        if name != "self":
+        if name != "self" and not name.startswith("*_"):  # a private keyword is no promise
             names.append(marked(name, parameter.default is parameter.empty and not is_variadic))
     return names

@@ -30,7 +30,7 @@ from linearizability.model import WHOLE
 from linearizability.monitors import METHOD
 from linearizability.monitors.log_lengths import LengthBounds, LogLengths
 from linearizability.monitors.versions.evidence import Evidence
-from linearizability.monitors.versions.hooks import PROMISE, VersionHooks
+from linearizability.monitors.versions.hooks import VersionHooks, resting_on_versions
 from linearizability.monitors.versions.sweep import Sweep
 from linearizability.search import Engine
 from linearizability.verdict import Verdict
@@ -145,9 +145,9 @@ class VersionMonitor:
             return None
 
         first, later = found.operations
-        words = (
+        words = resting_on_versions(
             f"{self._hooks.name(later)} shows version {versions[later.index]}, but it began after "
-            f"{self._hooks.name(first)} had returned with version {versions[first.index]}. {PROMISE}"
+            f"{self._hooks.name(first)} had returned with version {versions[first.index]}"
         )
         return Contradiction((first, later), words, is_minimal=False)  # either reply may be impossible by itself
 

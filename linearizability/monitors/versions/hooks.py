@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from operator import index
 from typing import Any, TypeAlias
 
+from linearizability._reasons import marked, sentences
 from linearizability.explaining.explanation import format_state
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted
@@ -30,6 +31,11 @@ Versioned: TypeAlias = tuple[Any, int]
 
 class Mismatch(Exception):
     """A hook breaks its promise. The arguments are its name and what it did."""
+
+
+def resting_on_versions(violation: str, *details: str) -> str:
+    """Return the reason for a violation that only the versions show."""
+    return marked(sentences(violation, *details, PROMISE), is_by_versions=True)
 
 
 class StepFailed(Exception):

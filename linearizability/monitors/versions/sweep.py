@@ -29,7 +29,7 @@ from linearizability.explaining.explanation import hidden_difference
 from linearizability.fast_check import Contradiction
 from linearizability.history import OK, Operation, by_call, by_end
 from linearizability.limits import Limits
-from linearizability.monitors.versions.hooks import PROMISE, StepFailed, Versioned, VersionHooks
+from linearizability.monitors.versions.hooks import StepFailed, Versioned, VersionHooks, resting_on_versions
 from linearizability.search.state_table import StateTable
 from linearizability.values import class_key
 
@@ -292,11 +292,13 @@ class Sweep:
         more = ", among others" if len(states) > MAX_SHOWN_STATES else ""
         sentences = [f"At version {version}, the other calls could leave {described}{more}"]
         sentences += hidden_difference(self._hooks.model, reply, [state for state, _ in states[:MAX_SHOWN_STATES]])
-        return ". ".join(sentences) + ". "
+        return ". ".join(sentences)
 
     def _blame(self, replies: Sequence[Operation], previous: Sequence[Operation], when: str, states: str = "") -> None:
         self.last_needed = max(self.last_needed, *map(by_end, replies))
         first, *others = map(self._hooks.name, replies)
         beside = f" together with {' and '.join(others)}" if others else ""
-        words = f"given the other replies, no state that is possible {when} explains {first}{beside}. {states}{PROMISE}"
+        words = resting_on_versions(
+            f"given the other replies, no state that is possible {when} explains {first}{beside}", states
+        )
         self.contradiction = Contradiction(tuple(sorted((*previous, *replies), key=by_call)), words, is_minimal=False)
