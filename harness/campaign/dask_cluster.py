@@ -21,6 +21,7 @@ import distributed
 
 from harness.campaign.processes import LOOKAHEAD, NoResult, P, R, Results, Runner, RunnerError, take_finished
 from harness.campaign.versions import differences, versions
+from harness.message import joined
 
 TIMEOUT_S = 10.0
 """How long to wait for a reply from the scheduler."""
@@ -55,7 +56,7 @@ def run_plans_on_cluster(
         client = distributed.Client(address, timeout=TIMEOUT_S / 2, set_as_default=False)
     except (OSError, ValueError, TypeError, RuntimeError) as error:
         advice = "Check the address, or start one with `dask scheduler`"
-        raise RunnerError(f"cannot connect to a Dask scheduler at {address}: {error}. {advice}") from None
+        raise RunnerError(joined(f"cannot connect to a Dask scheduler at {address}: {error}", advice)) from None
 
     try:
         _wait_for_threads(client, address)
@@ -88,7 +89,7 @@ def _wait_for_threads(client: Any, address: str) -> int:
     deadline = time.monotonic() + WORKER_WAIT_S
     while not (threads := sum(client.nthreads(callback_timeout=TIMEOUT_S).values())):
         if time.monotonic() > deadline:
-            raise RunnerError(f"the Dask scheduler has no workers. Start one with: dask worker {address}")
+            raise RunnerError(joined("the Dask scheduler has no workers", f"Start one with: dask worker {address}"))
         time.sleep(POLL_S)
     return int(threads)
 
@@ -99,7 +100,9 @@ def _check_workers(client: Any, expected: dict[str, str], program: str) -> None:
         if isinstance(reply, dict):
             _compare(worker, reply, expected)
         elif not isinstance(reply, OSError):  # an unreachable worker is about to be removed
-            raise RunnerError(f"worker {worker} cannot load Telegraft ({reply!r}). Install the same version there")
+            raise RunnerError(
+                joined(f"worker {worker} cannot load Telegraft ({reply!r})", "Install the same version there")
+            )
 
 
 def _fetch(client: Any, future: Any, expected: dict[str, str], program: str) -> Any:
@@ -123,4 +126,4 @@ def _run_task(task: bytes, expected: dict[str, str], program: str) -> Any:
 def _compare(worker: str, found: dict[str, str], expected: dict[str, str]) -> None:
     if different := differences(found, expected):
         advice = "Install the same there and restart the worker, or stop it"
-        raise RunnerError(f"worker {worker} is refused: {'; '.join(different)}. {advice}")
+        raise RunnerError(joined(f"worker {worker} is refused: {'; '.join(different)}", advice))

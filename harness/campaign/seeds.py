@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from harness.campaign.processes import NoResult, P, R, Results, RunnerError
-from harness.report.violation_headline import first_sentence
+from harness.message import Message, as_message, beginning_with, joined, prefixed, suffixed
 from harness.run.run_folder import NotARunFolder, RunFolder
 from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
@@ -54,6 +54,8 @@ class SeedWithoutResult(msgspec.Struct, frozen=True):
     replay: str
     traceback: str = ""
     """Of a check that failed."""
+    like: int | None = None
+    """In a campaign of real runs, the first seed that is unknown for the same cause, which may be this one."""
 
 
 class BaseSummary(msgspec.Struct, kw_only=True):
@@ -64,6 +66,8 @@ class BaseSummary(msgspec.Struct, kw_only=True):
 
     verdict: Verdict = Verdict.UNKNOWN
     reason: str = "the campaign did not finish"
+    reason_summary: str = ""
+    """The beginning of ``reason`` that the headline shows, or empty for its first line."""
     first_seed: int
     seeds: int = 0
     """How many seeds ran; consecutive ones, unless a campaign of real runs ended early."""
@@ -100,7 +104,15 @@ class BaseSummary(msgspec.Struct, kw_only=True):
         """Return the verdict in one sentence, followed by its explanation if it needs one."""
         if self.verdict is Verdict.VALID:
             return [self._describe_passed()]
-        return list(filter(None, first_sentence(self.reason)))
+        reason = beginning_with(self.reason_summary, self.reason)
+        return list(filter(None, [reason.summary, reason.details]))
+
+    def decide(self, verdict: Verdict, reason: str) -> None:
+        """Set the verdict and its reason, which may be a ``Message``."""
+        message = as_message(reason)
+        self.verdict = verdict
+        self.reason = str(message)
+        self.reason_summary = str(message.summary) if message.details else ""
 
     def _describe_passed(self) -> str:
         has_faults = self.faults_tested or self.has_crash_images
@@ -166,8 +178,12 @@ def run_seeds(
     folder: RunFolder,
     *,
     keep_going: bool,
+    messages: Mapping[int, Message] | None = None,
 ) -> None:
-    """Pass each result to ``add``, which returns True to end the campaign early, as Ctrl-C does. Set the verdict."""
+    """Pass each result to ``add``, which returns True to end the campaign early, as Ctrl-C does. Set the verdict.
+
+    ``add`` may enter in ``messages`` why a seed has failed or has no result, so that the headline knows the parts.
+    """
     folder.write_json(folder.verdict, summary)  # stays if this process is killed
     started = time.monotonic()
     problem = ""
@@ -182,13 +198,13 @@ def run_seeds(
         summary.interrupted = True
         problem = f"the campaign was interrupted after {plural(summary.seeds, 'seed')}"
     except RunnerError as error:
-        problem = str(error)
+        problem = as_message(error)
 
     summary.duration_s = time.monotonic() - started
-    summary.verdict, summary.reason = _decide(summary, problem)
+    summary.decide(*_decide(summary, problem, messages or {}))
 
 
-def _decide(summary: BaseSummary, problem: str) -> tuple[Verdict, str]:
+def _decide(summary: BaseSummary, problem: str, messages: Mapping[int, Message]) -> tuple[Verdict, str]:
     """Return the verdict and its reason. ``problem`` says why the campaign ended early, if it did."""
     seeds = plural(summary.seeds, "seed")
     if summary.failures:
@@ -196,10 +212,12 @@ def _decide(summary: BaseSummary, problem: str) -> tuple[Verdict, str]:
         name = seed_name(first.seed, first.variant)
         failed = summary.failed
         others = f" ({failed:,} of {seeds} failed)" if failed > 1 else ""
-        return Verdict.INVALID, f"seed {name} failed ({first.property}): {first.detail}{others}"
+        detail = suffixed(messages.get(first.seed, first.detail), others)
+        return Verdict.INVALID, prefixed(f"seed {name} failed ({first.property}): ", detail)
     if problem:
         return Verdict.UNKNOWN, problem
     if lost := summary.without_result:
         others = f", nor {plural(len(lost) - 1, 'other seed')}" if len(lost) > 1 else ""
-        return Verdict.UNKNOWN, f"no result for seed {lost[0].seed}{others}: {lost[0].reason}. Try: {lost[0].replay}"
+        cause = prefixed(f"no result for seed {lost[0].seed}{others}: ", messages.get(lost[0].seed, lost[0].reason))
+        return Verdict.UNKNOWN, joined(cause, f"Try: {lost[0].replay}")
     return Verdict.VALID, f"{seeds} passed"

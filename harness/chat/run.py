@@ -35,6 +35,7 @@ from harness.chat.workloads.users import ChatUsers
 from harness.faults.family import FaultPlan
 from harness.faults.ledger import Effect
 from harness.faults.schedule import Schedule
+from harness.message import suffixed
 from harness.report.doubts import CheckIncomplete
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
@@ -397,11 +398,13 @@ class ChatRun(Run[Cluster]):
     def _add_guests(self, found: Findings) -> None:
         """Say what guests may have caused, and what was left out because of them."""
         if found.liveness:
-            found.liveness += " (a guest may have changed the run's users, chats or nodes)"
+            found.liveness = suffixed(found.liveness, " (a guest may have changed the run's users, chats or nodes)")
         if unread := self.users.subscribers.unread_chats:
-            note = f"not checked: the deliveries in {plural(len(unread), 'chat')} that guests made unreadable"
+            gap = f"the deliveries in {plural(len(unread), 'chat')} that guests made unreadable"
             check = found.history_check
-            found.history_check = msgspec.structs.replace(check, reason=f"{check.reason} ({note})")
+            found.history_check = msgspec.structs.replace(
+                check, reason=f"{check.reason} (not checked: {gap})", not_checked=[*check.not_checked, gap]
+            )
 
 
 def _claims_of(cluster: Cluster) -> list[str]:

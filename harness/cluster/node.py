@@ -37,6 +37,7 @@ from harness.cluster.step_log import StepLog
 from harness.cluster.stop_signal import StopSignal
 from harness.cluster.tracer.refused_calls import ADVICE, describe_refusal
 from harness.cluster.tracer.traced_disk import TracedDisk
+from harness.message import Message, as_message, joined, with_log
 from impl.runtime.supervisor import (
     POLL_S,
     REAP_TIMEOUT_S,
@@ -73,17 +74,15 @@ LOG_TAIL_LINES = 12
 NodeState: TypeAlias = Literal["down", "up", "paused"]
 
 
-class Failure(str):
-    """The message about a crash or an unclean shutdown. ``summary`` is its beginning, without the node's log."""
+class Failure(Message):
+    """The message about a crash or an unclean shutdown."""
 
     node: int
-    summary: str
 
     @classmethod
-    def of(cls, node: int, summary: str, message: str) -> Failure:
-        failure = cls(message)
+    def of(cls, node: int, message: Message) -> Failure:
+        failure = cls.with_parts(message, message.summary, message.details, message.brief)
         failure.node = node
-        failure.summary = summary
         return failure
 
 
@@ -260,7 +259,7 @@ class SupervisedNode:
                 raise NodeFailed(self.crashed)
             return
         await self.kill()
-        raise NodeFailed(f"{self.label} was not ready after {READY_TIMEOUT_S:g} s; its log ends:\n{self.log_tail()}")
+        raise NodeFailed(self.with_log(f"{self.label} was not ready after {READY_TIMEOUT_S:g} s"))
 
     async def _spawn(self) -> None:
         self.log_path.touch()
@@ -453,19 +452,24 @@ class SupervisedNode:
     def _note(self, failure: str) -> str:
         how = "" if self._returncode is None else f" ({describe_exit(self._returncode)})"
         refusal = self.refusal()
+        refusal = self.refusal()
         summary = f"{self.label} {failure}{how}" + (f" after {refusal}" if refusal else "")
-        message = f"{summary}; its log ends:\n{self.log_tail()}"
-        if refusal:
-            message += f"\nThe refusal may be the cause. {ADVICE}."
-        if self.machine is not None and (advice := self.machine.advice(self.log_tail())):
-            message += f"\n{advice}"
-        elif self.machine is not None and self._returncode == 0:
-            message += "\nThe command must stay in the foreground."
-        elif self.exit_advice:
-            message += f"\n{self.exit_advice}"
+        suspicion = f"The refusal may be the cause. {ADVICE}." if refusal else ""
+        message = joined(self.with_log(summary), suspicion, self._advice_after_exit(), separator="\n")
         if not self.may_exit:
-            self.failures.append(Failure.of(self.node_id, summary, message))
+            self.failures.append(Failure.of(self.node_id, message))
         return message
+
+    def _advice_after_exit(self) -> str:
+        if self.machine is not None and (advice := self.machine.advice(self.log_tail())):
+            return advice
+        if self.machine is not None and self._returncode == 0:
+            return "The command must stay in the foreground."
+        return self.exit_advice
+
+    def with_log(self, text: str) -> Message:
+        """Add the end of the log to a text about this node."""
+        return with_log(text, "its log ends", self.log_tail())
 
     def log_tail(self, max_lines: int = LOG_TAIL_LINES) -> str:
         """Return the last lines that were logged since the last start, for an error message."""
@@ -537,13 +541,13 @@ class SupervisedCluster(Generic[N]):
             except NodeFailed as failure:
                 node.crashed = str(failure)
                 if not node.may_exit:
-                    failures.append(str(failure))
+                    failures.append(as_message(failure))
 
         async with trio.open_nursery() as nursery:
             for node_id in self.node_ids if node_ids is None else node_ids:
                 nursery.start_soon(start_one, self.nodes[node_id])
         if failures:
-            raise NodeFailed("\n".join(sorted(failures)))
+            raise NodeFailed(joined(*sorted(failures), separator="\n"))
 
     async def stop(self) -> None:
         """Stop all nodes, gracefully where possible. Bounded in time and shielded from cancellation."""

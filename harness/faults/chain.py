@@ -30,6 +30,7 @@ from harness.cluster.tracer.crash_points import CrashPoint
 from harness.faults.family import Chain, ChainFault, Fault, FaultMissed, FaultPlan, Target, group_sizes
 from harness.faults.kill import GRACE_S, restart
 from harness.faults.registry import FAMILIES
+from harness.message import as_message
 
 STEP = "chain"
 """The name under which a history records the steps."""
@@ -256,7 +257,7 @@ class ChainRun:
             try:
                 yield
             except NodeFailed as failure:
-                self.problems.append(str(failure))
+                self.problems.append(as_message(failure))
 
 
 def _lead(sizes: Counter[int]) -> int:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pydantic import Field
 
 from harness.cluster.topology import list_nodes, node_label
-from harness.report.remarks import Advice, Command, Doubt, Hint
+from harness.message import Message, as_message, joined
+from harness.report.remarks import Advice, Command, Detail, Doubt, Hint
 
 
 class Interrupted(Doubt, code="interrupted"):
@@ -13,28 +14,29 @@ class Interrupted(Doubt, code="interrupted"):
 
     obstacle: str
 
-    def sentence(self, command: Command) -> str:
-        return "the run was interrupted" + (f" while it was waiting: {self.obstacle}" if self.obstacle else "")
+    def message(self, command: Command) -> Message:
+        waiting = f" while it was waiting: {self.obstacle}" if self.obstacle else ""
+        return as_message(f"the run was interrupted{waiting}")
 
 
 class ServerNotReached(Doubt, code="server-not-reached"):
     """Kills and pauses miss the server, because the node's commands did not start it."""
 
-    detail: str
+    detail: Detail
 
 
 class AllNodesExited(Doubt, code="all-nodes-exited"):
     """The run ended early, because no node was left."""
 
     template = "all nodes exited, so the run ended early: {detail}"
-    detail: str
+    detail: Detail
 
 
 class NodeCrashed(Doubt, code="node-crashed"):
     """A node exited by itself, or did not shut down cleanly. ``node`` is null if a user's ``Run`` says so."""
 
     node: int | None = None
-    detail: str
+    detail: Detail
 
 
 class TiersUnused(Doubt, code="tiers-unused"):
@@ -42,41 +44,42 @@ class TiersUnused(Doubt, code="tiers-unused"):
 
     tiers: list[str]
 
-    def sentence(self, command: Command) -> str:
-        return (
+    def message(self, command: Command) -> Message:
+        return joined(
             f"no traffic connects {' or '.join(self.tiers)} with the nodes that clients reach, so faults there "
-            "test nothing. Check that the tiers reach each other by their host names"
+            "test nothing",
+            "Check that the tiers reach each other by their host names",
         )
 
 
 class NodeUnusable(Doubt, code="node-unusable"):
     """A node, its proxy or its tracer did not start."""
 
-    detail: str
+    detail: Detail
 
 
 class FaultNotHealed(Doubt, code="fault-not-healed"):
     """A fault could not be ended, for example because its node did not come back."""
 
-    detail: str
+    detail: Detail
 
 
 class SetUpIncomplete(Doubt, code="set-up-failed"):
     """The cluster did not become healthy, or could not be set up for the workload."""
 
-    detail: str
+    detail: Detail
 
 
 class FaultNotSupported(Doubt, code="fault-unsupported"):
     """A fault cannot be injected on this machine, or into this program."""
 
-    detail: str
+    detail: Detail
 
 
 class AdapterMistake(Doubt, code="adapter-mistake"):
     """A bug in the adapter or its workload ended the run. Errors of ``ask`` and ``set_up`` have other codes."""
 
-    detail: str
+    detail: Detail
 
 
 class HarnessFailed(Doubt, code="harness-failed"):
@@ -90,19 +93,19 @@ class HarnessFailed(Doubt, code="harness-failed"):
 class CheckIncomplete(Doubt, code="check-incomplete"):
     """A check beside that of the history, or a phase of ``harness day``, could not be completed."""
 
-    detail: str
+    detail: Detail
 
 
 class DiskNotTracked(Doubt, code="disk-not-tracked"):
     """Syncs could not be tracked, or a power loss could not reach the nodes' data."""
 
-    detail: str
+    detail: Detail
 
 
 class ProxiesBypassed(Doubt, code="proxies-bypassed"):
     """Link faults missed the traffic of nodes or clients."""
 
-    detail: str
+    detail: Detail
 
 
 class DataFileShared(Doubt, code="data-file-shared"):
@@ -116,10 +119,11 @@ class DataFileShared(Doubt, code="data-file-shared"):
     def finding(self) -> str:
         return f"{list_nodes(self.nodes, self.node_names)} write the same data file: {', '.join(self.paths)}"
 
-    def sentence(self, command: Command) -> str:
-        return (
-            f"{self.finding}. So faults between them have tested nothing. Give each node its own file, with a relative "
-            "path or in `volumes`. List a file that holds no data in `scratch_files`"
+    def message(self, command: Command) -> Message:
+        return joined(
+            self.finding,
+            "So faults between them have tested nothing. Give each node its own file, with a relative path or in "
+            "`volumes`. List a file that holds no data in `scratch_files`",
         )
 
 
@@ -128,10 +132,10 @@ class DataFileOfOtherRun(Doubt, code="data-file-of-other-run"):
 
     paths: list[str]
 
-    def sentence(self, command: Command) -> str:
-        return (
-            f"another run, such as a parallel seed, was writing the same data file: {', '.join(self.paths)}. Keep each "
-            "node's data in its own folder, with a relative path or in `volumes`"
+    def message(self, command: Command) -> Message:
+        return joined(
+            f"another run, such as a parallel seed, was writing the same data file: {', '.join(self.paths)}",
+            "Keep each node's data in its own folder, with a relative path or in `volumes`",
         )
 
 
@@ -143,22 +147,23 @@ class SocketShared(Doubt, code="socket-shared"):
     server: int
     node_names: dict[int, str] = Field(default_factory=dict)
 
-    def sentence(self, command: Command) -> str:
+    def message(self, command: Command) -> Message:
         client, server = (node_label(node, self.node_names) for node in (self.client, self.server))
-        return (
+        return joined(
             f"{client} reaches {server} through the Unix socket {self.path}, so faults between them have tested "
-            "nothing. Give each node its own socket, with a relative path or in `volumes`. List one that carries no "
-            "data in `scratch_files`"
+            "nothing",
+            "Give each node its own socket, with a relative path or in `volumes`. List one that carries no data in "
+            "`scratch_files`",
         )
 
 
 class NewKeyHasValue(Doubt, code="new-key-has-value"):
     """Before the workload, a read returned ``value``, in JSON, for a key that nobody can have written."""
 
-    template = (
-        "before any write, a read of the new key {key} returned {value}. The client must answer null for a missing "
-        "key, and use the key of each request. If only the body of a response shows that a key is missing, [http] "
-        "needs to be replaced by a `client` program"
+    template = "before any write, a read of the new key {key} returned {value}"
+    remedy = (
+        "The client must answer null for a missing key, and use the key of each request. If only the body of a "
+        "response shows that a key is missing, [http] needs to be replaced by a `client` program"
     )
     key: str
     value: str
@@ -167,46 +172,46 @@ class NewKeyHasValue(Doubt, code="new-key-has-value"):
 class ExtraAnswer(Doubt, code="extra-answer"):
     """A client program wrote ``answer`` without a request, so its earlier answers may belong to other requests."""
 
-    template = (
-        "the client wrote {answer} without a request, so its earlier answers may belong to other requests. Answer each "
-        "request exactly once, even if it completes after a timeout"
-    )
+    template = "the client wrote {answer} without a request, so its earlier answers may belong to other requests"
+    remedy = "Answer each request exactly once, even if it completes after a timeout"
     answer: str
 
 
 class ValueWrapped(Doubt, code="value-wrapped"):
     """The reads return the written values only inside something else, such as ``value``, which is in JSON."""
 
-    template = (
-        "reads return {value} instead of the value that was written. Select it with `reply` in [http], or make the "
-        "client return it alone, and with the type that it was given"
-    )
+    template = "reads return {value} instead of the value that was written"
+    remedy = "Select it with `reply` in [http], or make the client return it alone, and with the type that it was given"
     value: str
 
 
 class KeyIgnored(Doubt, code="key-ignored"):
     """Most reads return a value that was written to another key."""
 
-    template = "most reads return the value of another key. The client and the service must use the key of each request"
+    template = "most reads return the value of another key"
+    remedy = "The client and the service must use the key of each request"
 
 
 class AmountIgnored(Doubt, code="amount-ignored"):
     """Most reads of a counter return the number of its adds."""
 
-    template = "reads return the number of adds instead of their sum. The service must add the value of each request"
+    template = "reads return the number of adds instead of their sum"
+    remedy = "The service must add the value of each request"
 
 
 class ReadsPaged(Doubt, code="reads-paged"):
     """No read of a set or a bank returns more than ``size`` items, although there are more."""
 
-    template = "reads return at most {size:,} items, as if they were one page. `read` must return all; raise its limit"
+    template = "reads return at most {size:,} items, as if they were one page"
+    remedy = "`read` must return all; raise its limit"
     size: int
 
 
 class ErrorTakenForNull(Doubt, code="error-taken-for-null"):
     """``null`` lists the server error ``status``, which a read had, although a missing key has another status."""
 
-    template = "reads with the status {status} counted as finding nothing, but that is an error. Remove it from `null`"
+    template = "reads with the status {status} counted as finding nothing, but that is an error"
+    remedy = "Remove it from `null`"
     status: int
 
 
@@ -215,18 +220,16 @@ class HostIgnored(Doubt, code="host-ignored"):
 
     nodes: list[int]
 
-    def sentence(self, command: Command) -> str:
+    def message(self, command: Command) -> Message:
         nodes = " or ".join(f"node {node}" for node in self.nodes)
-        return f"the client never connected to {nodes}. It must use the address in its variable HOST"
+        return joined(f"the client never connected to {nodes}", "It must use the address in its variable HOST")
 
 
 class HealthCheckDeletes(Doubt, code="health-check-deletes"):
     """A test value was gone after each call of the health check, which is called again before the final reads."""
 
-    template = (
-        "the health check deletes data, and it is called again before the final reads. It may create a missing table, "
-        "but must leave an existing one as it is"
-    )
+    template = "the health check deletes data, and it is called again before the final reads"
+    remedy = "It may create a missing table, but must leave an existing one as it is"
 
 
 class NeverSucceeded(Doubt, code="never-succeeded"):
@@ -237,14 +240,14 @@ class NeverSucceeded(Doubt, code="never-succeeded"):
     calls: int
     times: int
     error: str
-    detail: str
+    detail: Detail
 
 
 class NoProgress(Doubt, code="no-progress"):
     """The system did not serve reads and writes again after all faults had healed."""
 
     template = "no progress: {detail}"
-    detail: str
+    detail: Detail
 
 
 class StillCatchingUp(Doubt, code="still-catching-up"):
@@ -256,23 +259,24 @@ class StillCatchingUp(Doubt, code="still-catching-up"):
     waited_s: float
     is_overtaken: bool = Field(default=False, exclude_if=lambda is_overtaken: not is_overtaken)
 
-    def sentence(self, command: Command) -> str:
-        advice = f"; raise `patience_s`, or use a lower --rate{command.redirect('--rate')}"
-        if self.is_overtaken:
-            advice = (
-                ". Later updates have overtaken them, so they may be waiting for a lease to expire or for a retry; "
-                "shorten that delay, or raise `patience_s`"
-            )
-        return (
+    def message(self, command: Command) -> Message:
+        cause = (
             f"acknowledged updates were still arriving after a wait of {self.waited_s:.0f} s, so the missing ones may "
-            f"only be late{advice}"
+            "only be late"
+        )
+        if not self.is_overtaken:
+            return as_message(f"{cause}; raise `patience_s`, or use a lower --rate{command.redirect('--rate')}")
+        return joined(
+            cause,
+            "Later updates have overtaken them, so they may be waiting for a lease to expire or for a retry; shorten "
+            "that delay, or raise `patience_s`",
         )
 
 
 class HistoryUndecided(Doubt, code="history-undecided"):
     """The check of the history reached no verdict."""
 
-    detail: str
+    detail: Detail
 
 
 class CheckUndecided(Doubt, code="check-undecided"):
@@ -280,20 +284,20 @@ class CheckUndecided(Doubt, code="check-undecided"):
     changing its output, printed only empty lines, or exited with another status than 0 under load."""
 
     template = "`check` has no verdict: {detail}"
-    detail: str
+    detail: Detail
 
 
 class StepsUndecided(Doubt, code="steps-undecided"):
     """The check against ``protocol`` reached no verdict, for example on an empty or damaged log, or after a kill."""
 
     template = "the steps have no verdict: {detail}"
-    detail: str
+    detail: Detail
 
 
 class ImagesUndecided(Doubt, code="images-undecided"):
     """Some crash images have no verdict, for example after a slow recovery, or because data lies outside them."""
 
-    detail: str
+    detail: Detail
 
 
 class ImagesLeft(Doubt, code="images-left"):
@@ -302,7 +306,7 @@ class ImagesLeft(Doubt, code="images-left"):
     template = "the time for crash images ended after {checked:,} of {places:,} places; {detail}"
     checked: int
     places: int
-    detail: str
+    detail: Detail
 
 
 class FaultsMissed(Doubt, Hint, code="faults-missed"):
@@ -318,7 +322,7 @@ class FaultsMissed(Doubt, Hint, code="faults-missed"):
     has_workload_begun: bool
     has_notes: bool
 
-    def sentence(self, command: Command) -> str:
+    def message(self, command: Command) -> Message:
         longer = f"use a longer --duration{command.redirect('--duration')}"
         no_target = "target nodes down, or cluster too small"
         clauses = [
@@ -327,7 +331,8 @@ class FaultsMissed(Doubt, Hint, code="faults-missed"):
             ("tested nothing", self.untested, "no update that was acknowledged before them was read afterwards"),
             *(("tested nothing", [family], reason) for family, reason in self.unreached.items()),
         ]
-        return "; ".join(f"requested faults {how}: {', '.join(names)} ({why})" for how, names, why in clauses if names)
+        texts = [f"requested faults {how}: {', '.join(names)} ({why})" for how, names, why in clauses if names]
+        return as_message("; ".join(texts))
 
 
 class TooFew(Doubt, code="too-few"):
@@ -338,6 +343,6 @@ class TooFew(Doubt, code="too-few"):
     observed: int | float
     advice: Advice | None
 
-    def sentence(self, command: Command) -> str:
+    def message(self, command: Command) -> Message:
         advice = f" ({self.advice.sentence(command)})" if self.advice else ""
-        return f"too few {self.event}: {self.observed} of at least {self.required}{advice}"
+        return as_message(f"too few {self.event}: {self.observed} of at least {self.required}{advice}")

@@ -8,7 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Annotated, Any, ClassVar, NamedTuple, Self
 
-from pydantic import BaseModel, ConfigDict, PlainSerializer, PlainValidator
+from pydantic import BaseModel, ConfigDict, PlainSerializer, PlainValidator, WrapValidator
+
+from harness.message import Message, as_message, joined, prefixed
 
 
 class Command(NamedTuple):
@@ -51,7 +53,27 @@ class Remark(BaseModel):
 
 
 class Doubt(Remark):
-    """A reason why a run cannot be valid."""
+    """A reason why a run cannot be valid. ``template`` is its cause, and ``remedy`` the advice that follows it.
+
+    If those do not suffice, override ``message``, from which the sentence is derived.
+    """
+
+    remedy: ClassVar[str] = ""
+
+    def message(self, command: Command) -> Message:
+        fields = dict(self)
+        if self.template.endswith("{detail}"):  # which may have parts of its own
+            cause: str = prefixed(self.template.removesuffix("{detail}").format_map(fields), fields["detail"])
+        else:
+            cause = self.template.format_map(fields)
+        return joined(cause, self.remedy)
+
+    def sentence(self, command: Command) -> str:
+        return str(self.message(command))
+
+
+Detail = Annotated[str, WrapValidator(lambda text, validate: text if isinstance(text, Message) else validate(text))]
+"""The free text of a doubt. Unlike a ``str`` field, it keeps the parts of a ``Message``."""
 
 
 class Suspicion(Remark):
@@ -69,24 +91,25 @@ class Hint(Remark):
 class Problem(Doubt, code="problem"):
     """Any other problem, such as one that a system's own ``Run`` has added as text."""
 
-    detail: str
+    detail: Detail
 
 
-class DoubtText(str):
+class DoubtText(Message):
     """The sentence of a ``doubt``, for the lists of text that the released hooks of ``Run`` read and filter."""
 
     doubt: Doubt
 
     @classmethod
     def of(cls, doubt: Doubt) -> Self:
-        text = cls(doubt.sentence(HARNESS_RUN))
+        message = doubt.message(HARNESS_RUN)
+        text = cls.with_parts(message, message.summary, message.details, message.brief)
         text.doubt = doubt
         return text
 
 
 def doubt_of(text: str, kind: Callable[..., Doubt] = Problem) -> Doubt:
     """Return the doubt behind a text. A user's plain text becomes the ``detail`` of a doubt of this kind."""
-    return text.doubt if isinstance(text, DoubtText) else kind(detail=str(text))
+    return text.doubt if isinstance(text, DoubtText) else kind(detail=as_message(text))
 
 
 def _read(value: Any) -> Remark:

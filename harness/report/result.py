@@ -8,7 +8,8 @@ from typing import Self
 
 from pydantic import model_validator
 
-from harness.report import doubts, hints, warnings
+from harness.message import Message, as_message
+from harness.report import doubts, earlier, hints, warnings
 from harness.report.hints import ProcessingStopped
 from harness.report.remarks import HARNESS_RUN, Command, Hint, Suspicion
 from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
@@ -24,19 +25,15 @@ FAILED_SYNCS = "disk-failing"
 class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
     """The result of a run."""
 
+    _faults_noted_as_missed: int = 0
+
     @model_validator(mode="after")
     def _complete(self) -> Self:
-        if "history_reason" not in self.model_fields_set:
-            self._upgrade()
+        if "outlines" not in self.model_fields_set:
+            earlier.upgrade(self)
+            self._faults_noted_as_missed = earlier.missed_faults(self.fault_notes)
         self.coded_hints = [*self.coded_hints, *(hint for hint in self._hints() if hint not in self.coded_hints)]
         return self
-
-    def _upgrade(self) -> None:
-        """Recover what 0.7.0 and earlier stored only inside sentences. Their wording can no longer change."""
-        if self.lost:
-            self.history_reason = self.reason.removeprefix(f"{self.lost}: ")
-            clauses = (self.lost.partition(clause)[2] for clause in (", during: ", ", before: "))
-            self.faults_at_loss = list(filter(None, clauses))
 
     def _hints(self) -> Iterator[Hint]:
         """Yield the hints that follow from the other keys, so that the runs of earlier releases get them too."""
@@ -73,13 +70,28 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         """Return the sentences of the hints of these kinds."""
         return [hint.sentence(command) for kind in kinds for hint in self.coded_hints if isinstance(hint, kind)]
 
+    def outlined(self, text: str) -> Message:
+        """Return a text of this result with its parts. One that a user's ``Run`` has written or edited has none."""
+        for outline in self.outlines:
+            if outline.text == text:
+                return Message.with_parts(text, outline.summary, outline.details, outline.brief)
+        return as_message(text)
+
+    @property
+    def has_own_reason(self) -> bool:
+        """Whether the reason of a valid or unknown run is still ours. A user's ``Run`` may have replaced it."""
+        if self.verdict == "valid":
+            return any(outline.text == self.reason for outline in self.outlines)
+        return self.reason in self.doubts
+
     def reason_for(self, command: Command) -> str:
         """Return the reason with advice for ``command``, which need not be the one that made the run."""
-        # A user's ``Run`` may have replaced the reason, which is then shown as it is.
-        if self.coded_doubts and self.reason in self.doubts:
-            return self.coded_doubts[0].sentence(command)
+        if not self.has_own_reason:
+            return self.reason
+        if self.coded_doubts:
+            return self.coded_doubts[0].message(command)
         missed = self.hint_sentences(command, doubts.FaultsMissed, hints.FaultsLeftOut)
-        if self.verdict == "valid" and missed and self.reason.startswith(self.history_reason):
+        if self.verdict == "valid" and missed:
             others = [outcome.reason for outcome in (self.check, self.protocol) if outcome]
             return "; ".join([self.history_reason, *others, *missed])
         return self.reason
@@ -104,7 +116,7 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
             return totals
 
         # Early releases recorded only notes on missed faults, and the families whose faults were all missed.
-        noted = sum("(missed: " in note for note in self.fault_notes)
+        noted = self._faults_noted_as_missed
         totals["missed"] = max(noted, sum(self.faults.get(family, 0) for family in self.faults_missed))
         totals["tested"] = totals["all"] - totals["missed"]
         return totals

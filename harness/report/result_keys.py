@@ -115,6 +115,17 @@ class Rate(Keys):
     """A sentence if the harness limited the rate, else empty."""
 
 
+class Outline(Keys):
+    text: str = ""
+    """A text of another key."""
+    summary: str = ""
+    """What a headline shows of it."""
+    details: str = ""
+    """What follows that headline."""
+    brief: str = ""
+    """What a list shows of it."""
+
+
 class CommonKeys(Keys):
     """Every run has these keys."""
 
@@ -176,6 +187,8 @@ class CommonKeys(Keys):
     """The verdict on the history alone, as ``telegraft check`` gives it."""
     history_reason: str = ""
     """The reason for that verdict."""
+    not_checked: list[str] = []
+    """What the checks that passed have left out."""
     progress: str = ""
     """How far an undecided check got."""
     liveness: str = ""
@@ -198,6 +211,8 @@ class CommonKeys(Keys):
     """The commands of each node's first start, by node."""
     headline: list[str] = []
     """The first lines of the terminal's summary."""
+    outlines: list[Outline] = []
+    """The parts of the texts that a summary does not show in one piece."""
 
 
 class ReportKeys(Keys):

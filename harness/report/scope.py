@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -15,9 +14,6 @@ POWER_LOSS = "power-loss"
 
 FAMILIES_NAMED = 3
 """More families than this are counted. The report names them all."""
-
-_HISTORY_GAP = re.compile(r"\(not checked: ([^()]+)\)")
-"""Matches what a valid history's reason says that it has left out."""
 
 
 @dataclass
@@ -62,10 +58,7 @@ def scope_of_checks(result: Result) -> Scope:
         names = scope.checked if verdict in ("valid", "invalid") else scope.not_checked
         names.append(name)
 
-    if result.history_verdict == "valid":
-        scope.not_checked += _HISTORY_GAP.findall(result.history_reason or result.reason)
-    if result.check and result.check.verdict == "valid":
-        scope.not_checked += result.check.not_checked
+    scope.not_checked += result.not_checked
     return scope
 
 

@@ -67,6 +67,11 @@ def title(result: Result) -> str:
     return headline.title("lost-write" if _leads_with_loss(result) else result.anomaly or result.violation_class)
 
 
+def name(result: Result) -> str:
+    """Return ``title`` without any remark on it."""
+    return first_sentence(title(result))[0]
+
+
 def names_operations(result: Result) -> bool:
     """Return whether ``place`` lists all operations that prove the violation."""
     return 0 < len(result.core) <= OPERATIONS_NAMED and not _leads_with_loss(result)

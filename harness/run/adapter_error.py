@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 import trio
 
+from harness.message import as_message
 from harness.run.words import Words, words_of
 from harness.run.workload import Workload
 from impl.runtime.output import leaf_exceptions
@@ -67,7 +68,7 @@ def require_json(method: object, result: object) -> None:
 def describe_mistake(error: BaseException) -> str:
     """Describe an error that ended a run, or return "" if it is not the adapter's."""
     if isinstance(error, AdapterError):
-        return str(error)
+        return as_message(error)
     if frames := _adapter_frames(error, None):  # a callback, such as one that ``supervised_node`` has installed
         code, _ = frames[0]
         return f"`{code.co_name}` of the adapter failed: {summarize(error)}{locate(error)}"

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 import msgspec
 import trio
 
+from harness.message import Message, beginning_with
 from impl.runtime.supervisor import TimeLimit
 from linearizability._reasons import violated
 from linearizability.history import HistoryError
@@ -77,6 +78,11 @@ class HistoryCheck(msgspec.Struct):
     key: str = ""  # the key that all operations of ``core`` share, if any
     not_checked: list[str] = []  # what a valid verdict has left out
     is_usual: bool = False  # a valid reason says no more than that the guarantee holds
+
+    @property
+    def message(self) -> Message:
+        """The reason with its parts."""
+        return beginning_with(self.summary, self.reason)
 
 
 Check = TypeVar("Check", bound=HistoryCheck)

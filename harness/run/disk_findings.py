@@ -11,6 +11,7 @@ from harness.cluster.topology import NO_TIERS, Topology, node_label
 from harness.cluster.tracer.lost_files import DATA_DROPPED, DATA_LOST
 from harness.cluster.tracer.messages import LostFile, TracerStatus
 from harness.cluster.tracer.traced_disk import TracedDisk
+from harness.message import joined, prefixed
 from harness.report.hints import PowerLossesLeftOut, tier_label
 from harness.report.remarks import HARNESS_RUN, Hint, Suspicion
 from harness.report.result_keys import PowerLossKeys, UnjudgedFile
@@ -34,26 +35,23 @@ def problems(
 ) -> list[str]:
     """Describe why syncs could not be tracked on some node, or why a power loss could have missed a lost write."""
     disks = {number: disk for number, disk in disks.items() if not disk.settings.only_aims}
-    found = [
-        f"{node_label(number, names)}: {disk.describe_problem()}"
+    found: list[str] = [
+        prefixed(f"{node_label(number, names)}: ", disk.describe_problem())
         for number, disk in disks.items()
         if disk.status.problem
     ]
     if hiding := [file for file in _unjudged_files(disks) if file.could_hide_loss]:
         named = [f"{file.path} of {node_label(file.node, names)} ({file.reason})" for file in hiding[:FILES_NAMED]]
         more = f" and {len(hiding) - FILES_NAMED} more files" if len(hiding) > FILES_NAMED else ""
-        found.append(
-            f"a power loss could not roll back {', '.join(named)}{more}, which could hide a lost write. Keep the "
-            f"nodes' data in {words.data_folder}, and list files that hold no data in `scratch_files`"
-        )
+        cause = f"a power loss could not roll back {', '.join(named)}{more}, which could hide a lost write"
+        advice = f"Keep the nodes' data in {words.data_folder}, and list files that hold no data in `scratch_files`"
+        found.append(joined(cause, advice))
 
     tracked = [disk for disk in disks.values() if disk.settings.loses_unsynced]
     if found or not tracked or not has_operations or any(disk.status.has_seen_writes for disk in tracked):
         return found
-    return [
-        f"{tracked[0].feature} had no effect: no write to a file in {words.data_folder} was seen on any node. "
-        "Keep the nodes' data there"
-    ]
+    cause = f"{tracked[0].feature} had no effect: no write to a file in {words.data_folder} was seen on any node"
+    return [joined(cause, "Keep the nodes' data there")]
 
 
 def power_loss_record(disks: Mapping[int, TracedDisk]) -> dict[str, Any]:
@@ -125,7 +123,7 @@ def with_lost_files(doubt: str, disks: Mapping[int, TracedDisk], names: Mapping[
         for number, files in lost.items()
         if files
     ]
-    return ". ".join([doubt, *sentences]) if doubt else ""
+    return joined(doubt, *sentences) if doubt else ""
 
 
 def _ranked_files(disks: Mapping[int, TracedDisk]) -> list[LostFile]:

@@ -34,6 +34,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Generic, Protocol, TypeVar
 
+import msgspec
 import trio
 
 from harness import report as reports
@@ -48,6 +49,7 @@ from harness.faults.kill import PowerCut
 from harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.tier_links import calling_nodes
+from harness.message import as_message
 from harness.report import doubts
 from harness.report.remarks import HARNESS_RUN, Command, Doubt, DoubtText
 from harness.report.result import Result
@@ -165,6 +167,8 @@ def _conclude(running: Run[Any], history_check: HistoryCheck, command: Command, 
     folder = running.folder
     params = running.params
     findings = running.findings(history_check)
+    if history_check.reason not in findings.history_check.reason:  # a user's ``Run`` has replaced it, so it is shown
+        findings.history_check = msgspec.structs.replace(findings.history_check, is_usual=False)
     replay = replay_command(folder, params, running.schedule)
     extras = {key: value for key, value in running.verdict_extras().items() if key not in ("command_lines", "headline")}
     result = result_of(
@@ -358,7 +362,7 @@ class Run(ABC, Generic[C]):
     def _note_failure(self, error: BaseException) -> None:
         for expected, doubt in EXPECTED_FAILURES.items():
             if isinstance(error, expected):
-                self.add_doubt(doubt(detail=str(error)))
+                self.add_doubt(doubt(detail=as_message(error)))
                 return
 
         # A bug in the harness or the adapter makes the verdict unknown, but the history is still checked.
@@ -512,7 +516,7 @@ class Run(ABC, Generic[C]):
                 self._faults_scope.cancel()
             elif cluster.all_exited:
                 first = cluster.nodes[min(cluster.members)].crashed
-                self.all_exited = DoubtText.of(doubts.AllNodesExited(detail=str(first)))
+                self.all_exited = DoubtText.of(doubts.AllNodesExited(detail=first or ""))
                 raise NodeFailed(self.all_exited)
 
     async def work(self, workload: Workload, cluster: C) -> None:
@@ -559,7 +563,7 @@ class Run(ABC, Generic[C]):
         try:
             await cluster.start()
         except NodeFailed as failure:  # the other nodes may still reveal lost writes
-            self.add_doubt(doubts.NodeUnusable(detail=str(failure)))
+            self.add_doubt(doubts.NodeUnusable(detail=as_message(failure)))
         self._faults_scope = None
 
     async def _may_start_clients(self) -> bool:

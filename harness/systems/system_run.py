@@ -23,6 +23,7 @@ from harness.cluster.node import NodeState, SupervisedNode
 from harness.faults import outage
 from harness.faults.family import Family, FaultMissed, Target
 from harness.faults.schedule import UNAIMED_EVERY
+from harness.message import Message, joined, prefixed, suffixed, with_log
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import Example, SystemDescription, SystemKeys
 from harness.report.warnings import AboutHistory
@@ -133,9 +134,9 @@ def _describe_call(system: System, method: str, answer: Any, error: Exception | 
     return f"{words_of(system).of(method)} {end}"
 
 
-def _log_tails(cluster: SystemCluster) -> str:
+def _with_logs(text: str, cluster: SystemCluster) -> Message:
     tails = "\n".join(f"{node.label}:\n{node.log_tail()}" for node in cluster.nodes.values())
-    return f"the nodes' logs end:\n{tails}"
+    return with_log(text, "the nodes' logs end", tails)
 
 
 def _copy_data(directory: Path) -> None:
@@ -312,7 +313,7 @@ class SystemRun(Run[SystemCluster]):
         if why := await self._wait_until_healthy(cluster, at_start=True):
             for check in self._run_checks:
                 await check.at_early_end()
-            raise SetUpFailed(f"the cluster did not become healthy{why}; {_log_tails(cluster)}")
+            raise SetUpFailed(_with_logs(prefixed("the cluster did not become healthy", why), cluster))
         if not self.system.set_up_first:
             await self._set_up(cluster)
 
@@ -425,7 +426,8 @@ class SystemRun(Run[SystemCluster]):
 
     async def _set_up(self, cluster: SystemCluster, *, retry: bool = False) -> None:
         """Call the adapter's ``set_up``; with ``retry``, until it succeeds or a node exits. Raises ``SetUpFailed``."""
-        last = f"; {self._message_words.longer('patience_s')}"
+        late = f"`set_up` of the adapter did not finish within {self.system.patience_s:g} s"
+        message = f"{late}; {self._message_words.longer('patience_s')}"
         with self._waiting("`set_up` of the adapter has not returned", quiet_s=0):
             while error := (await _query(self.system.set_up, cluster.sites))[1]:
                 self._note_obstacle(
@@ -433,10 +435,10 @@ class SystemRun(Run[SystemCluster]):
                 )
                 if not retry or any(node.crashed for node in cluster.nodes.values()):
                     raise SetUpFailed(_describe_call(self.system, "set_up", None, error)) from error
-                last = f". Its last attempt failed: {describe_error(error)}; {_log_tails(cluster)}"
+                message = _with_logs(joined(late, f"Its last attempt failed: {describe_error(error)}"), cluster)
                 await trio.sleep(POLL_S)
             return
-        raise SetUpFailed(f"`set_up` of the adapter did not finish within {self.system.patience_s:g} s{last}")
+        raise SetUpFailed(message)
 
     async def _check_recovery(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
         """Wait for the cluster to serve clients again and read every key. If it does not, look for lost data."""
@@ -447,7 +449,7 @@ class SystemRun(Run[SystemCluster]):
         has_healed = self.params.faults and not self.params.crash_states
         self.enter(f"{'healed; ' if has_healed else ''}waiting for a healthy cluster")
         if why := await self._wait_until_healthy(cluster):
-            self.liveness = f"the cluster did not recover{why}"
+            self.liveness = prefixed("the cluster did not recover", why)
         workload.nodes = sorted(cluster.serving & cluster.sites.keys())
         self.liveness = self.liveness or await workload.wait_for_progress()
         if not self.params.has_load:
@@ -496,7 +498,8 @@ class SystemRun(Run[SystemCluster]):
             self._was_set_up_again = True
             await workload.read_remaining_keys()
         else:
-            self.liveness += "; cannot check for data loss: `set_up` may delete data, or did not restore service"
+            gap = "; cannot check for data loss: `set_up` may delete data, or did not restore service"
+            self.liveness = suffixed(self.liveness, gap)
 
     async def _wait_until_healthy(self, cluster: SystemCluster, *, at_start: bool = False) -> str:
         """Wait until the cluster is healthy and return "", or return why it is not.
@@ -529,7 +532,7 @@ class SystemRun(Run[SystemCluster]):
                 await trio.sleep(POLL_S)
         may_be_slow = at_start or message == timed_out
         advice = f"; {self._message_words.longer('patience_s')}" if may_be_slow else ""
-        return f" within {self.system.patience_s:g} s. {message}{advice}"
+        return joined(f" within {self.system.patience_s:g} s", f"{message}{advice}")
 
     async def check(self) -> HistoryCheck:
         context = self._check_context

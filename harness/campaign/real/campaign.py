@@ -36,14 +36,17 @@ from harness.campaign.real.processes import RunOutcome, RunPlan
 from harness.campaign.real.run_warnings import RunWarning, add_warnings
 from harness.campaign.real.shrink import RunShrinker, faults_of
 from harness.campaign.real.suspects import read_timeline, suspects
+from harness.campaign.real.unknown_seeds import cause_of, without_numbers
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.campaign.shrink import INTERRUPTED
 from harness.faults.ledger import OUTCOMES
+from harness.message import Message, as_message, beginning_with, suffixed
 from harness.report import violation_headline
 from harness.report.counts import operation_totals, with_outcomes
 from harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
 from harness.report.hints import FaultsLeftOut, FaultsNotTried, FilesLost, StartupNamesLost
 from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
+from harness.report.result import Result
 from harness.report.result_keys import CrashOutcome
 from harness.report.scope import Scope, add_crash_images, faults_left_out, scope_of_checks
 from harness.run.options import schedule_command
@@ -171,6 +174,8 @@ class CampaignRun:
     _scope: Scope = field(default_factory=Scope)  # of the runs' checks, without their faults
     _left_out: list[str] | None = None  # the faults of tiers that every run so far has left out
     _is_ended_by_control: bool = False
+    _messages: dict[int, Message] = field(default_factory=dict)  # why each listed seed is not valid
+    _first_with_cause: dict[str, int] = field(default_factory=dict)  # of the unknown seeds
     _crash_findings: dict[str, list[ShownFinding]] = field(default_factory=dict)
 
     def run(self) -> Summary:
@@ -188,7 +193,7 @@ class CampaignRun:
 
         recorded = campaign.recorded
         results = ((plan, recorded) for plan in self._plans()) if recorded else self._run(self._plans())
-        run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going)
+        run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going, messages=self._messages)
         if summary.verdict is Verdict.VALID and self._not_checked:
             summary.reason += f" (not checked: {'; '.join(self._not_checked)})"
         if summary.verdict is Verdict.VALID and self._left_out:
@@ -285,7 +290,7 @@ class CampaignRun:
         self._last_seed = max(self._last_seed, seed)  # earlier seeds may still be running
         if isinstance(outcome, NoResult):
             command = self.campaign.command(range(seed, seed + 1))
-            summary.without_result.append(SeedWithoutResult(seed, outcome.reason, command))
+            self._add_unknown(seed, as_message(outcome.reason), without_numbers(outcome.reason), command)
             return False
 
         result = outcome.result
@@ -308,16 +313,15 @@ class CampaignRun:
         is_kept = self._kinds[kind] <= RUNS_KEPT or has_new_finding
         replay = _replay_command(outcome.folder) if is_kept else self.campaign.command(range(seed, seed + 1))
         if kind == "unknown":
-            summary.without_result.append(SeedWithoutResult(seed, result.reason, replay))
-            cause, _ = violation_headline.first_sentence(result.reason)
-            self.notify(Notice("an unknown run", f"seed {seed} is unknown: {cause}"))
+            reason = result.outlined(result.reason_for(HARNESS_RUN))
+            self._add_unknown(seed, reason, cause_of(result), replay)
+            self.notify(Notice("an unknown run", f"seed {seed} is unknown: {reason.summary}"))
             if result.has_failed_control and not summary.unknown_control:
                 summary.unknown_control = [f"Seed {seed}: {sentence(result.failed_control)}", *result.contradiction]
         elif outcome.violations and summary.count_failure(kind):
             folder = str(outcome.folder) if is_kept else ""
-            failed_seed = FailedSeed(
-                seed, kind, _detail(outcome), traceback="", digest="", folder=folder, replay=replay
-            )
+            detail = self._messages[seed] = _detail(outcome)
+            failed_seed = FailedSeed(seed, kind, str(detail), traceback="", digest="", folder=folder, replay=replay)
             summary.failures.append(failed_seed)
             self._first = self._first or (plan, outcome)
 
@@ -330,6 +334,11 @@ class CampaignRun:
         # A control has no faults, so other seeds would probably fail in the same way.
         self._is_ended_by_control = result.has_failed_control and not self.campaign.keep_going
         return self._is_ended_by_control
+
+    def _add_unknown(self, seed: int, reason: Message, cause: str, replay: str) -> None:
+        self._messages[seed] = reason
+        like = self._first_with_cause.setdefault(cause, seed)
+        self.summary.without_result.append(SeedWithoutResult(seed, str(reason), replay, like=like))
 
     def _add_warnings(self, seed: int, outcome: RunOutcome) -> None:
         summary = self.summary
@@ -462,17 +471,25 @@ def _replay_command(folder: Path) -> str:
     return shlex.join(["telegraft", "harness", "replay", portable(folder)])
 
 
-def _detail(outcome: RunOutcome, *, with_control: bool = False) -> str:
+def _violation(result: Result) -> Message:
+    """Return what a campaign says about the violation of a run. The summary goes into the campaign's headline."""
+    statement = next(iter(violation_headline.statements(result, NO_COMMAND)), "")
+    summary, _ = violation_headline.first_sentence(statement)
+    place = violation_headline.place(result) if result.core else ""
+    return suffixed(beginning_with(summary, statement), f" ({place})" if place else "")
+
+
+def _detail(outcome: RunOutcome, *, with_control: bool = False) -> Message:
     """Return the violation with the hints that could explain it away. ``harness shrink`` shows them too."""
     result = outcome.result
-    detail = next(iter(violation_headline.statements(result, NO_COMMAND)), "")
-    if result.core and (place := violation_headline.place(result)):
-        detail += f" ({place})"
+    detail = _violation(result)
     kinds = (StartupNamesLost, FilesLost) if result.beyond_ext4 else (StartupNamesLost,)
     hints = result.hint_sentences(NO_COMMAND, *kinds)
     if with_control and result.failed_control:
         hints.append(sentence(result.failed_control))
-    return " ".join([f"{detail.rstrip('.')}.", *hints]) if hints else detail
+    if not hints:
+        return detail
+    return beginning_with(detail.summary.rstrip("."), " ".join([f"{detail.rstrip('.')}.", *hints]))
 
 
 def _reproduction(plan: RunPlan, outcome: RunOutcome, violation: str, original_faults: int) -> Reproduction:
@@ -485,7 +502,7 @@ def _reproduction(plan: RunPlan, outcome: RunOutcome, violation: str, original_f
     return Reproduction(
         seed=plan.params.seed,
         property=violation,
-        detail=_detail(outcome, with_control=True),
+        detail=str(_detail(outcome, with_control=True)),
         faults=faults,
         original_faults=original_faults,
         duration_s=plan.params.duration_s,

@@ -22,6 +22,7 @@ from msgspec.structs import replace
 
 from harness.campaign.processes import ForkServer, Jobs, NoResult, Notice, Results, call_in_child, run_in_processes
 from harness.cluster.reaper import adopt_orphans, kill_descendants
+from harness.message import prefixed
 from harness.report.crash_findings import FOLDER
 from harness.report.doubts import NeverSucceeded
 from harness.report.remarks import HARNESS_RUN
@@ -139,8 +140,9 @@ def _execute(plan: RunPlan, display: Display) -> RunOutcome | NoResult:
     if done.interrupted and done.result.verdict != "invalid":
         for doubt in done.result.coded_doubts:
             if isinstance(doubt, NeverSucceeded) and doubt.calls >= FAILURES_SHOWN_AFTER:
-                return NeverWorked(doubt.sentence(HARNESS_RUN))
-        return NoResult(f"after {time.monotonic() - started:.0f} s, {done.result.reason}")
+                return NeverWorked(doubt.message(HARNESS_RUN))
+        reason = done.result.outlined(done.result.reason_for(HARNESS_RUN))
+        return NoResult(prefixed(f"after {time.monotonic() - started:.0f} s, ", reason))
     folder = done.folder.path
     files = {}
     images = b""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import quote
@@ -11,6 +10,7 @@ from urllib.parse import quote
 from harness.campaign import report
 from harness.campaign.cli import failure_lines, labeled, total_lines
 from harness.campaign.real.campaign import Reproduction, Summary
+from harness.campaign.real.unknown_seeds import grouped
 from harness.campaign.seeds import SeedWithoutResult, load_summary
 from harness.report.counts import restart_counts
 from harness.report.crash_findings import covered_lines, finding_lines, wrapped
@@ -77,11 +77,8 @@ def _is_among_findings(example: Reproduction, summary: Summary) -> bool:
 
 
 def _unknown_by_reason(summary: Summary) -> Iterator[tuple[str, SeedWithoutResult]]:
-    """Yield the seeds whose reasons differ only in numbers, as text, with the first of them."""
-    groups: dict[str, list[SeedWithoutResult]] = {}
-    for lost in summary.without_result:
-        groups.setdefault(re.sub(r"(?<!status )(?<!code )\b\d+([.,]\d+)*", "0", lost.reason), []).append(lost)
-    for first, *others in groups.values():
+    """Yield the seeds with one cause, as text, with the first of them."""
+    for first, *others in grouped(summary.without_result):
         alike = f" (likewise {', '.join(str(lost.seed) for lost in others)})" if others else ""
         yield f"seed {first.seed}{alike}", first
 

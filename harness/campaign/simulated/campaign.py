@@ -28,7 +28,7 @@ from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, r
 from harness.campaign.simulated.corpus import Corpus
 from harness.campaign.simulated.counterexample import Counterexample
 from harness.campaign.versions import versions
-from harness.report.violation_headline import first_sentence
+from harness.message import beginning_with, joined
 from harness.run.run_folder import RunFolder
 from harness.run.user_code import save_code
 from harness.simulation.checks import repairs
@@ -80,9 +80,9 @@ class Summary(BaseSummary, kw_only=True):
     def headline(self) -> list[str]:
         if self.counterexample:
             failure = self.counterexample.failure
-            what, rest = first_sentence(visible(failure.detail))
+            detail = beginning_with(visible(failure.summary), visible(failure.detail))
             when = f" at {failure.time_s:.3f} s" if failure.time_s else ""
-            return list(filter(None, [f"{self.statement()}{when}: {what}", rest]))
+            return list(filter(None, [f"{self.statement()}{when}: {detail.summary}", detail.details]))
         if self.verdict is Verdict.VALID:
             return [self.reason]
         return super().headline()
@@ -242,7 +242,7 @@ def run_campaign(
     else:
         summary.replay = campaign.command(campaign.seeds[: summary.seeds or 1])
     if summary.verdict is Verdict.VALID:
-        summary.verdict, summary.reason = _check_coverage(summary, campaign)
+        summary.decide(*_check_coverage(summary, campaign))
 
     folder.write_json(folder.verdict, summary)
     _save_provenance(summary.digest, program_of(campaign), folder, folder.path)
@@ -350,15 +350,15 @@ def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, str]
     if summary.retired_checks:
         names = ", ".join(summary.retired_checks)
         tests = ", ".join(sorted({file for files in summary.retired_checks.values() for file in files}))
-        return Verdict.UNKNOWN, (
-            f"the saved run violated {names}, which the simulator no longer checks. Its other checks passed. "
-            f"In a checkout, run the tests that have taken over: {tests}"
+        return Verdict.UNKNOWN, joined(
+            f"the saved run violated {names}, which the simulator no longer checks",
+            f"Its other checks passed. In a checkout, run the tests that have taken over: {tests}",
         )
     if summary.retired_workloads:
         names = ", ".join(summary.retired_workloads)
-        return Verdict.UNKNOWN, (
-            f"the plan's cluster passed, but component tests have taken over {names}. Run those tests in a checkout; "
-            "for a verdict on the cluster alone, remove these workloads from the plan"
+        return Verdict.UNKNOWN, joined(
+            f"the plan's cluster passed, but component tests have taken over {names}",
+            "Run those tests in a checkout; for a verdict on the cluster alone, remove these workloads from the plan",
         )
 
     subject = "the plan" if campaign.plan else plural(summary.seeds, "seed")
@@ -380,4 +380,5 @@ def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, str]
         advice = "Check that the operations make calls that the state machine accepts, or run more seeds"
     if campaign.until_covered and summary.seeds < len(campaign.seeds):
         advice = f"The {campaign.budget_s:g} s ran out first; without a limit: {campaign.command(campaign.seeds)}"
-    return Verdict.UNKNOWN, f"{passed}, but {plural(len(missing), 'required event')} never occurred: {named}. {advice}"
+    cause = f"{passed}, but {plural(len(missing), 'required event')} never occurred: {named}"
+    return Verdict.UNKNOWN, joined(cause, advice)

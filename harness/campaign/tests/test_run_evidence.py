@@ -9,6 +9,7 @@ import pytest
 from harness.campaign import testing
 from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.tests.fake_system import FakeSystem
+from harness.report.doubts import NeverSucceeded, ValueWrapped
 from harness.report.remarks import HARNESS_RUN
 from harness.report.warnings import AboutFile, AboutHistory, TiersIdle
 from harness.run.tests.records import headline_text
@@ -85,3 +86,29 @@ def test_unknown_run_is_announced_before_the_campaign_ends(tmp_path):
     system = FakeSystem(lambda plan, rng: "unknown" if plan.params.seed == 2 else "valid")
     system.campaign(tmp_path, range(1, 4))
     assert [notice.text for notice in system.notices] == ["seed 2 is unknown: the reason"]
+
+
+def unknown_because(doubt):
+    text = doubt.sentence(HARNESS_RUN)
+    return {"reason": text, "doubts": [text], "coded_doubts": [doubt], "outlines": []}
+
+
+def test_unknown_seeds_are_grouped_by_the_code_and_the_fields_of_their_doubt(tmp_path, monkeypatch):
+    monkeypatch.setattr(NeverSucceeded, "template", "status {calls}: {error}; {detail}")
+
+    def keys(seed):
+        error = f"HTTP {500 + seed // 3} from port {40_000 + seed}"
+        return unknown_because(NeverSucceeded(operation="add", calls=400 + seed, times=seed, error=error, detail="x"))
+
+    for output in outputs(FakeSystem(lambda *_: "unknown", keys=keys).campaign(tmp_path, range(1, 4))):
+        assert "eed 1 (likewise 2):" in output
+        assert "HTTP 501" in output
+
+
+def test_the_headline_and_the_notice_quote_all_of_an_unknown_seeds_cause(tmp_path):
+    doubt = ValueWrapped(value="Dr. A. Weber")
+    system = FakeSystem(lambda *_: "unknown", keys=lambda _: unknown_because(doubt))
+    first, rest = system.campaign(tmp_path, range(1, 2)).headline()
+    for text in (first, system.notices[0].text):
+        assert text.endswith("Dr. A. Weber instead of the value that was written")
+    assert rest.startswith(f"{doubt.remedy}. Try: ")

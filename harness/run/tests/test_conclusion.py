@@ -13,6 +13,7 @@ from harness.cluster.node import Failure
 from harness.cluster.tracer.messages import TracerSettings, UnjudgedFile
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.ledger import Unreached
+from harness.message import as_message
 from harness.report.remarks import HARNESS_RUN
 from harness.run import disk_findings
 from harness.run.checker_process import HistoryCheck
@@ -75,7 +76,7 @@ def give_nemesis(run, problems=(), notes=()):
         (lambda run: run.restarts.found.append("cannot restart"), 1, []),
         (lambda run: run.problems.append("a hook's text"), 3, [{"code": "problem", "detail": "a hook's text"}]),
         (
-            lambda run: run._note_crash(Failure.of(2, "exited", "exited with 9")),
+            lambda run: run._note_crash(Failure.of(2, as_message("exited with 9"))),
             3,
             [{"code": "node-crashed", "node": 2, "detail": "exited with 9"}],
         ),

@@ -18,6 +18,7 @@ from harness.chat.workloads.client_calls import Service
 from harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
 from harness.chat.workloads.subscription import Subscription
 from harness.chat.workloads.users import ChatUsers
+from harness.message import joined
 from harness.randomness import substream
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
@@ -158,7 +159,7 @@ class Clients:
         remark, shown = self._with_context(conflicting, view.operations)
         sources = [op for op in view.operations if op.index in result.sources and op not in shown]  # what they saw
         evidence = tuple(_event_of(operation, view) for operation in (*shown, *sources))
-        self._journal.fail("linearizability", result.reason + remark, evidence)
+        self._journal.fail("linearizability", joined(result.message, remark), evidence)
 
     def _with_context(self, core: list[Operation], _all: list[Operation]) -> tuple[str, list[Operation]]:
         """Return a remark for the verdict and the operations to show, given the conflicting operations in ``core``."""

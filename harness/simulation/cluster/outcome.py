@@ -12,6 +12,7 @@ from typing import Literal, TypeVarTuple
 import msgspec
 import trio
 
+from harness.message import Message
 from harness.simulation.cluster.blame import is_simulator_error
 from harness.simulation.code_coverage import BlockId
 from harness.simulation.runtime.scheduler import VirtualClock
@@ -48,6 +49,8 @@ class Failure(msgspec.Struct, frozen=True):
     evidence: tuple[Event, ...] = ()
     """The client operations that contradict each other."""
     traceback: str = ""
+    summary: str = ""
+    """The beginning of ``detail`` that a headline shows, or empty for all of it."""
 
 
 class Outcome(msgspec.Struct, frozen=True):
@@ -99,7 +102,8 @@ class Journal:
     def fail(self, name: str, detail: str, evidence: tuple[Event, ...] = (), traceback: str = "") -> None:
         """Record a violation of the property ``name`` and end the run. Does not raise, so observers may call it."""
         if self.failure is None:
-            self.failure = Failure(name, detail, self._clock.now, evidence, traceback)
+            summary = str(detail.summary) if isinstance(detail, Message) and detail.details else ""
+            self.failure = Failure(name, str(detail), self._clock.now, evidence, traceback, summary)
             self.cancel_scope.cancel()
 
     def fail_with(self, error: BaseException, name: str, detail: str) -> None:

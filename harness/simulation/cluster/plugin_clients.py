@@ -161,9 +161,9 @@ class PluginClients(Clients):
         same_key = [other for other in operations if other is not culprit and _key_of(other) == _key_of(culprit)]
         writes = [other for other in same_key if _has_written(other, culprit.call)]
         if not writes:
-            return f". No write of the key had completed before operation {culprit.index}", core
+            return f"No write of the key had completed before operation {culprit.index}", core
         last_write = max(writes, key=lambda write: write.ret or 0)
-        return f". The key's last completed write before that is operation {last_write.index}", [last_write, *core]
+        return f"The key's last completed write before that is operation {last_write.index}", [last_write, *core]
 
     async def set_up(self) -> None:
         await self._wait_for_leader()

@@ -13,6 +13,7 @@ from typing import Any, NoReturn, get_args
 import trio
 from msgspec import msgpack
 
+from harness.message import joined
 from harness.randomness import substream
 from harness.simulation.checks.timestamps import MAX_ERROR_MS
 from harness.simulation.cluster.machines import START_MS
@@ -103,7 +104,7 @@ class ServiceClients:
             name = diagnosis.UNUSABLE
             detail = f"the operations raise {described(error)}"
             if comes_from_asyncio(error):
-                detail += f". {ASYNCIO_ADVICE}"
+                detail = joined(detail, ASYNCIO_ADVICE)
 
         relevant = [call for call in calls if call.client == client.number or call.has_effect]
         evidence = tuple(call.event() for call in relevant[-MAX_EVIDENCE:])

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from io import BytesIO
 from typing import Any, Literal
 
+from harness.message import beginning_with
 from harness.run.recorder import Recorder
 from harness.simulation.cluster.machines import START_MS
 from harness.simulation.cluster.outcome import Event, Journal
@@ -19,6 +20,7 @@ from linearizability import models
 from linearizability.checker import check
 from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.model import Model
+from linearizability.verdict import reason_of
 
 MAX_CONFIGURATIONS = 500_000
 """Bounds the search without a clock, so that its verdict repeats."""
@@ -126,7 +128,7 @@ class History:
         if result.verdict == "invalid":
             culprits = result.core or filter(None, [result.offending])
             evidence = tuple(self.calls[operation.index].event(f"#{operation.index} ") for operation in culprits)
-            journal.fail("linearizability", result.reason, evidence)
+            journal.fail("linearizability", beginning_with(reason_of(result).parts.first, result.reason), evidence)
 
 
 def _operation_of(index: int, call: Call) -> Operation:

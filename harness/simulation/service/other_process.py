@@ -13,6 +13,7 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
+from harness.message import joined
 from harness.simulation.service.attributes import Contents, changes, contents_of
 from harness.simulation.service.instance import Instance, Result, Step
 from harness.simulation.service.loading import load_service
@@ -70,8 +71,9 @@ def _compare(twins: Twins, script: _Script, replay: _Replay, other: str) -> None
         ours = contents_of(copy.machine)
         theirs = replay.contents
         clues = changes(ours.values, theirs.values, DIFFERS) or changes(ours.layout, theirs.layout, DIFFERS)
-        cause = listed(clues.values()) or ". Look for the iteration of a set, or a value that is computed on import"
-        found = twins.not_deterministic(f"{step} {result.text}, but in {other} it {replay.other_result}{cause}")
+        symptom = f"{step} {result.text}, but in {other} it {replay.other_result}{listed(clues.values())}"
+        advice = "" if clues else "Look for the iteration of a set, or a value that is computed on import"
+        found = twins.not_deterministic(joined(symptom, advice))
         found.steps = [*(earlier for earlier, _ in script[: replay.agreed] if earlier.context), step]
         raise found
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from harness.message import joined, prefixed
 from harness.simulation.service.attributes import changes, contents_of
 from harness.simulation.service.definition import Service
 from harness.simulation.service.diagnosis import INCOMPATIBLE_UPGRADE, SHARED_STATE, UNUSABLE, Diagnosis
@@ -55,7 +56,7 @@ class Reference:
             return self.twins[version].run(step)
         except Diagnosis as found:
             if version > self._service.version:
-                found.detail = f"in version {version}, {found.detail}"
+                found.detail = prefixed(f"in version {version}, ", found.detail)
             raise
 
     def _compare_versions(self, step: Step, old_result: Result, new_result: Result) -> None:
@@ -64,10 +65,10 @@ class Reference:
         advice = "Make the change depend on context.version"
         if new_result != old_result:
             detail = f"{written} and {old_result.text}, but with the upgraded code it {new_result.text}"
-            raise Diagnosis(INCOMPATIBLE_UPGRADE, f"{detail}. {advice}")
+            raise Diagnosis(INCOMPATIBLE_UPGRADE, joined(detail, advice))
         if old.main.has_digest and new.main.has_digest and old.main.digest() != new.main.digest():
             detail = f"{written}, and the upgraded code then has another state_digest()"
-            raise Diagnosis(INCOMPATIBLE_UPGRADE, f"{detail}. {advice}")
+            raise Diagnosis(INCOMPATIBLE_UPGRADE, joined(detail, advice))
 
     def _check_migrated(self, version: int, step: Step, expected: Result) -> None:
         migrated = self._migrated[version]
@@ -84,7 +85,8 @@ def _migrate(factory: Factory, version: int, snapshot: bytes, source: int) -> In
         return Instance(factory).restore(snapshot)
     except Diagnosis as found:
         found.name = INCOMPATIBLE_UPGRADE
-        found.detail = f"during the upgrade, version {version} gets a snapshot of version {source}, and {found.detail}"
+        situation = f"during the upgrade, version {version} gets a snapshot of version {source}, and "
+        found.detail = prefixed(situation, found.detail)
         raise
 
 

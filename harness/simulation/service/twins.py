@@ -14,6 +14,7 @@ from itertools import islice
 from random import Random
 from typing import Any
 
+from harness.message import joined
 from harness.simulation.service import diagnosis
 from harness.simulation.service.attributes import changes, contents_of, shared_values
 from harness.simulation.service.diagnosis import Diagnosis, described
@@ -74,7 +75,9 @@ class Twins:
         self.results.append(result)
         if self._calls.forbidden:
             detail = f"{step} calls {self._calls.forbidden}, which differs between nodes and in a replay"
-            raise Diagnosis(diagnosis.NOT_DETERMINISTIC, f"{detail}. Use the context, or let the caller pass the value")
+            raise Diagnosis(
+                diagnosis.NOT_DETERMINISTIC, joined(detail, "Use the context, or let the caller pass the value")
+            )
         if result.kind == "unserializable" or (result.kind == "raised" and step.context):
             raise Diagnosis(diagnosis.EXCEPTION, f"{step} {result.text}", result.error)
 
@@ -116,7 +119,9 @@ class Twins:
             raise self.explain(f"after {step}, the snapshots of two replicas differ", self._saved)
 
         if result.kind == "refused" and (changed := self.state_changes(before, self.snapshot)):
-            detail = f"{step} {result.text}, but has an effect{changed}. Raise Refused before changing anything"
+            detail = joined(
+                f"{step} {result.text}, but has an effect{changed}", "Raise Refused before changing anything"
+            )
             raise Diagnosis(diagnosis.REFUSAL_CHANGES_STATE, detail, result.error)
 
         self._inspected.replay([step])
@@ -178,8 +183,8 @@ class Twins:
     def explain(self, symptom: str, other: Instance, *, was_restored: bool = False) -> Diagnosis:
         """Name the most likely reason why ``other`` disagrees with ``main``."""
         if shared := changes(self._initial_shared, shared_values(self._idle.machine)):
-            detail = f"{symptom}. Some state is outside of the object{listed(shared.values())}"
-            return Diagnosis(diagnosis.SHARED_STATE, f"{detail}. Create it in __init__")
+            cause = f"Some state is outside of the object{listed(shared.values())}"
+            return Diagnosis(diagnosis.SHARED_STATE, joined(symptom, cause, "Create it in __init__"))
 
         ours = contents_of(self.main.machine)
         theirs = contents_of(other.machine)
@@ -192,7 +197,7 @@ class Twins:
 
     def not_deterministic(self, symptom: str) -> Diagnosis:
         if self._calls.suspects:
-            symptom += f". The code calls {', '.join(islice(self._calls.suspects, MAX_NAMED))}"
+            symptom = joined(symptom, f"The code calls {', '.join(islice(self._calls.suspects, MAX_NAMED))}")
         return Diagnosis(diagnosis.NOT_DETERMINISTIC, symptom)
 
     def _read_effects(self, symptom: str) -> Diagnosis | None:

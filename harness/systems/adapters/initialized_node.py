@@ -29,9 +29,7 @@ class InitializedNode(SupervisedNode):
 
     async def before_start(self) -> None:
         if not self.starts and (problem := await self._initialize()):
-            raise NodeFailed(
-                f"node {self.node_id} could not create its database ({problem}); its log ends:\n{self.log_tail()}"
-            )
+            raise NodeFailed(self.with_log(f"node {self.node_id} could not create its database ({problem})"))
 
     async def _initialize(self) -> str:
         """Run the initializer below a reaper, since it starts servers. Return what went wrong, or ""."""

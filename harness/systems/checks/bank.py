@@ -12,6 +12,7 @@ from typing import Any
 
 import trio
 
+from harness.message import as_message, joined, prefixed
 from harness.report import doubts, warnings
 from harness.run.bank_workload import BANK_TOTAL, READ
 from harness.run.checker_process import HistoryCheck
@@ -50,7 +51,7 @@ async def wait_for_accounts(system: System, sites: Mapping[int, Site], timeout_s
                 await _require_constant_balances(caller, sorted(sites), timeout_s)
             except _NotReady as obstacle:
                 if trio.current_time() >= deadline_s:
-                    raise _failure(str(obstacle)) from None
+                    raise _failure(as_message(obstacle)) from None
             else:
                 return
             await trio.sleep(QUIET_S)
@@ -64,8 +65,10 @@ async def _require_constant_balances(caller: SystemCaller, nodes: list[int], tim
         later = await _read(caller, node, timeout_s)
         if later != first:
             raise _NotReady(
-                f"`read` returned {_quoted(first)} at node {nodes[0]}, and then {_quoted(later)} at node {node}. "
-                "All nodes must show the same accounts, and only transfers may change them"
+                joined(
+                    f"`read` returned {_quoted(first)} at node {nodes[0]}, and then {_quoted(later)} at node {node}",
+                    "All nodes must show the same accounts, and only transfers may change them",
+                )
             )
 
 
@@ -79,22 +82,22 @@ async def _read(caller: SystemCaller, node: int, timeout_s: float) -> dict[Any, 
     try:
         balances = parse_balances(reply)
     except ValueError as error:
-        raise _failure(f"{returned}: {error}. {FORM}") from None
+        raise _failure(joined(f"{returned}: {error}", FORM)) from None
 
     if isinstance(reply, list) and not all(isinstance(row, list | tuple | dict) for row in reply):
-        raise _failure(f"{returned}, which does not name the accounts. {FORM}")
+        raise _failure(joined(f"{returned}, which does not name the accounts", FORM))
     for account, balance in balances.items():
         if account in SUMMARY_FIELDS:
-            raise _failure(f"{returned}, in which {account!r} does not seem to be an account. {FORM}")
+            raise _failure(joined(f"{returned}, in which {account!r} does not seem to be an account", FORM))
         if balance is None or balance < 0:
-            raise _NotReady(f"{returned}. Every account must begin with a balance of 0 or more")
+            raise _NotReady(joined(returned, "Every account must begin with a balance of 0 or more"))
     if len(balances) < 2 or max(balance or 0 for balance in balances.values()) < 1:
-        raise _NotReady(f"{returned}. {CREATE}")
+        raise _NotReady(joined(returned, CREATE))
     return balances
 
 
 def _failure(problem: str) -> SetUpFailed:
-    return SetUpFailed(f"{BANK_TOTAL} cannot begin its transfers: {problem}")
+    return SetUpFailed(prefixed(f"{BANK_TOTAL} cannot begin its transfers: ", problem))
 
 
 def _quoted(reply: Any) -> str:

@@ -23,6 +23,7 @@ from typing import NamedTuple
 import msgspec
 import trio
 
+from harness.message import joined
 from harness.report import doubts, warnings
 from harness.report.result import FAILED_CHECK
 from harness.report.result_keys import CheckOutcome, SystemKeys, VerdictName
@@ -69,12 +70,12 @@ class Complaint(NamedTuple):
         if self.last.status is None:
             return "it timed out; make it faster, or raise `patience_s`"
         if self.last.is_silent:
-            return f"it {self.last.complaint}. {self.last.advice}"
+            return joined(f"it {self.last.complaint}", self.last.advice)
         if not self.last.has_answered:
             return f"it could not examine the data, and {self.last.complaint}"
         if not self.is_steady:
             advice = "raise `patience_s` if workers are catching up, and print no times"
-            return f"its output was still changing; {advice}. At last it {self.last.complaint}"
+            return joined(f"its output was still changing; {advice}", f"At last it {self.last.complaint}")
         return ""
 
 
@@ -253,7 +254,9 @@ class CheckCommand(ServiceCheck):
         elif self._unexplained:
             self._judge_unexplained(self._unexplained)
         elif description.check_always and not self._passes_under_load:
-            self._conclude("unknown", f"no call succeeded during the workload. The last {self._failure_under_load}")
+            self._conclude(
+                "unknown", joined("no call succeeded during the workload", f"The last {self._failure_under_load}")
+            )
         else:
             self._conclude("valid", self._coverage())
 
@@ -274,7 +277,7 @@ class CheckCommand(ServiceCheck):
         moment = f"at {call.ended_ns / NS_PER_S:.1f} s"
         if not call.has_empty_rows:
             moment += ", while no fault was active"
-        self._conclude("unknown", f"{moment}, it {call.complaint}. {call.advice}")
+        self._conclude("unknown", joined(f"{moment}, it {call.complaint}", call.advice))
 
     async def _why_not_recovered(self) -> str:
         for node in self.cluster.nodes.values():
@@ -355,6 +358,7 @@ class CheckCommand(ServiceCheck):
             return
         if self.verdict == "valid":
             findings.cover(self._reason)
+            findings.not_checked += self._gaps
 
         is_excused = self.verdict == "invalid" and FAILED_CHECK not in findings.workload_violations
         complaint = self._complaint

@@ -14,6 +14,7 @@ from harness.cluster.tracer.messages import Restore, Takes
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.crash_images import CrashImages as Family
 from harness.faults.ledger import Entry
+from harness.message import as_message
 from harness.report.crash_findings import coverage, crash_moment
 from harness.report.doubts import ImagesLeft, ImagesUndecided
 from harness.report.result_keys import CrashOutcome, SystemKeys
@@ -137,7 +138,7 @@ class CrashImages(Check):
                     await search.check_second_starts(until_s)
                     await search.check_earlier_visits(until_s)
         except Undecided as reason:
-            self._doubt(str(reason))
+            self._doubt(as_message(reason))
         if limit.cancelled_caught:
             if search.slow_recovery:  # which may be what has used up the time
                 self._doubt(search.slow_recovery)

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from harness.message import joined, prefixed
 from harness.report import doubts
 from harness.run.adapter_error import describe_method
 from harness.run.checker_process import HistoryCheck
@@ -27,7 +28,8 @@ class FailedCalls(Check):
         if kinds := self.run.recorder.never_succeeded:
             logs = f"its output in {self.run.folder.client_log}" if self.params.has_load else NODE_LOGS
             if self.params.has_load and self.run.recorder.uncounted.total():
-                logs += ". Its first call, which ran alone, did succeed; let each call use $UNIQUE for what it creates"
+                first = "Its first call, which ran alone, did succeed; let each call use $UNIQUE for what it creates"
+                logs = joined(logs, first)
             yield from describe_failures(self.run.folder.history, kinds, self.words, logs)
 
 
@@ -45,7 +47,7 @@ def describe_failures(history: Path, kinds: list[str], words: Words, logs: str =
     for kind in kinds:
         alike, times = errors[kind].most_common(1)[0]
         failure = examples[alike]
-        source = f"it came from {words.of(failure['method'])}, so check that and {logs}"
+        source = prefixed(f"it came from {words.of(failure['method'])}, so check that and ", logs)
         advice = words.longer("operation_timeout_s") if failure["timed_out"] else source
         calls = errors[kind].total()
         yield doubts.NeverSucceeded(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import cast
 
+from harness.message import joined
 from harness.report import doubts
 from harness.run.checker_process import HistoryCheck
 from harness.systems.bypass_detection import udp_socket
@@ -36,20 +37,23 @@ class Proxies(Check):
         is_one_cluster = self.params.nodes > 1 and not self.params.tiers  # with tiers, each fault checks its own links
         if named:
             more = f" and {len(named) - BYPASSES_SHOWN} more" if len(named) > BYPASSES_SHOWN else ""
-            yield (
+            yield joined(
                 f"traffic bypassed the proxies, so partitions did not affect it: "
-                f"{', '.join(named[:BYPASSES_SHOWN])}{more}. Only TCP to the ports in `ports` and UDP to those in "
-                f"`udp_ports` can be cut. {advice}. List a port that carries no data in `ports` and in `uncut`"
+                f"{', '.join(named[:BYPASSES_SHOWN])}{more}",
+                "Only TCP to the ports in `ports` and UDP to those in `udp_ports` can be cut",
+                advice,
+                "List a port that carries no data in `ports` and in `uncut`",
             )
         elif (
             "partition" in self.run.recorder.ledger.outcomes() and is_one_cluster and not links.has_blocked_peer_traffic
         ):
             if self.system.own_network:
-                yield "no partition blocked any traffic. Check that the nodes form a cluster, and share no files"
+                yield joined(
+                    "no partition blocked any traffic", "Check that the nodes form a cluster, and share no files"
+                )
             else:
-                yield f"no partition blocked any traffic, so the nodes bypass the proxies. {advice}"
+                yield joined("no partition blocked any traffic, so the nodes bypass the proxies", advice)
 
         if self.run.recorder.operations_succeeded and not links.has_client_traffic:
-            yield (
-                f"clients bypassed the proxies, so client-link faults did not affect them. {self.words.address_advice}"
-            )
+            cause = "clients bypassed the proxies, so client-link faults did not affect them"
+            yield joined(cause, self.words.address_advice)

@@ -7,6 +7,7 @@ restart.
 from __future__ import annotations
 
 from harness.cluster.tracer.refused_calls import ADVICE
+from harness.message import joined
 from harness.report.doubts import FaultNotSupported
 from harness.report.result_keys import SystemKeys
 from harness.run.checker_process import HistoryCheck
@@ -22,7 +23,9 @@ class RefusedCalls(Check):
             return
         for node in self.cluster.nodes.values():
             if node.refusal_before_exit:
-                detail = f"{node.label} exited after {node.refusal_before_exit}, and may have lost its data. {ADVICE}"
+                detail = joined(
+                    f"{node.label} exited after {node.refusal_before_exit}, and may have lost its data", ADVICE
+                )
                 yield Excuse(FaultNotSupported(detail=detail), never=NEVER_LOSSES)
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:

@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Mapping
 from pathlib import Path
 
+from harness.message import as_message, joined
 from harness.report import doubts, hints
 from harness.report.remarks import NO_COMMAND, Hint, doubt_of
 from harness.report.result_keys import SmokeTest, SystemKeys
@@ -38,7 +39,7 @@ class Smoke(Check):
             found.append(hints.NoLeaderFound(detail=findings.leader_problem))
 
         checked = "`check` passed" if self.params.has_load else "every reply was correct"
-        headline = f"{self.words.name} works and {checked}. No faults were injected"
+        headline: str = joined(f"{self.words.name} works and {checked}", "No faults were injected")
         if findings.history_check.verdict == "invalid":
             found.append(hints.AdapterSuspected(is_toml_file=self.params.adapter.endswith(".toml")))
             headline = ""
@@ -50,6 +51,7 @@ class Smoke(Check):
             headline = f"{self.words.name} works, but its replies could not be checked"
 
         findings.hints += found
+        findings.messages.append(as_message(headline))
         if self.context.ends_early:  # the control names the possible causes itself
             found = [hint for hint in found if not isinstance(hint, hints.AdapterSuspected)]
         keys.adapter = SmokeTest(

@@ -16,6 +16,7 @@ import msgspec
 
 from harness.cluster.log_timestamps import Growth
 from harness.cluster.step_log import FILE, Gap, StepLog
+from harness.message import joined
 from harness.report import doubts, warnings
 from harness.report.result import IMPOSSIBLE_STEP
 from harness.report.result_keys import ProtocolOutcome, ShownStep, SystemKeys
@@ -28,7 +29,8 @@ from harness.systems.service.node_program import number_in_tier, steps_file
 from harness.systems.system import Site
 from impl.runtime.supervisor import TimeLimit
 
-BUFFERED = f"{FILE} grew in blocks, as with a buffer, which delays and loses lines. Flush each line at once"
+IN_BLOCKS = f"{FILE} grew in blocks, as with a buffer, which delays and loses lines"
+BUFFERED = f"{IN_BLOCKS}. Flush each line at once"
 
 
 class StepRequest(msgspec.Struct):
@@ -58,7 +60,8 @@ async def check_steps(
     """Check the log of a cluster that has stopped."""
     if damage := log.finish():
         advice = 'Each node must only append to $steps, as with the mode "a", O_APPEND or >>'
-        return StepCheck("unknown", f"{FILE} was {damage}. {advice}")
+        cause = f"{FILE} was {damage}"
+        return StepCheck("unknown", f"{cause}. {advice}", summary=cause)
 
     labels = {number: node.label for number, node in cluster.nodes.items()}
     identities = identities_of([cluster.all_sites[number] for number, node in cluster.nodes.items() if node.step_log])
@@ -68,7 +71,8 @@ async def check_steps(
     if not log.seems_buffered:
         return check
     if check.verdict == "invalid":
-        return StepCheck("unknown", f"{BUFFERED}. That may explain the step {check.reason}", steps=check.steps)
+        reason = f"{BUFFERED}. That may explain the step {check.reason}"
+        return StepCheck("unknown", reason, steps=check.steps, summary=IN_BLOCKS)
     check.warnings = [*check.warnings, BUFFERED]
     return check
 
@@ -138,4 +142,6 @@ def _excused(check: StepCheck) -> StepCheck:
 
 
 def _undecided(check: StepCheck) -> doubts.StepsUndecided:
-    return doubts.StepsUndecided(detail="\n  ".join([check.reason, *check.evidence]))
+    return doubts.StepsUndecided(
+        detail=joined(check.message, *(f"  {line}" for line in check.evidence), separator="\n")
+    )

@@ -15,6 +15,7 @@ import trio
 from harness.cluster.tracer.messages import CrashState, Restore, Take, Takes
 from harness.cluster.tracer.sync_calls import NAME_CALLS, OPENS
 from harness.cluster.tracer.traced_disk import TracedDisk
+from harness.message import joined, prefixed
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import FILES_NAMED, printable
 from harness.run.words import words_of
@@ -185,7 +186,7 @@ class Search:
         if check.verdict == "invalid" or outcome.failure:
             # A recovery can look for a journal or a marker without reading it.
             if changed := {path for path, _ in take.outside ^ self._last.outside}:
-                self.problems.append(f"{when}, the node failed, but {_outside(changed)}")
+                self.problems.append(prefixed(f"{when}, the node failed, but ", _outside(changed)))
             else:
                 await self._require_control()
                 if outcome.failure and outcome.failure.verb == PASS_CHECK:
@@ -197,7 +198,7 @@ class Search:
         elif outcome.doubt:
             self.problems.append(f"{when}, {outcome.doubt}")
         elif check.verdict == "unknown" and self.histories.has_update_at(take):
-            self.problems.append(f"{when}, the history has no verdict: {check.reason}")
+            self.problems.append(prefixed(f"{when}, the history has no verdict: ", check.message))
         else:
             self._passed.add((take.place, take.at_ns, state))
 
@@ -230,8 +231,10 @@ class Search:
         """A ``check`` that compares the node with the load's own records would miss all later updates in any image."""
         if not self._has_check_control and (symptom := await self._recovery.control()):
             raise Undecided(
-                f"the node cannot {symptom.verb} even in an empty directory ({symptom.error}). For crash images, "
-                "`load` and `check` must not depend on files that earlier calls have written"
+                joined(
+                    f"the node cannot {symptom.verb} even in an empty directory ({symptom.error})",
+                    "For crash images, `load` and `check` must not depend on files that earlier calls have written",
+                )
             )
         self._has_check_control = True
 
@@ -239,7 +242,7 @@ class Search:
         outcome = await self._evidence.gather(take, state, slow_s, goes_on=goes_on)
         if read := (await trio.to_thread.run_sync(self._disk.query)).outside_data:
             self.failures.clear()
-            raise Undecided(f"a recovery read data from after the crash: {_outside(read)}")
+            raise Undecided(prefixed("a recovery read data from after the crash: ", _outside(read)))
         return outcome
 
 
@@ -270,7 +273,8 @@ def _describe(take: Take, state: CrashState) -> str:
 
 
 def _outside(paths: Collection[str]) -> str:
-    return (
-        f"no image has {', '.join(map(printable, sorted(paths)[:FILES_NAMED]))}, which the node wrote outside its "
-        "directory. Keep its data inside, and list files that hold none in `scratch_files`"
+    named = ", ".join(map(printable, sorted(paths)[:FILES_NAMED]))
+    return joined(
+        f"no image has {named}, which the node wrote outside its directory",
+        "Keep its data inside, and list files that hold none in `scratch_files`",
     )

@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 import trio
 
 from harness.cluster.process_tree import ProcessTree
+from harness.message import joined
 from harness.run.adapter_error import AdapterError
 from harness.systems.service.commands import Invocation
 from harness.systems.service.description import HEALTHY, LEADER
@@ -36,9 +37,9 @@ FLUSH_S = 1.0
 
 ONE_LINE = 'Write one line such as {"type": "ok", "value": 1} for each request, and all other output to stderr'
 
-BUFFERED = (
-    "the client answered only when its input ended. It must read one line at a time, end each answer with a newline, "
-    "and flush its output"
+BUFFERED = joined(
+    "the client answered only when its input ended",
+    "It must read one line at a time, end each answer with a newline, and flush its output",
 )
 
 
@@ -100,7 +101,7 @@ class ClientProgram:
     async def ask(self, f: str, key: str | None, value: Any) -> Any:
         self._take_output()
         if self._received.strip():
-            raise AdapterError(f"the client wrote {_quoted(self._received)} without a request. {ONE_LINE}")
+            raise AdapterError(joined(f"the client wrote {_quoted(self._received)} without a request", ONE_LINE))
 
         self._has_served_workload |= f not in (HEALTHY, LEADER)
         limit_s = self._settings.answer_s if self._has_answered else self._settings.first_answer_s
@@ -120,7 +121,7 @@ class ClientProgram:
 
         answer = _parse(line)
         if answer is None:
-            raise AdapterError(f"the client wrote {_quoted(line)}. {ONE_LINE}")
+            raise AdapterError(joined(f"the client wrote {_quoted(line)}", ONE_LINE))
 
         self._due_s = None
         self._has_answered = True

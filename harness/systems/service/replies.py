@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from harness.message import joined
 from harness.run.adapter_error import AdapterError
 from harness.systems.service.description import HEALTHY, LEADER
 from harness.systems.service.workload_file import names_file
@@ -27,7 +28,9 @@ def typed_reply(model: str, f: str, reply: Any) -> Any:
     if f in ("cas", HEALTHY, LEADER):
         if not isinstance(reply, bool):
             advice = "In [http], use `false`, `reply` or `equals` to tell them apart"
-            raise AdapterError(f"the reply to `{f}` must be true or false, not {json.dumps(reply)[:80]}. {advice}")
+            raise AdapterError(
+                joined(f"the reply to `{f}` must be true or false, not {json.dumps(reply)[:80]}", advice)
+            )
         return reply
     if f == "get":
         return "" if reply is None else reply

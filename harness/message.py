@@ -1,0 +1,87 @@
+"""Defines ``Message``: a text that knows its parts, so that no output has to look for them.
+
+A headline has room only for what went wrong, and a list has none for a quoted log. A text may quote a user's program,
+whose punctuation means nothing to us. So the parts are marked where the text is put together, and a text without such
+marks is split only at its first line break.
+"""
+
+from __future__ import annotations
+
+from typing import Self
+
+
+class Message(str):
+    """It is a ``str`` because exceptions and the released hooks of ``Run`` carry it. Editing it drops its parts."""
+
+    summary: str
+    """What happened, for a headline."""
+    details: str
+    """The rest, such as advice and a quoted log."""
+    brief: str
+    """One line for a list, without any log."""
+
+    @classmethod
+    def with_parts(cls, text: str, summary: str, details: str, brief: str) -> Self:
+        message = cls(text)
+        message.summary = summary
+        message.details = details
+        message.brief = brief
+        return message
+
+
+def as_message(text: str | BaseException) -> Message:
+    """Return a text, or that of an exception, with the parts that it has."""
+    if isinstance(text, BaseException) and len(text.args) == 1 and isinstance(text.args[0], Message):
+        return text.args[0]
+    if isinstance(text, Message):
+        return text
+
+    line, _, others = str(text).partition("\n")
+    if others:
+        line = line.removesuffix(":")
+    return Message.with_parts(str(text), line, others, line)
+
+
+def joined(first: str, *others: str, separator: str = ". ") -> Message:
+    """Join the texts that are not empty. All but the first are details."""
+    message = as_message(first)
+    for other in map(as_message, filter(None, others)):
+        is_one_line = message.brief == message and "\n" not in separator
+        message = Message.with_parts(
+            f"{message}{separator}{other}",
+            message.summary,
+            separator.join(filter(None, [message.details, other])),
+            separator.join(filter(None, [message.brief, other.brief])) if is_one_line else message.brief,
+        )
+    return message
+
+
+def prefixed(prefix: str, text: str) -> Message:
+    """Put words before a text, and before its summary."""
+    if "\n" in prefix:
+        return as_message(prefix + text)
+    message = as_message(text)
+    return Message.with_parts(prefix + message, prefix + message.summary, message.details, prefix + message.brief)
+
+
+def suffixed(text: str, suffix: str) -> Message:
+    """Put words after a text, into the part that ends it."""
+    message = as_message(text)
+    if not message.details:
+        return as_message(message + suffix)
+    brief = message.brief + suffix if message.brief == message else message.brief
+    return Message.with_parts(message + suffix, message.summary, message.details + suffix, brief)
+
+
+def with_log(text: str, introduction: str, log: str) -> Message:
+    """Add the lines of a log to a text, after a clause such as "its log ends"."""
+    return joined(text, Message.with_parts(f"{introduction}:\n{log}", introduction, log, ""), separator="; ")
+
+
+def beginning_with(summary: str, text: str) -> Message:
+    """Return a text with the summary that came with it, unless somebody has replaced that beginning since."""
+    message = as_message(text)
+    if not summary or "\n" in summary or not text.startswith(summary):
+        return message
+    details = text.removeprefix(summary).lstrip(".;,:").lstrip(" ").removeprefix("\n")
+    return Message.with_parts(text, summary, details, message.brief)
