@@ -187,8 +187,8 @@ class RestartCheck:
             error = await _start(node, self._watch_s.get(number, 0.0))
             if error is not None and (refusal := node.refusal()):
                 error = await _start_untraced(node, self._watch_s.get(number, 0.0))
-                if error is None:
-                    self.notes.append(f"{node.label} exited after {refusal}, and starts if nothing is refused")
+                without = "starts" if error is None else "also exits"
+                self.notes.append(f"{node.label} exited after {refusal}, and {without} if nothing is refused")
             has_failed_tracer = disk is not None and disk.status.problem and not disk.settings.only_aims
             if error is None and not has_failed_tracer:
                 idle.append(node)

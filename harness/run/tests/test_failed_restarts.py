@@ -147,7 +147,7 @@ async def test_a_refused_call_excuses_a_failed_restart_only_if_the_node_starts_w
 
     await check.conclude(control_in=None)
     assert check.found == ([] if needs_it else ["node 1 cannot restart after kill -9. Its error: cannot recover"])
-    assert ["io_setup" in note for note in check.notes] == ([True] if needs_it else [])
+    assert [", and starts if" in note for note in check.notes] == [needs_it]
 
 
 @pytest.mark.parametrize(("ext4_keeps", "hint"), [(False, "also be lost on ext4"), (True, "more than ext4 would lose")])
