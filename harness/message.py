@@ -42,10 +42,10 @@ def as_message(text: str | BaseException) -> Message:
     return Message.with_parts(str(text), line, others, line)
 
 
-def joined(first: str, *others: str, separator: str = ". ") -> Message:
+def joined(*texts: str, separator: str = ". ") -> Message:
     """Join the texts that are not empty. All but the first are details."""
-    message = as_message(first)
-    for other in map(as_message, filter(None, others)):
+    message, *details = map(as_message, [text for text in texts if text] or [""])
+    for other in details:
         is_one_line = message.brief == message and "\n" not in separator
         message = Message.with_parts(
             f"{message}{separator}{other}",

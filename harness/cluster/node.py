@@ -539,7 +539,7 @@ class SupervisedCluster(Generic[N]):
             try:
                 await node.start()
             except NodeFailed as failure:
-                node.crashed = str(failure)
+                node.crashed = as_message(failure)
                 if not node.may_exit:
                     failures.append(as_message(failure))
 

@@ -30,7 +30,7 @@ from harness.cluster.tracer.crash_points import CrashPoint
 from harness.faults.family import Chain, ChainFault, Fault, FaultMissed, FaultPlan, Target, group_sizes
 from harness.faults.kill import GRACE_S, restart
 from harness.faults.registry import FAMILIES
-from harness.message import as_message
+from harness.message import as_message, joined, prefixed
 
 STEP = "chain"
 """The name under which a history records the steps."""
@@ -123,7 +123,7 @@ class ChainRun:
             finally:
                 for step in list(self._active):
                     starts.start_soon(self._heal, step)
-        return "; ".join([note, *self._exits])
+        return joined(note, *self._exits, separator="; ")
 
     async def _strike(self, starts: trio.Nursery) -> str:
         victim = self._victim
@@ -247,7 +247,7 @@ class ChainRun:
                 node.note_crash()
                 node.may_exit = False
                 if node.crashed:
-                    self._exits.append(f"while a peer was away, {node.crashed}")
+                    self._exits.append(prefixed("while a peer was away, ", node.crashed))
             with self._restoring():
                 await self._target.cluster.start(self._excused)
 

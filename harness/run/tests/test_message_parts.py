@@ -102,6 +102,13 @@ def test_a_list_shows_a_crash_without_its_log(run, check):
     assert line.endswith(" node 2 is gone. Exit status 9")
 
 
+def test_a_fault_note_is_shown_without_its_log(run):
+    run.interrupted = True
+    run.restarts.notes.append(suffixed(prefixed("kill (", CRASH), ")"))
+    (line,) = [line for line in screen(stored(run)) if "node 2" in line]
+    assert line.endswith("kill (node 2 is gone. Exit status 9")
+
+
 def test_a_doubt_is_listed_although_the_reason_ends_with_its_words(run):
     run.problems += ["the audit failed", "failed"]
     assert "  - failed" in screen(stored(run))
