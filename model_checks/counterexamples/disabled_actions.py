@@ -85,9 +85,10 @@ class Survey:
 
     def __init__(self) -> None:
         self.states: list[Any] = []
-        self.offered: list[Any] = []  # the enabled actions of each state, with repetitions
+        self.offered: list[Any] = []  # the enabled actions, with few repetitions
         self.is_complete = False  # the search ended before ``max_states``
         self._equal_states: dict[Any, list[Any]] = {}  # named tuples of different classes are equal if their fields are
+        self._last_offered: dict[str, Any] = {}  # by ``repr``, which tells 1 from True, and needs no hashable action
 
     def run(self, model: ModelInstance, starts: Iterable[Any], max_states: int) -> None:
         specification = model.specification
@@ -99,7 +100,7 @@ class Survey:
         is_outside = any(specification.within(constants, state) is not None for state in self.states)
         for state in self.states:  # grows while it is read
             for action in specification.actions(constants, state):
-                self.offered.append(action)
+                self._offer(action)
                 if len(self.states) >= max_states:
                     continue
                 after = specification.step(constants, state, action)
@@ -111,6 +112,16 @@ class Survey:
         """Return the first action with each text, sorted by name and text."""
         found = {action_text(action): action for action in reversed(self.offered)}
         return [found[text] for text in sorted(found, key=lambda text: (action_name(found[text]), text))]
+
+    def _offer(self, action: Any) -> None:
+        """Most states enable the same actions, and each example costs its users far more than this comparison."""
+        key = repr(action)
+        if key in self._last_offered:
+            earlier = self._last_offered[key]
+            if earlier == action and same_classes(earlier, action):
+                return
+        self._last_offered[key] = action
+        self.offered.append(action)
 
     def _add(self, state: Any) -> None:
         equal = self._equal_states.setdefault(state, [])

@@ -80,16 +80,20 @@ def standard_fields_of(value: Any) -> Mapping[str, Any] | None:
     names = getattr(type(value), "_fields", None)
     if isinstance(value, tuple) and names is not None:
         return dict(zip(names, value, strict=True))
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    return None
+    names = _dataclass_field_names(value.__class__)
+    return None if names is None else {name: getattr(value, name) for name in names}
 
 
 def field_names(kind: Any) -> Collection[str] | None:
     """Return the names that ``fields_of`` gives for the instances of a class."""
-    if dataclasses.is_dataclass(kind):
-        return [field.name for field in dataclasses.fields(kind)]
+    if (names := _dataclass_field_names(kind)) is not None:
+        return names
     return getattr(kind, "_fields", None) if issubclass(kind, tuple) else _library_field_names(kind)
+
+
+@lru_cache(maxsize=1024)
+def _dataclass_field_names(kind: type) -> Collection[str] | None:
+    return tuple(field.name for field in dataclasses.fields(kind)) if dataclasses.is_dataclass(kind) else None
 
 
 @lru_cache(maxsize=1024)

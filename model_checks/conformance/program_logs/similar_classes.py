@@ -14,12 +14,17 @@ from __future__ import annotations
 from collections import UserString, defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence, Set
 from enum import Enum, Flag
-from typing import Any
+from typing import Any, TypeAlias
 
 from linearizability.named_tuples import SCALARS
 from model_checks.conformance.program_logs.logged_step import logged_arguments
 from model_checks.conformance.program_logs.values import Unnamed, class_names, matches, record_fields
 from model_checks.counterexamples.notation import action_name, defaults_of, fields_of
+
+Part: TypeAlias = tuple[Any, Mapping[str, Any] | None]
+"""A value, and its fields if it is a record."""
+
+WITHOUT_PARTS = (Enum, str, bytes, UserString, range)
 
 
 class SimilarClasses:
@@ -33,8 +38,8 @@ class SimilarClasses:
 
         places = [list(states)]
         for named_alike in _grouped(actions, action_name):
-            self._meet([action for action in named_alike if fields_of(action) is not None])
-            places += _inner_places([logged_arguments(action) for action in named_alike])
+            self._meet(_with_fields(action for action in named_alike if fields_of(action) is not None))
+            places += _inner_places(_with_fields(map(logged_arguments, named_alike)))
 
         visited: dict[frozenset[int], list[Any]] = {}  # keeps the values alive, so that no id is reused
         while places:
@@ -42,8 +47,9 @@ class SimilarClasses:
             values = {id(value): value for value in places.pop() if type(value) not in SCALARS}
             if (key := frozenset(values)) not in visited:
                 visited[key] = list(values.values())
-                self._meet(visited[key])
-                places += _inner_places(visited[key])
+                parts = _with_fields(visited[key])
+                self._meet(parts)
+                places += _inner_places(parts)
 
     def names(self) -> dict[type, str]:
         """Return a name for each class whose values would look like those of another, even with all their fields."""
@@ -69,15 +75,15 @@ class SimilarClasses:
         self._fields[kind] = frozenset(fields)
         self._tags[kind] = {name: value for name, value in defaults_of(kind).items() if isinstance(value, str | Enum)}
 
-    def _meet(self, values: Iterable[Any]) -> None:
+    def _meet(self, parts: Iterable[Part]) -> None:
         """Note the classes of the values in one place."""
         kinds = set()
-        for value in values:
-            if isinstance(value, Enum) and not isinstance(value, Flag):
-                self._members[type(value)].add(value)
-                kinds.add(type(value))
-            elif (fields := record_fields(value)) is not None:
+        for value, fields in parts:
+            if fields is not None:
                 self._note_record(type(value), fields)
+                kinds.add(type(value))
+            elif isinstance(value, Enum) and not isinstance(value, Flag):
+                self._members[type(value)].add(value)
                 kinds.add(type(value))
 
         # A function that defines a class makes a new one at each call, and no name could tell those apart.
@@ -139,15 +145,20 @@ def _grouped(values: Iterable[Any], key: Callable[[Any], Hashable]) -> list[list
     return list(groups.values())
 
 
-def _inner_places(values: Iterable[Any]) -> Iterator[list[Any]]:
+def _with_fields(values: Iterable[Any]) -> list[Part]:
+    """Plain collections are the most common values, and ruling out every kind of record would take long."""
+    return [(value, None if type(value) in (tuple, frozenset, dict) else record_fields(value)) for value in values]
+
+
+def _inner_places(parts: Iterable[Part]) -> Iterator[list[Any]]:
     """Yield the values of each place directly inside the values of one place."""
     records = []
     mappings = []
     arrays = []
-    for value in values:
-        if isinstance(value, Enum | str | bytes | UserString | range):
+    for value, fields in parts:
+        if isinstance(value, WITHOUT_PARTS):
             continue
-        if (fields := record_fields(value)) is not None:
+        if fields is not None:
             records.append(fields)
         elif isinstance(value, Mapping):
             mappings.append(value)

@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
+from collections import namedtuple
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from model_checks.counterexamples.disabled_actions import Enablement, actions_near_start, explain_action, vocabulary_of
+from model_checks.counterexamples.disabled_actions import (
+    Enablement,
+    Survey,
+    actions_near_start,
+    explain_action,
+    vocabulary_of,
+)
 from model_checks.counterexamples.notation import NotationError, action_text
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import lock, paths
@@ -89,3 +97,17 @@ def test_actions_near_the_start_are_sorted() -> None:
     assert texts == sorted(texts)
     assert len(set(texts)) == len(texts)
     assert action_text(Leave(2)) in texts
+
+
+def test_survey_keeps_one_example_of_an_action_that_every_state_enables() -> None:
+    one, namesake = (namedtuple("Done", "at", module=module)(1) for module in ("worker", "leader"))
+    actions = [("Set", 1), ("Set", True), ["Set", 1], ("Tell", one)]
+    counter = SimpleNamespace(
+        actions=lambda constants, state: actions if state < 9 else [("Tell", namesake)],
+        step=lambda constants, state, action: min(state + 1, 9),
+        within=lambda constants, state: None,
+    )
+    survey = Survey()
+    survey.run(ModelInstance("counter", counter, None), [0], 100)
+    assert len(survey.states) == 10
+    assert list(map(repr, survey.offered)) == list(map(repr, [*actions, ("Tell", namesake)]))
