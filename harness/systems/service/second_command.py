@@ -10,7 +10,7 @@ import os
 import re
 import shlex
 import shutil
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -24,14 +24,20 @@ INTERPRETER = re.compile(r"(ba|da|z|k)?sh|(python|pypy|perl|ruby|php|lua)[\d.]*|
 LAUNCHER = re.compile(
     r"env|exec|timeout|time|nice|ionice|nohup|setsid|stdbuf|taskset|flock|xargs|sudo|runuser|gosu|chroot|unshare"
     r"|nsenter|strace|ssh|docker|podman|kubectl|uvx?|poetry|pipenv|pipx|pdm|hatch|(micro)?mamba|conda|npx|bundle|dotenv"
+    r"|pixi|rye|mise|direnv"
 )
 """Programs whose arguments are a command."""
 
 COMMON_PROGRAM = re.compile(
-    rf"{INTERPRETER.pattern}|env|timeout|uv|npx|npm|make|pytest|curl|wget|jq|grep|awk|sed|cat|echo|printf|cd|export"
-    r"|source|psql|mysql|mariadb|sqlite3|mongosh|(redis|valkey)-cli"
+    rf"{INTERPRETER.pattern}|env|timeout|uv|npx|npm|make|pytest|curl|wget|jq|grep|awk|sed|cat|echo|printf|cd"
+    r"|source|sudo|docker|kubectl|psql|mysql|mariadb|sqlite3|mongosh|(redis|valkey)-cli"
 )
 """Names that are hardly ever an argument, unlike ``test`` or ``users``. They count even if they are not installed."""
+
+BEFORE_COMMAND = ("--", "exec", "-m")
+"""After these arguments, a program or a module follows, as in ``wait-for db -- psql`` or ``python -m pytest``."""
+
+VARIABLE = re.compile(r"[A-Z_][A-Z\d_]*=")
 
 NEED_NO_ARGUMENT = ("make", "pytest")
 
@@ -47,7 +53,7 @@ MAX_WORDS = 64
 def second_command(text: str, folder: Path) -> str:
     """Return the beginning of a command after the first, or "". The text must have balanced quotes."""
     text = text.replace("\\\n", "")
-    matches = list(WORD.finditer(text))
+    matches = list(_without_comments(text))
     words = [match[0] for match in matches]  # with their quotes
     for position in range(len(words)):
         if found := _after_operator(words, position, folder):
@@ -63,6 +69,16 @@ def second_command(text: str, folder: Path) -> str:
             if _begins_command(words, position, folder, is_hanging=is_hanging, is_alone=is_alone):
                 return words[position]
     return ""
+
+
+def _without_comments(text: str) -> Iterator[re.Match[str]]:
+    """Yield the words. A script ignores those of a comment like any other arguments, and they hide no command."""
+    comment_end = 0
+    for match in WORD.finditer(text):
+        if match[0] == "#":
+            comment_end = f"{text}\n".index("\n", match.end())
+        elif match.start() >= comment_end:
+            yield match
 
 
 def _after_operator(words: Sequence[str], position: int, folder: Path) -> str:
@@ -86,6 +102,8 @@ def _begins_command(words: Sequence[str], position: int, folder: Path, *, is_han
     """Return whether the first word of a line does. ``is_alone`` says that the line has no other word."""
     word = words[position]
     previous = words[position - 1]
+    if previous in BEFORE_COMMAND and word != words[0]:
+        return False
     if word == words[0] and not is_alone:
         return True
 
@@ -95,11 +113,13 @@ def _begins_command(words: Sequence[str], position: int, folder: Path, *, is_han
         return False
     if (_is_common(word) and not is_alone) or (word == words[0] and "/" in word):
         return True
-    if COMPOUND_NAME.fullmatch(word) and shutil.which(word):
+    if (COMPOUND_NAME.fullmatch(word) and shutil.which(word)) or _sets_variable(words[position:], folder):
         return True
 
     # What is left may also be an argument, so the layout and the word before it decide.
     may_be_value = previous.startswith("-") and "=" not in previous
+    if "/bin/" in word and _is_common(os.path.basename(word)) and not is_alone and not may_be_value:
+        return True
     if _is_script(word, folder):
         return "/" in command[0] or not (is_hanging or may_be_value)
     may_be_subcommand = len(command) == 1 and "/" not in command[0]  # as in ``go test``
@@ -108,13 +128,31 @@ def _begins_command(words: Sequence[str], position: int, folder: Path, *, is_han
     return word in NEED_NO_ARGUMENT if is_alone else _is_program(word, folder)
 
 
+def _sets_variable(words: Sequence[str], folder: Path) -> bool:
+    """Return whether they begin as ``export A=1`` or ``A=1 psql`` do. ``make A=1`` has such arguments too."""
+    if words[0] == "export":
+        return any(map(ASSIGNMENT.match, words[1:2]))
+    program = next((word for word in words if not VARIABLE.match(word)), words[0])
+    return program != words[0] and (_is_common(program) or _is_script(program, folder))
+
+
 def _without_launchers(words: Sequence[str], folder: Path) -> Sequence[str]:
     """Return the words from the program that does the work, as ``psql -At`` of ``timeout 5 psql -At``."""
     if not LAUNCHER.fullmatch(os.path.basename(words[0])):
         return words
-    for position, word in enumerate(words):
-        is_work = _is_program(word, folder) or (word.endswith(SCRIPT_SUFFIXES) and not ASSIGNMENT.match(word))
-        if is_work and not LAUNCHER.fullmatch(os.path.basename(word)):
+    for position, word in enumerate(words[1:], 1):
+        if LAUNCHER.fullmatch(os.path.basename(word)):
+            continue
+        if _is_script(word, folder) or (word.endswith(SCRIPT_SUFFIXES) and not ASSIGNMENT.match(word)):
+            return words[position:]
+
+        # A user, a container or an environment may have the name of a program, as in ``sudo -u mysql``.
+        follows_option = words[position - 1].startswith("-") and words[position - 1] != "--"
+        if position + 1 == len(words):
+            is_work = word in NEED_NO_ARGUMENT and not follows_option
+        else:
+            is_work = _is_common(word) if follows_option else _is_program(word, folder)
+        if is_work:
             return words[position:]
     return ()
 
