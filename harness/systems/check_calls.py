@@ -30,10 +30,24 @@ BROKEN_CONNECTION = re.compile(
 )
 """A pool may hand out a connection from before a fault long after others work again. A server then answers with 5xx."""
 
+QUIET_NETWORK_STATUSES = (4, 7, 8, 22, 28, 52, 56)
+"""With these, ``curl -sf`` and ``wget -q`` report a broken connection or an error page, and print nothing."""
+
+TOOL_MESSAGE = re.compile(
+    r"""
+    ( [ef]?grep | sed | [gm]?awk | jq | curl | cat | cut | sort | uniq | comm | diff | cmp | xargs | expr | wc | tr
+    | \S*sh:\ (line\ )?\d+
+    ):\ (?!.*\b(warning|no\ version\ information)\b)
+    """,
+    re.IGNORECASE | re.VERBOSE,
+)
+"""Shells and the usual programs of a pipeline put their name before an error, in whatever words."""
+
 ERROR = re.compile(
     r"""
-      error\b | exception\b | \b(fatal|panic|panicked|traceback|failed|failure|usage:\ \S+\ [-\[<])
-    | ^(\(error\)|ERR|NOAUTH|WRONGTYPE)\b | ^curl:\ \(\d+\)
+      error\b | exception\b | \b[1-9]\d*\ errors\b | ^fail\b
+    | \b(fatal|panic|panicked|traceback|failed|failure|usage:\ \S+\ [-\[<])
+    | ^(\(error\)|ERR|NOAUTH|WRONGTYPE)\b | curl:\ \(\d+\)
     | \b(cannot|can't|could\ not|couldn't|unable\ to|no\ such|does\ not\ exist|doesn't\ exist|is\ not\ defined)\b
     | \b(not\ found|denied|refused|unauthorized|forbidden|timed\ out|segmentation\ fault|core\ dumped)\b
     | \b(unknown|unrecognized|invalid|illegal|bad|missing|unbound)\ (option|flag|command|argument|operand|number
@@ -48,6 +62,9 @@ NOTICE = re.compile(
       ^((?!error|fatal).)*?(warn(ing)?|(^|[\s\["=])(notice|note|info|debug|hint|deprecation|SLF4J))([\s\]":(]|$)
     | ^\s                                  # the rest of a message, or a line of source
     | could\ not\ change\ directory        # psql below sudo, before it runs the query
+    | ^sudo:\ unable\ to\ resolve\ host | inappropriate\ ioctl\ for\ device | ^picked\ up\ \w*java\w*:
+    | ^\++\                                # a command, as ``set -x`` shows it
+    | ^ok\b | \.\.\.\ ?ok$                 # the name of a test that has passed
     | \bignored\W*$
     """,
     re.IGNORECASE | re.VERBOSE,
@@ -56,13 +73,21 @@ NOTICE = re.compile(
 
 NO_ERROR = re.compile(
     r"""
-      \b(0|no|without)\ (\w+\ )?(error|exception|fail|invalid|missing|bad)\w*
-    | \b(error|exception|fail)\w*["']?\s*[:=]\s*(0|null|none|false)\b
+      \b(0|no|none|without)\ (\w+\ |of\ \w+\ |\w+\ ha(s|ve)\ )?(error|exception|fail|invalid|missing|bad)\w*
+    | \b(error\w*(\ count)?|exception\w*|fail\w*(\ \w+s)?)["']?\s*[:=]\s*(0|null|none|false)
+      (?=\s*([,;)}\]]|\.?$)|\ \w+[:=])     # unlike in "ERROR: null value in column"
+    | \b(checking|verifying|looking|searching)\ (for|that|whether)\ .*?(?=:|\.\.\.|\ failed\W*$|$)
     | \w_error\b | [-/\w]error\.\w+        # a setting such as ON_ERROR_STOP, or a file
     """,
     re.IGNORECASE | re.VERBOSE,
 )
 """Words that only mention an error, as in "0 failed"."""
+
+
+def _reports_error(line: str) -> bool:
+    if TOOL_MESSAGE.match(line):
+        return True
+    return bool(ERROR.search(NO_ERROR.sub("", line))) and not NOTICE.search(line)
 
 
 @dataclass(kw_only=True)
@@ -93,8 +118,7 @@ class CheckCall(Call):
     @cached_property
     def error(self) -> str:
         """The line of stderr that reports an error, or "". A pipeline exits with 0 if only its last program does."""
-        errors = (line for line in self.stderr.kept_lines() if ERROR.search(NO_ERROR.sub("", line)))
-        lines = [line for line in errors if not NOTICE.search(line)]
+        lines = list(filter(_reports_error, self.stderr.kept_lines()))
         return next((line for line in lines if not line.startswith("Traceback")), next(iter(lines), ""))
 
     @property
@@ -106,6 +130,8 @@ class CheckCall(Call):
 
     @property
     def has_lost_connection(self) -> bool:
+        if not self.stdout and not self.stderr:
+            return self.status in QUIET_NETWORK_STATUSES
         text = " ".join([*self.stdout.last_lines(), *self.stderr.last_lines()])
         return bool(UNREACHABLE.search(text) or BROKEN_CONNECTION.search(text))
 

@@ -129,7 +129,7 @@ class CheckCommand(ServiceCheck):
         return call
 
     def _is_suspicious(self, call: CheckCall) -> bool:
-        if call.has_empty_rows:
+        if call.has_empty_rows and not call.error:  # after an error, a script may print a result that it never got
             return True
         if call.has_rows or not call.has_answered or self._is_like_empty_service(call):
             return False

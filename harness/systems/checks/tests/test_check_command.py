@@ -10,7 +10,7 @@ from harness.cluster.restart_policy import RestartPolicy
 from harness.report.result_keys import SystemKeys
 from harness.run.backlog import Shortfall
 from harness.run.recorded_calls import Completion, SetUpFailed
-from harness.systems.check_calls import CheckCall
+from harness.systems.check_calls import CheckCall, FaultExcuses
 from harness.systems.checks.check_command import CheckCommand, Complaint
 from harness.systems.checks.load_command import Balancer, TrafficWatcher
 from harness.systems.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
@@ -21,6 +21,7 @@ PASS = (0, "", "")
 ROWS = (0, "row\n", "")
 FAILS = (1, "the total is 99\n", "")
 RESET = (1, "", "ConnectionResetError: [Errno 104] Connection reset by peer")
+QUIET_CURL = (22, "", "")
 NO_TABLE = (0, "", "Error: no such table: orders")
 REFUSED = (2, "", "psql: Connection refused")
 HANG = (None, "", "")
@@ -174,8 +175,15 @@ async def run_under_load(check, answer, fault_s=(), duration_s=5.1, afterwards=P
         ((4.2, 6.2), FAILS, [(4.2, 6.2)], "valid"),
         ((4.2, 6.2), FAILS, [(4.2, 20)], "valid"),
         ((4.2, 6.2), FAILS, [(4.2, 6.2), (8, 8.6)], "valid"),
+        ((4.2, 14.2), FAILS, [(12, 13)], "valid"),
         ((4.1, 4.2), FAILS, [(4.2, 9)], "valid"),
         ((4.2, 6.2), RESET, [(15, 16)], "valid"),
+        ((4.2, 6.2), QUIET_CURL, [(15, 16)], "valid"),
+        ((4.2, 6.2), QUIET_CURL, [(2, 3)], UNDECIDED),
+        ((4.2, 6.2), (1, "", ""), [(15, 16)], UNDECIDED),
+        ((4.2, 6.2), (22, "22 orders are missing", ""), [(15, 16)], UNDECIDED),
+        ((4.2, 6.2), (0, "\n", "curl: (52) Empty reply from server"), [(4.2, 6.2)], "valid"),
+        ((4.2, 6.2), (0, "\n", ""), [(4.2, 6.2)], UNDECIDED),
         ((4.2, 6.2), FAILS, [(2, 3)], UNDECIDED),
         ((4.2, 6.2), FAILS, [(4.2, 8), (15, 16)], UNDECIDED),
         ((4.2, 6.2), FAILS, [(4.2, 29)], UNDECIDED),
@@ -190,6 +198,49 @@ async def test_fault_excuses_failures_until_its_recovery(prepared, autojump_cloc
 
     await run_under_load(check, answer, fault_s, duration_s=30)
     assert outcome(check, VALID) == expected
+
+
+async def test_each_node_recovers_for_itself(prepared, autojump_clock):
+    check = await prepared("check_always = true")
+    await run_under_load(check, lambda at_s, node: FAILS if node == 3 and 4.2 < at_s < 15 else PASS, (4.2, 6.2), 20)
+    assert outcome(check, VALID) == "valid"
+
+
+@pytest.mark.parametrize(("time_scale", "is_excused"), [(1, False), (2, True)])
+def test_recovery_may_take_longer_on_a_busy_machine(time_scale, is_excused):
+    excuses = FaultExcuses(20, time_scale)
+    excuses.note_faults(SimpleNamespace(started=["kill"], active={}), 0)
+    assert excuses.explain(CheckCall(node=1, began_ns=30 * 10**9, status=1)) == is_excused
+
+
+@pytest.mark.parametrize("event", ["fault", "exit", "restart"])
+async def test_event_within_a_call_excuses_it(prepared, autojump_clock, event):
+    check = await prepared("check_always = true")
+
+    def answer(at_s, node):
+        if at_s != 2:
+            return PASS
+        match event:
+            case "fault":
+                check.run.nemesis.started["kill"] = "kill"
+            case "exit":
+                check.cluster.nodes[node].state = "down"
+            case "restart":
+                check.cluster.nodes[node].starts += 1
+        return FAILS
+
+    await run_under_load(check, answer)
+    assert outcome(check, VALID) == "valid"
+    assert "1 call failed harmlessly" in check._reason
+
+
+async def test_usual_empty_line_may_come_from_one_node(prepared, autojump_clock):
+    def answer(at_s, node):
+        return (0, "\n", "") if node == 3 else PASS
+
+    check = await prepared(before=answer)
+    await check.after_final_reads()
+    assert outcome(check, VALID) == "valid"
 
 
 async def test_faults_wait_for_some_calls_that_they_cannot_excuse(prepared, autojump_clock):
@@ -230,7 +281,9 @@ async def test_output_before_the_workload_is_compared(prepared, autojump_clock, 
     assert outcome(check, VALID) == expected
 
 
-@pytest.mark.parametrize(("answer", "passes"), [(NO_TABLE, True), ((0, "", "Error: malformed"), False)])
+@pytest.mark.parametrize(
+    ("answer", "passes"), [(NO_TABLE, True), ((0, "", "Error: malformed"), False), ((0, "row", NO_TABLE[2]), False)]
+)
 async def test_crash_image_may_be_as_empty_as_the_service_began(prepared, autojump_clock, answer, passes):
     check = await prepared(before=NO_TABLE)
     answering(check, answer)
@@ -250,6 +303,20 @@ ERRORS = [
     "panic: runtime error: index out of range",
     'Exception in thread "main" java.sql.SQLException',
     "2 checks failed",
+    'ERROR:  null value in column "id" violates not-null constraint',
+    "Error: false !== true",
+    "Error: 0 rows were expected",
+    "Found 3 errors",
+    "FAIL: total",
+    "grep: data: Is a directory",
+    "cat: debug: No such file or directory",
+    "sed: -e expression #1, char 3: unterminated `s' command",
+    "xargs: psql: exited with status 255; aborting",
+    "./a.sh: 3: PGPORT: parameter not set",
+    "a.sh: line 3: [: too many arguments",
+    "Checking for orphans failed",
+    "Checking for orphans... failed",
+    "Checking that totals agree: connection refused",
 ]
 
 NOTICES = [
@@ -262,7 +329,22 @@ NOTICES = [
     "ERROR: ld.so: object 'a.so' from LD_PRELOAD cannot be preloaded: ignored.",
     "checked 30 orders: 0 failed, no errors",
     "{'rows': 3, 'error': null}",
-    "+ psql -v ON_ERROR_STOP=1",
+    "running psql -v ON_ERROR_STOP=1",
+    "++ psql -c SELECT id FROM jobs WHERE state = 'failed'",
+    "Checking for failed payments...",
+    "12:00:01 verifying that a balance cannot be negative",
+    "failed jobs: 0",
+    "errors=0 rows=3",
+    "no job has failed",
+    "30 orders, 0 of them failed",
+    "ok 3 - a refused payment is not booked",
+    "A retry after a failure is harmless ... ok",
+    "Picked up JAVA_TOOL_OPTIONS: -XX:+ExitOnOutOfMemoryError",
+    "sudo: unable to resolve host box: Name or service not known",
+    "mesg: ttyname failed: Inappropriate ioctl for device",
+    "grep: warning: stray \\ before -",
+    "a.sh: line 2: warning: setlocale: LC_ALL: cannot change locale",
+    "curl: /lib/libcurl.so.4: no version information available (required by curl)",
     "100    17  100    17    0     0   8500      0 --:--:--",
 ]
 
@@ -270,7 +352,8 @@ NOTICES = [
 @pytest.mark.parametrize("line", ERRORS + NOTICES)
 def test_error_is_told_from_a_notice(line):
     call = CheckCall(node=1, began_ns=0, status=0)
-    call.stderr.add(f"{line}\n".encode() + b"NOTICE: done\n" * 30)
+    notices = b"NOTICE: done\n" * 30
+    call.stderr.add(notices + f"{line}\n".encode() + notices)
     assert call.error == (line if line in ERRORS else "")
 
 

@@ -14,7 +14,7 @@ from harness.run.tests.conclusion import idle_run
 from harness.run.verdict import sanity_rows
 from harness.systems import NotDone
 from harness.systems.adapter_calls import SystemCaller
-from harness.systems.checks.control import FIRST_UPDATES_S, PROBES, TEST, Control
+from harness.systems.checks.control import FIRST_UPDATES_PER_CLIENT, FIRST_UPDATES_S, PROBES, TEST, Control
 from harness.systems.checks.read_values import WrittenValues
 from harness.systems.checks.registry import checks_of
 from harness.systems.checks.tests.support import (
@@ -190,6 +190,38 @@ async def test_race_in_a_set_up_is_found_but_not_blamed_on_the_control(tmp_path,
 async def test_first_update_that_timed_out_leaves_out_the_control(tmp_path, autojump_clock):
     check, _ = await controlled(tmp_path, MemoryStore(delay_s=60), first_updates=True)
     assert check.run.recorder.records == check._first_index > 0
+
+
+async def test_first_update_with_a_broken_connection_keeps_the_control(tmp_path, autojump_clock):
+    def reset_once(apply, f, key, value):
+        if f == "write" and not resets:
+            resets.append(key)
+            raise ConnectionResetError
+        return apply(f, key, value)
+
+    resets = []
+    check, _ = await controlled(tmp_path, MemoryStore(flaw=reset_once, delay_s=0.1), first_updates=True)
+    assert check.run.recorder.tallies["write"].unknown == 1
+    assert check.run.recorder.records > check._first_index
+
+
+async def test_clients_make_their_first_updates_and_later_go_on(tmp_path, autojump_clock):
+    check, _ = await controlled(tmp_path, MemoryStore(delay_s=0.1), first_updates=True)
+    first = [record for record in check._records() if record["index"] < check._first_index]
+    updates = [record for record in first if (record["type"], record["f"]) == ("ok", "write")]
+    assert len(updates) >= FIRST_UPDATES_PER_CLIENT * check.params.clients
+
+    with trio.move_on_after(1):
+        await check.clients.run()
+    assert check.run.recorder.counted_successes
+
+
+async def test_failed_control_reads_the_keys_of_the_first_updates_too(tmp_path, autojump_clock):
+    system = MemoryStore(flaw=lambda apply, f, key, value: apply(f, "one key", value), delay_s=0.1)
+    check, _ = await controlled(tmp_path, system, first_updates=True)
+    keys = [(record["index"], record["value"]["key"]) for record in check._records() if record["type"] == "invoke"]
+    earlier = {key for index, key in keys if index < check._first_index}
+    assert set() < earlier < {key for index, key in keys if index >= check._first_index}
 
 
 async def test_clients_with_a_low_rate_do_not_delay_the_control(tmp_path, autojump_clock):
