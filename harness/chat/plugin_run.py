@@ -25,6 +25,7 @@ from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, fail
 from harness.randomness import substream
 from harness.report.doubts import CheckIncomplete
 from harness.report.result_keys import ScenarioKeys, SystemKeys
+from harness.report.violations import NOT_DETERMINISTIC, ReplicasDiffer, ViolationText
 from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import KeyedWorkload
@@ -32,7 +33,7 @@ from harness.run.node_status import StatusObserver
 from harness.run.params import Params
 from harness.run.recorded_calls import PINNED_WRITERS, Completion
 from harness.run.recorder import Value
-from harness.run.verdict import NOT_DETERMINISTIC, Findings
+from harness.run.verdict import Findings
 from impl.cli.doctor.plugin_determinism import Comparison, ask, compare, difference
 from impl.client.client import Client
 from impl.client.connections import open_http
@@ -170,7 +171,8 @@ class PluginRun(ChatRun):
 
     def findings(self, history_check: HistoryCheck) -> Findings:
         found = super().findings(history_check)
-        found.workload_violations[NOT_DETERMINISTIC] = difference(self.digests.first)
+        text = difference(self.digests.first)
+        found.workload_violations[NOT_DETERMINISTIC] = text and ViolationText.of(ReplicasDiffer(detail=text))
         return found
 
     def verdict_extras(self) -> dict[str, Any]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 import textwrap
 from collections.abc import Iterator, Sequence
@@ -10,10 +9,10 @@ from pathlib import Path
 
 import msgspec
 
-from harness.report.result import FAILED_RESTART, Result
+from harness.report.result import Result
 from harness.report.result_keys import CrashFinding, CrashOutcome
+from harness.report.violations import FAILED_RESTART
 from impl.cli.portable_paths import portable
-from linearizability.report import headline
 from linearizability.report.formatting import plural
 from linearizability.report.html_document import sentence
 
@@ -44,10 +43,7 @@ STATES = {
 REMINDER = "Check that a compaction or checkpoint is among these calls. Code that did not run was not tested."
 ATTACH = "For a maintainer, attach the run's report.html and the folder that has the finding's start.sh."
 
-REPETITIONS = re.compile(r" \([\d,]+ times\)$")
 POWER_LOSS_NOT_TRIED = "Power loss was not tried, and needs --lose-unsynced."
-
-SIZES = re.compile(r" \([^()]* before, [^()]* after\)")
 
 BRIEF_KINDS = 10
 BRIEF_LINES = 3
@@ -68,6 +64,7 @@ class ShownFinding(msgspec.Struct, kw_only=True):
     image: str  # empty unless it was kept
     start: str
     start_note: str
+    lost_files: list[str] = []
     log: list[str] = []
     check_output: list[str] = []
     seeds: list[int] = []  # those of a campaign that have shown it
@@ -79,13 +76,13 @@ class ShownFinding(msgspec.Struct, kw_only=True):
             seen += f" in seed {self.seeds[0]}"
         if others := len(self.seeds[1:]):
             seen += f", and in {plural(others, 'other seed')}"
-        return f"{sentence(self.title).removesuffix('.')} ({seen})"
+        return f"{self.title[:1].upper()}{self.title[1:]} ({seen})"
 
     def listings(self, *, is_brief: bool = False) -> dict[str, list[str]]:
         """Return the lines of evidence, by label."""
         crash = f"before {self.next_call}" if self.next_call else "at the end of the workload"
         calls = self.calls[-BRIEF_LINES:] if is_brief else self.calls
-        lost = self.lost.split("; ") if self.lost else []
+        lost = list(filter(None, self.lost_files or [self.lost]))  # campaigns of 0.9.0 have only the text
         if is_brief and len(lost) > BRIEF_LINES:
             lost[BRIEF_LINES - 1 :] = ["and more files"]
         listings = {
@@ -111,13 +108,14 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
         is_kept = folder is None or (folder / image).is_dir()
         shown.append(
             ShownFinding(
-                title=finding_title(finding),
+                title=finding.violation.title,
                 places=finding.places,
                 reason=sentence(finding.reason),
                 state=STATES.get(finding.state, finding.state),
                 calls=finding.calls,
                 next_call=finding.next_call,
                 lost=finding.lost,
+                lost_files=finding.lost_files,
                 contradiction=finding.contradiction,
                 image=portable(result.run_dir / image) if is_kept else "",
                 start=finding.start,
@@ -161,46 +159,13 @@ def method_notes(result: Result, release: object) -> list[str]:
     ]
 
 
-def finding_title(finding: CrashFinding) -> str:
-    if finding.anomaly == FAILED_RESTART:
-        return f"the node cannot {finding.cannot or 'recover'} after {_crash(finding)}"
-    return f"{headline.title(finding.anomaly)} after {_crash(finding)}"
-
-
 def extent(outcome: CrashOutcome) -> str:
     """Say how far the search of an invalid run got."""
     found = plural(len(outcome.findings), "distinct finding")
     text = f"Crash images of {plural(outcome.checked, 'place')} in the node's file calls gave {found}."
     if left := outcome.places - outcome.checked:
         text += f" {plural(left, 'place was', 'places were')} left unchecked, so there may be more."
-    return text if len(outcome.states) > 1 else f"{text} {POWER_LOSS_NOT_TRIED}"
-
-
-def _crash(finding: CrashFinding) -> str:
-    return "a kill" if finding.state == "kill" else "a power loss"
-
-
-def crash_moment(finding: CrashFinding) -> str:
-    """Return a phrase such as "a kill between `openat manifest.2` and `write manifest.2`"."""
-    lost = f" ({lost_files(finding)})" if finding.lost else ""
-    return f"{_crash(finding)} {crash_place(finding)}{lost}"
-
-
-def lost_files(finding: CrashFinding) -> str:
-    """Say what a power loss took. Its cause is a missing sync, which may be long before the last calls."""
-    return SIZES.sub("", finding.lost)
-
-
-def crash_place(finding: CrashFinding) -> str:
-    """Return a phrase such as "before `write manifest.2`"."""
-    if not finding.next_call:
-        return "at the end of the workload"
-    if not finding.calls:
-        return f"before `{finding.next_call}`"
-    last_call = REPETITIONS.sub("", finding.calls[-1])
-    if last_call == finding.next_call:
-        return f"between two calls of `{last_call}`"
-    return f"between `{last_call}` and `{finding.next_call}`"
+    return text
 
 
 def covered_calls(result: Result) -> list[str]:

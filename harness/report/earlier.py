@@ -9,8 +9,24 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
+from harness.report.hints import JobsNotArrived, ProcessingStopped
 from harness.report.remarks import HARNESS_RUN
-from harness.report.result_keys import Outline
+from harness.report.result_keys import CrashFinding, Outline
+from harness.report.violations import (
+    FAILED_RESTART,
+    LOST_WRITE,
+    NOT_DETERMINISTIC,
+    FailedCheck,
+    FailedRestart,
+    ImpossibleStep,
+    InvalidHistory,
+    Loss,
+    MissingJobs,
+    OtherViolation,
+    ReplicasDiffer,
+    Violation,
+    ranked,
+)
 
 if TYPE_CHECKING:
     from harness.report.result import Result
@@ -19,6 +35,13 @@ _QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?
 _LOG_INTRODUCTION = re.compile(r"(; [^;:]*)?:$")
 _ALL_LINEARIZABLE = re.compile(r"all [\d,]+ operations( that did not fail \(of [\d,]+\))? could have run one at a time")
 _HISTORY_GAP = re.compile(r"\(not checked: ([^()]+)\)")
+_KEY_OF_CALL = re.compile(r" of key (.+?), from [\d.]+ ")
+_JOBS_LATE = re.compile(r"(\. )?The missing jobs had not arrived.*")
+_REPETITIONS = re.compile(r" \([\d,]+ times\)$")
+_SIZES = re.compile(r" \([^()]* before, [^()]* after\)")
+_FAILED_RESTART = re.compile(
+    r"(?P<name>.+?) cannot (?P<cannot>.+?) after (kill -9|a power loss: (?P<lost>.+?))\. Its error: (?P<error>.*)"
+)
 _NUMBER = re.compile(r"(?<!status )(?<!code )\b\d+([.,]\d+)*")
 
 
@@ -31,6 +54,74 @@ def upgrade(result: Result) -> None:
     result.outlines = list(_outlines(result))
 
 
+def violations(result: Result) -> list[Violation]:
+    """Return the violations of an invalid run of 0.9.0 or earlier, and fill in the keys of its crash findings."""
+    findings = result.crash_images.findings if result.crash_images else []
+    for finding in findings:
+        _recover_finding(finding)
+
+    found = [*_history_violations(result), *_failed_commands(result)]
+    found += [finding.violation for finding in findings[:1]]
+    found += map(_failed_restart, result.failed_restarts)
+    is_known = result.reason in (violation.sentence(HARNESS_RUN) for violation in found)
+    if not (is_known or findings or any(isinstance(violation, InvalidHistory) for violation in found)):
+        anomaly = result.anomaly or result.violation_class
+        kind = ReplicasDiffer if anomaly == NOT_DETERMINISTIC else OtherViolation
+        return [kind(anomaly=anomaly, detail=result.reason), *found]
+    return ranked(found)
+
+
+def _history_violations(result: Result) -> Iterator[Violation]:
+    if result.history_verdict != "invalid" and not (result.core or result.lost):
+        return
+
+    fates = [hint for hint in result.coded_hints if isinstance(hint, ProcessingStopped | JobsNotArrived)]
+    is_about_jobs = bool(fates) and result.anomaly in (LOST_WRITE, "undercount")
+    is_loss_first = is_about_jobs or (bool(result.lost) and result.anomaly in (LOST_WRITE, ""))
+    if is_about_jobs:
+        has_stopped = isinstance(fates[0], ProcessingStopped)
+        detail = result.lost.partition(" are gone too: ")[2] if has_stopped else _JOBS_LATE.sub("", result.lost)
+        yield MissingJobs(anomaly=result.anomaly, fate=fates[0], detail=detail, faults=result.faults_at_loss)
+    elif result.lost:
+        yield Loss(anomaly=LOST_WRITE, detail=result.lost, faults=result.faults_at_loss, is_first=is_loss_first)
+
+    reason = (result.history_reason if is_loss_first else result.reason).removesuffix(f". {result.failed_control}")
+    text = reason
+    if not is_loss_first and reason.startswith(f"{result.violation_class} in "):
+        text = reason.removeprefix(f"{result.violation_class} ")
+    brief, details = _split(text)
+    keys = {found[1] if (found := _KEY_OF_CALL.search(line)) else "" for line in result.contradiction}
+    yield InvalidHistory(
+        anomaly=result.anomaly or result.violation_class,
+        operations=result.core,
+        key=keys.pop() if len(keys) == 1 else "",
+        reason=reason,
+        brief=brief,
+        details=details,
+    )
+
+
+def _failed_commands(result: Result) -> Iterator[Violation]:
+    if (check := result.check) and check.verdict == "invalid":
+        yield FailedCheck(detail=check.reason, at_s=None if check.failed_ns is None else check.failed_ns / 1e9)
+    if (protocol := result.protocol) and protocol.verdict == "invalid":
+        at_s = max((step.span_ns[1] / 1e9 for step in protocol.last_steps if step.span_ns), default=0)
+        yield ImpossibleStep(detail=protocol.reason, at_s=at_s)
+
+
+def _failed_restart(text: str) -> Violation:
+    if found := _FAILED_RESTART.fullmatch(text):
+        return FailedRestart.model_validate(found.groupdict(""))
+    return OtherViolation(anomaly=FAILED_RESTART, detail=text)
+
+
+def _recover_finding(finding: CrashFinding) -> None:
+    finding.last_call = _REPETITIONS.sub("", finding.calls[-1]) if finding.calls else ""
+    finding.lost_files = finding.lost.split("; ") if finding.lost else []
+    finding.lost_summary = _SIZES.sub("", finding.lost)
+    finding.error = finding.reason.partition(". Its error: ")[2]
+
+
 def missed_faults(notes: Iterable[str]) -> int:
     """Count the missed faults of a run without ``fault_outcomes``."""
     return sum("(missed: " in note for note in notes)
@@ -41,11 +132,16 @@ def kind_of_reason(reason: str) -> str:
     return _NUMBER.sub("0", reason)
 
 
+def _split(text: str) -> tuple[str, str]:
+    """Split a text at the first period that ends a sentence outside quotes."""
+    stop = next((found for found in _QUOTED_OR_PERIOD.finditer(text) if found[1]), None)
+    return (text, "") if stop is None else (text[: stop.start()], text[stop.end() :])
+
+
 def first_sentence(text: str) -> tuple[str, str]:
     """Split a text after its first sentence. The clause that introduces a quoted log goes with that log."""
     line, newline, quoted = text.partition("\n")
-    stop = next((found for found in _QUOTED_OR_PERIOD.finditer(line) if found[1]), None)
-    first, rest = (line, "") if stop is None else (line[: stop.start()], line[stop.end() :])
+    first, rest = _split(line)
     if quoted and not rest and first.endswith(":") and "; " in first:
         first, _, rest = first.rpartition("; ")
     return first.removesuffix(":"), f"{rest}{newline}{quoted}" if rest else quoted

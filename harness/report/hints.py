@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from harness.cluster.topology import FRONT
 from harness.report.remarks import Command, Hint
+from linearizability.report.html_document import sentence
 
 
 def tier_label(tier: str) -> str:
@@ -106,13 +107,21 @@ class ProcessingStopped(Hint, code="processing-stopped"):
     def suspects(self) -> str:
         return " and ".join(map(tier_label, self.tiers))
 
-    def sentence(self, command: Command) -> str:
+    @property
+    def claim(self) -> str:
         when = "" if self.at_s is None else f" at about {self.at_s:.1f} s"
         cause = f", after: {'; '.join(self.faults)}" if self.faults else ""
+        return f"{self.title}{when}{cause}"
+
+    @property
+    def explanation(self) -> str:
         return (
-            f"{self.title}{when}{cause}. None of the last {self.adds:,} acknowledged adds arrived within `patience_s`. "
+            f"None of the last {self.adds:,} acknowledged adds arrived within `patience_s`. "
             f"Read the logs of {self.suspects} ({', '.join(self.logs)})"
         )
+
+    def sentence(self, command: Command) -> str:
+        return f"{self.claim}. {self.explanation}"
 
 
 class JobsNotArrived(Hint, code="jobs-not-arrived"):
@@ -125,11 +134,19 @@ class JobsNotArrived(Hint, code="jobs-not-arrived"):
     def title(self) -> str:
         return "acknowledged jobs did not arrive"
 
-    def sentence(self, command: Command) -> str:
+    @property
+    def claim(self) -> str:
+        return f"the missing jobs had not arrived within `patience_s` ({self.patience_s:g} s)"
+
+    @property
+    def explanation(self) -> str:
         return (
-            f"The missing jobs had not arrived within `patience_s` ({self.patience_s:g} s). They may be lost, or may "
-            "wait in the queue until a lease expires; to tell which, make the lease shorter than `patience_s`"
+            "They may be lost, or may wait in the queue until a lease expires; to tell which, make the lease shorter "
+            "than `patience_s`"
         )
+
+    def sentence(self, command: Command) -> str:
+        return f"{sentence(self.claim)} {self.explanation}"
 
 
 class SyncSuspected(Hint, code="sync-suspected"):

@@ -14,8 +14,8 @@ from harness.cluster.log_reading import contains
 from harness.report.crash_findings import findings_of
 from harness.report.hints import ProcessingStopped
 from harness.report.recorded_run import RecordedRun
-from harness.report.result import FAILED_RESTART, FAILED_SYNCS
-from harness.report.violation_headline import fate_of_jobs
+from harness.report.result import FAILED_SYNCS
+from harness.report.violations import FAILED_RESTART, MissingJobs
 from impl.cli.portable_paths import portable
 from linearizability.history import Operation
 from linearizability.report.formatting import escaped
@@ -86,8 +86,9 @@ def _traces(run: RecordedRun) -> str:
 
 def _jobs(run: RecordedRun) -> str:
     """Render the advice for missing jobs. The nodes that acknowledged them are rarely the cause."""
-    if not (fate := fate_of_jobs(run.verdict)):
+    if not isinstance(violation := run.verdict.violation, MissingJobs):
         return ""
+    fate = violation.hint
     folder = PurePosixPath(portable(run.verdict.run_dir)) / "nodes"
     files = [str(folder / name) for name in fate.logs]
     if isinstance(fate, ProcessingStopped):

@@ -19,8 +19,9 @@ from harness.report.node_logs import node_logs
 from harness.report.protocol_steps import protocol_steps
 from harness.report.recorded_run import RecordedRun, as_text
 from harness.report.remarks import NO_COMMAND
-from harness.report.result import FAILED_CHECK, IMPOSSIBLE_STEP, Result
+from harness.report.result import Result
 from harness.report.result_keys import OperationCounts
+from harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
 from harness.shape import format_parts
 from linearizability.history import Operation
 from linearizability.report import outcome_symbols, sections
@@ -89,7 +90,7 @@ def headline(run: RecordedRun) -> str:
             is_linearizable = run.verdict.history_verdict == "valid" and not run.verdict.guarantee
             is_linearizable &= not run.verdict.crash_images  # each image has a history of its own
             history = " The client history is linearizable." if is_linearizable else ""
-            return f"Violation: {violation_headline.title(_with_faults(run))}.{history}"
+            return f"Violation: {run.verdict.violation.title}.{history}"
         case _:
             return "Unknown: the run was inconclusive."
 

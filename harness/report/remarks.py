@@ -1,6 +1,7 @@
-"""Defines what doubts, warnings and hints have in common: a code, fields, and a sentence that is made for a command.
+"""Defines what violations, doubts, warnings and hints have in common: a code, fields, and a sentence for a command.
 
-To add one, define it in ``doubts.py``, ``warnings.py`` or ``hints.py``. Its docstring becomes its row in the manual.
+To add one, define it in ``violations.py``, ``doubts.py``, ``warnings.py`` or ``hints.py``. Its docstring becomes its
+row in the manual.
 """
 
 from __future__ import annotations
@@ -112,17 +113,22 @@ def doubt_of(text: str, kind: Callable[..., Doubt] = Problem) -> Doubt:
     return text.doubt if isinstance(text, DoubtText) else kind(detail=as_message(text))
 
 
-def _read(value: Any) -> Remark:
+def _read(value: Any, unknown: Callable[..., Remark]) -> Remark:
     if isinstance(value, Remark):
         return value
     if not isinstance(value, dict) or not isinstance(value.get("code"), str):
         raise ValueError("expected an object with a code")
     if kind := KINDS.get(value["code"]):
         return kind.model_validate(value)
-    return Problem(detail=value["code"])  # from a later release
+    return unknown(detail=value["code"])  # from a later release
 
 
-CODED = (PlainValidator(_read), PlainSerializer(lambda remark: {"code": remark.code, **remark.model_dump()}))
-"""Stores a remark as an object with its code and its fields."""
+def coded(unknown: Callable[..., Remark]) -> tuple[PlainValidator, PlainSerializer]:
+    """Return the annotations that store a remark as an object with its code and its fields."""
+    write = PlainSerializer(lambda remark: {"code": remark.code, **remark.model_dump()})
+    return PlainValidator(lambda value: _read(value, unknown)), write
+
+
+CODED = coded(Problem)
 
 Advice = Annotated[Remark, *CODED]

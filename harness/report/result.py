@@ -13,10 +13,7 @@ from harness.report import doubts, earlier, hints, warnings
 from harness.report.hints import ProcessingStopped
 from harness.report.remarks import HARNESS_RUN, Command, Hint, Suspicion
 from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
-
-FAILED_CHECK = "failed-check"
-FAILED_RESTART = "failed-restart"
-IMPOSSIBLE_STEP = "impossible-step"
+from harness.report.violations import FAILED_RESTART, Violation
 
 FAILED_SYNCS = "disk-failing"
 """The fault family that makes syncs fail."""
@@ -32,6 +29,8 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         if "outlines" not in self.model_fields_set:
             earlier.upgrade(self)
             self._faults_noted_as_missed = earlier.missed_faults(self.fault_notes)
+        if self.verdict == "invalid" and not self.coded_violations:
+            self.coded_violations = earlier.violations(self)
         self.coded_hints = [*self.coded_hints, *(hint for hint in self._hints() if hint not in self.coded_hints)]
         return self
 
@@ -95,6 +94,11 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
             others = [outcome.reason for outcome in (self.check, self.protocol) if outcome]
             return "; ".join([self.history_reason, *others, *missed])
         return self.reason
+
+    @property
+    def violation(self) -> Violation:
+        """The violation that leads the verdict of an invalid run."""
+        return self.coded_violations[0]
 
     @property
     def processing_stopped_s(self) -> float | None:

@@ -11,7 +11,8 @@ from typing import Annotated, Any, Literal, Self, TypeAlias
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, ValidationError, model_validator
 
-from harness.report.remarks import CODED, Doubt, Hint, Suspicion
+from harness.report.remarks import CODED, Doubt, Hint, Suspicion, coded
+from harness.report.violations import CrashImage, OtherViolation, Violation
 from linearizability.verdict import Case, Dependency
 
 VerdictName: TypeAlias = Literal["valid", "invalid", "unknown"]
@@ -139,6 +140,8 @@ class CommonKeys(Keys):
     """The same doubts in the same order, each with its [code and fields](#doubts)."""
     coded_hints: list[Annotated[Hint, *CODED]] = []
     """The hints beside the verdict, each with its [code and fields](#hints)."""
+    coded_violations: list[Annotated[Violation, *coded(OtherViolation)]] = []
+    """The violations of an invalid run, each with its [code and fields](#violations). The first leads the verdict."""
     violation_class: str = Field(default="", validation_alias="class", serialization_alias="class")
     """The class of the violation, such as ``not-linearizable`` or ``election-safety``. It may be empty."""
     core: list[int] = []
@@ -329,12 +332,18 @@ class CrashFinding(Keys):
     """The mildest state that shows it: ``kill``, ``ext4``, ``ext4-later`` or ``posix``."""
     calls: list[str] = []
     """The last file calls before the crash, with paths relative to the node's directory."""
+    last_call: str = ""
+    """The last of them, without its number of repetitions."""
     next_call: str = ""
     """The call that was about to begin, or empty."""
     places: int = 0
     """The number of places at which it was seen."""
     lost: str = ""
     """What the power loss has discarded, or empty after a kill."""
+    lost_files: list[str] = []
+    """The same as a list."""
+    lost_summary: str = ""
+    """The same without sizes."""
     contradiction: list[str] = []
     """One line for each call that proves it, if the node has served."""
     folder: str = ""
@@ -347,8 +356,22 @@ class CrashFinding(Keys):
     """If ``check`` has failed on the image, its status and output."""
     cannot: str = ""
     """In a ``failed-restart``, what the node cannot do: ``restart``, ``read its data`` or ``write``."""
+    error: str = ""
+    """In a ``failed-restart``, the node's error."""
     log: list[str] = []
     """In a ``failed-restart``, the last lines of its ``node.log``."""
+
+    @property
+    def violation(self) -> CrashImage:
+        return CrashImage(
+            anomaly=self.anomaly,
+            state=self.state,
+            last_call=self.last_call,
+            next_call=self.next_call,
+            lost_summary=self.lost_summary,
+            cannot=self.cannot,
+            reason=self.reason,
+        )
 
 
 class CrashOutcome(Keys):

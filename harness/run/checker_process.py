@@ -75,6 +75,9 @@ class HistoryCheck(msgspec.Struct):
     others: list[HistoryCheck] = []  # what to report instead if this violation is excused: one of each other class
     summary: str = ""
     details: str = ""
+    outlined_reason: str = ""  # the reason that those two are the parts of. A user's ``Run`` may replace ``reason``
+    since_s: float | None = None  # when the first call of ``core`` began
+    at_s: float | None = None  # when the last ended
     key: str = ""  # the key that all operations of ``core`` share, if any
     not_checked: list[str] = []  # what a valid verdict has left out
     is_usual: bool = False  # a valid reason says no more than that the guarantee holds
@@ -83,6 +86,24 @@ class HistoryCheck(msgspec.Struct):
     def message(self) -> Message:
         """The reason with its parts."""
         return beginning_with(self.summary, self.reason)
+
+    @property
+    def parts(self) -> tuple[str, str]:
+        """The summary and the details of the reason that it has now."""
+        is_outlined = self.summary and self.outlined_reason == self.reason
+        return (self.summary, self.details) if is_outlined else (self.reason, "")
+
+    def amended(self, before: str = "", after: str = "", remark: str = "") -> HistoryCheck:
+        """Return it with words around its reason. ``remark`` is a last sentence, which belongs to neither part."""
+        summary, details = self.parts
+        if details:
+            details += after
+        else:
+            summary += after
+        reason = ". ".join(filter(None, [f"{before}{self.reason}{after}", remark]))
+        return msgspec.structs.replace(
+            self, reason=reason, summary=before + summary, details=details, outlined_reason=reason
+        )
 
 
 Check = TypeVar("Check", bound=HistoryCheck)
@@ -171,6 +192,7 @@ def check_history(
         reason=result.reason,
         summary=parts.summary,
         details=parts.details,
+        outlined_reason=result.reason,
         key=_shared_key(recorded, result.core, result.labels),
         not_checked=list(parts.not_checked),
         is_usual=parts.is_usual,
@@ -212,6 +234,7 @@ def check_history(
             recording = HistoryView(recorded)
             context = faults_at(recording.faults, calls, recording.origin)
             history_check.active_faults, history_check.fault_context = context
+            history_check.since_s, history_check.at_s = _span_s(calls)
             cores = [calls, *(example.core for example in result.examples if example.core and not example.is_allowed)]
             shown_at = recording.ticks(min(max(call.ret or call.call for call in core) for core in cores))
             history_check.follows_fault = any(fault.start <= shown_at for fault in recording.faults)
@@ -221,6 +244,10 @@ def check_history(
                 if example.core and not example.is_allowed
             ]
     return history_check
+
+
+def _span_s(calls: Sequence[Operation]) -> tuple[float, float]:
+    return min(call.call for call in calls) / 1e9, max(call.ret or call.call for call in calls) / 1e9
 
 
 def _unreadable(error: HistoryError) -> HistoryCheck:
@@ -253,12 +280,16 @@ def _instead(
     check: HistoryCheck, example: AnomalyExample, recorded: History, faults: tuple[list[str], str]
 ) -> HistoryCheck:
     parts = violated(check.guarantee or "the model", reason_of(example)).parts
+    since_s, at_s = _span_s(example.core)
     return msgspec.structs.replace(
         check,
         reason=parts.text,
         summary=parts.summary,
         details=parts.details,
+        outlined_reason=parts.text,
         key=_shared_key(recorded, example.core, example.labels),
+        since_s=since_s,
+        at_s=at_s,
         anomaly=example.anomaly,
         core=[operation.index for operation in example.core],
         cycle=list(example.cycle),

@@ -77,15 +77,19 @@ def lost_files(disk: TracedDisk) -> list[LostFile]:
 
 
 def describe_files(files: Iterable[LostFile], log: str = "") -> str:
-    """Name a few files with their sizes, preferring those that a node's ``log`` mentions, and then the worst losses."""
+    return "; ".join(name_files(files, log))
+
+
+def name_files(files: Iterable[LostFile], log: str = "", *, with_sizes: bool = True) -> list[str]:
+    """Name a few files, preferring those that a node's ``log`` mentions, and then the worst losses."""
     ranked = sorted(files, key=lambda file: (os.path.basename(file.path) not in log, _rank(file)))
-    named = [
-        f"{printable(file.path)} {file.what} ({_size(file.size_before)} before, {_size(file.size_after)} after)"
-        for file in ranked[:LOST_FILES_NAMED]
-    ]
+    named = []
+    for file in ranked[:LOST_FILES_NAMED]:
+        sizes = f" ({_size(file.size_before)} before, {_size(file.size_after)} after)" if with_sizes else ""
+        named.append(f"{printable(file.path)} {file.what}{sizes}")
     if more := len(ranked) - len(named):
         named.append(f"and {plural(more, 'more file')}")
-    return "; ".join(named)
+    return named
 
 
 def _rank(file: LostFile) -> tuple[bool, bool, int]:

@@ -38,6 +38,7 @@ from harness.cluster.tracer.lost_files import DATA_DROPPED
 from harness.cluster.tracer.messages import LostFile
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.report.node_logs import ANSI_COLOR, MAX_COLUMNS, NUMBER, format_line
+from harness.report.violations import FailedRestart, ViolationText
 from harness.run.disk_findings import describe_files, lost_files
 from impl.runtime.supervisor import describe_exit
 from linearizability.report.formatting import shortened, visible
@@ -113,12 +114,10 @@ def is_same_error(one: str, other: str) -> bool:
     return NUMBER.sub("", one) == NUMBER.sub("", other)
 
 
-def describe_failure(node: SupervisedNode, verb: str, error: str) -> str:
+def describe_failure(node: SupervisedNode, verb: str, error: str) -> ViolationText:
     """Say what a node cannot do, such as ``restart``, and what its last crash has discarded."""
-    if lost := _lost(node):
-        files = describe_files(lost, f"{error} {node.log_tail(LINES_SEARCHED)}")
-        return f"{node.label} cannot {verb} after a power loss: {files}. Its error: {error}"
-    return f"{node.label} cannot {verb} after kill -9. Its error: {error}"
+    lost = describe_files(_lost(node), f"{error} {node.log_tail(LINES_SEARCHED)}")
+    return ViolationText.of(FailedRestart(node=node.node_id, name=node.label, cannot=verb, lost=lost, error=error))
 
 
 def _lost(node: SupervisedNode) -> list[LostFile]:

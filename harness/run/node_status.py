@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from harness.report.violations import TwoLeaders, ViolationText
 from harness.run.recorder import Recorder
 
 
@@ -54,7 +55,7 @@ class StatusObserver(ABC):
     def split_terms(self) -> list[str]:
         """A description of each term with more than one observed leader."""
         return [
-            f"nodes {' and '.join(map(str, sorted(nodes)))} both led term {term}"
+            ViolationText.of(TwoLeaders(term=term, nodes=sorted(nodes)))
             for term, nodes in sorted(self.leaders.items())
             if len(nodes) > 1
         ]

@@ -44,7 +44,7 @@ class Stop(NamedTuple):
     faults: list[Fault]
 
 
-class MissingJobs:
+class JobArrivals:
     def __init__(self, operations: Sequence[Operation], *, is_counter: bool) -> None:
         succeeded = [op for op in operations if op.outcome is Outcome.OK]
         self._adds = [op for op in succeeded if op.input[0] == "add"]

@@ -94,6 +94,7 @@ def _explain(found: StepCheck, model: LogModel, result: LogResult, request: Step
     faults = HistoryView(jsonl.read(Path(os.fsdecode(request.history)))).faults
     span_ns = request.lines.written_between(result.line - 1)
     found.active_faults, found.fault_context = faults_during(faults, [span_ns])
+    found.at_s = span_ns[1] / 1e9
     found.follows_fault = any(fault.start <= span_ns[0] for fault in faults)
 
 

@@ -56,7 +56,6 @@ TERMS: Mapping[str, tuple[str, str]] = {
 TITLES = {
     "": "broken guarantee",
     UNCLASSIFIED: "not linearizable",
-    "not-deterministic": "replica divergence. The program is not deterministic",
     "failed-restart": "a node cannot restart after a power loss",
     "election-safety": "two leaders in one term",
 }
@@ -73,8 +72,6 @@ MAX_WARNINGS = 5
 _ADYA_NAME = re.compile(r"G[-012]|OTV")
 """Matches the standard names of isolation anomalies, such as G1a and G-single, which are shown as they are."""
 
-_QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z]|#\d)""")
-
 
 def term(anomaly: str, number: int = 1) -> str:
     """Return the display name of an anomaly class, in the plural unless ``number`` is 1: ``stale reads``."""
@@ -90,14 +87,6 @@ def term(anomaly: str, number: int = 1) -> str:
 def title(anomaly: str) -> str:
     """Return the lowercase report title for a violation of the class ``anomaly``, such as ``stale read``."""
     return TITLES.get(anomaly) or term(anomaly)
-
-
-def split_reason(reason: str, anomaly: str | None) -> tuple[str, str]:
-    """Split a verdict's reason into its first sentence (minus a leading ``anomaly`` name) and the remaining text."""
-    if anomaly and reason.startswith(f"{anomaly} in "):
-        reason = reason.removeprefix(f"{anomaly} ")
-    stop = next((found for found in _QUOTED_OR_PERIOD.finditer(reason) if found[1]), None)
-    return (reason, "") if stop is None else (reason[: stop.start()], reason[stop.end() :])
 
 
 def counts_sentence(violations: Mapping[str, int]) -> str:

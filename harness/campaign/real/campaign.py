@@ -40,8 +40,7 @@ from harness.campaign.real.unknown_seeds import cause_of, without_numbers
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.campaign.shrink import INTERRUPTED
 from harness.faults.ledger import OUTCOMES
-from harness.message import Message, as_message, beginning_with, suffixed
-from harness.report import violation_headline
+from harness.message import Message, as_message, beginning_with, joined
 from harness.report.counts import operation_totals, with_outcomes
 from harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
 from harness.report.hints import FaultsLeftOut, FaultsNotTried, FilesLost, StartupNamesLost
@@ -473,10 +472,9 @@ def _replay_command(folder: Path) -> str:
 
 def _violation(result: Result) -> Message:
     """Return what a campaign says about the violation of a run. The summary goes into the campaign's headline."""
-    statement = next(iter(violation_headline.statements(result, NO_COMMAND)), "")
-    summary, _ = violation_headline.first_sentence(statement)
-    place = violation_headline.place(result) if result.core else ""
-    return suffixed(beginning_with(summary, statement), f" ({place})" if place else "")
+    violation = result.violation
+    place = f" ({violation.place})" if violation.place else ""
+    return joined(f"{violation.claim}{place}", violation.explanation)
 
 
 def _detail(outcome: RunOutcome, *, with_control: bool = False) -> Message:

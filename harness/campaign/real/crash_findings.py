@@ -6,10 +6,10 @@ import re
 
 from harness.campaign.real.processes import RunOutcome
 from harness.report.crash_findings import ShownFinding, findings_of, shown_findings, shows_anywhere
-from harness.report.result import FAILED_RESTART
 from harness.report.result_keys import CrashFinding
+from harness.report.violations import FAILED_RESTART
 
-_PARTICULARS = re.compile(r" \([\d,]+ times\)|[0-9a-f-]{32,}|[^\W_]*\d[^\W_]*")
+_PARTICULARS = re.compile(r"[0-9a-f-]{32,}|[^\W_]*\d[^\W_]*")
 
 
 def add_findings(known: dict[str, list[ShownFinding]], outcome: RunOutcome, seed: int) -> list[ShownFinding]:
@@ -28,7 +28,7 @@ def add_findings(known: dict[str, list[ShownFinding]], outcome: RunOutcome, seed
 
 def _kind(finding: CrashFinding) -> str:
     """Return what the findings of one bug have in common."""
-    signs = [finding.reason] if finding.anomaly == FAILED_RESTART else []
+    signs = [finding.cannot, finding.error] if finding.anomaly == FAILED_RESTART else []
     if not shows_anywhere(finding.state, finding.anomaly):
-        signs += [*finding.calls[-1:], finding.next_call]
+        signs += [finding.last_call, finding.next_call]
     return repr([finding.state == "kill", finding.anomaly, *(_PARTICULARS.sub("", sign) for sign in signs)])

@@ -12,11 +12,10 @@ from harness.campaign.real.processes import RunOutcome
 from harness.faults.chain import STEP
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import draw_schedule
-from harness.report.result import FAILED_CHECK, IMPOSSIBLE_STEP
 from harness.run.params import Params
 from harness.run.recorder import CLUSTER, NEMESIS
 from harness.run.run_folder import RunFolder
-from harness.systems.checks.lost_writes import lost_writes
+from harness.systems.checks.lost_writes import likeliest_kill_s
 
 MAX_SUSPECTS = 3
 """The most faults in a first guess."""
@@ -73,16 +72,12 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
     if (stopped_s := outcome.result.processing_stopped_s) is not None:
         timeline.started_at_loss = sum(round(span_s[0], 3) <= stopped_s for span_s in timeline.spans_s)
     elif outcome.result.faults_at_loss:
-        kill_s = lost_writes(RunFolder(outcome.folder, outcome.folder).history, params).kill_s
+        kill_s = likeliest_kill_s(RunFolder(outcome.folder, outcome.folder).history, params)
         timeline.started_at_loss = sum(kill_s is not None and span_s[0] <= kill_s for span_s in timeline.spans_s)
 
-    protocol = outcome.result.protocol
-    if protocol and outcome.result.anomaly == IMPOSSIBLE_STEP:
-        at_s = max((step.span_ns[1] / 1e9 for step in protocol.last_steps if step.span_ns), default=0)
-        timeline.started_before.append(sum(span_s[0] <= at_s for span_s in timeline.spans_s))
-    check = outcome.result.check
-    if check and check.failed_ns and outcome.result.anomaly == FAILED_CHECK:
-        timeline.started_before.append(sum(span_s[0] <= check.failed_ns / 1e9 for span_s in timeline.spans_s))
+    for violation in outcome.result.coded_violations[:1]:
+        if violation.at_s is not None and not core:
+            timeline.started_before.append(sum(span_s[0] <= violation.at_s for span_s in timeline.spans_s))
     return timeline
 
 

@@ -13,7 +13,7 @@ from harness.campaign.real.crash_findings import add_findings
 from harness.campaign.real.processes import RunOutcome, pack_images
 from harness.campaign.tests import fake_system
 from harness.campaign.tests.test_run_evidence import LOST, outputs
-from harness.report.crash_findings import crash_moment, shown_findings
+from harness.report.crash_findings import shown_findings
 from harness.report.crash_section import crash_section
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result import Result
@@ -90,8 +90,9 @@ def test_remote_images_keep_their_empty_folders(tmp_path):
 
 def test_power_loss_names_what_was_lost():
     lost = "snap was gone (4 bytes before, absent after)"
-    finding = CrashFinding(state="posix", calls=["write wal (9 times)"], next_call="write wal", lost=lost)
-    assert crash_moment(finding) == "a power loss between two calls of `write wal` (snap was gone)"
+    finding = CrashFinding(state="posix", calls=["write wal (9 times)"], next_call="write wal", lost=lost, reason="x")
+    claim = Result(verdict="invalid", **keys(finding)).violation.claim
+    assert claim == "after a power loss between two calls of `write wal` (snap was gone), x"
 
 
 def test_failed_restart_quotes_its_log():

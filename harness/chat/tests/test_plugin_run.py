@@ -25,7 +25,7 @@ from harness.run.recorder import Recorder, Tally
 from harness.run.run_folder import create, load_params
 from harness.run.tests.sample_findings import all_tested
 from harness.run.user_code import CodeFinder
-from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows
+from harness.run.verdict import Findings, decide, sanity_rows, violations_in
 from harness.simulation.core.seed_search import seeds_from
 from harness.systems.run_setup import with_local_code
 from impl.api.app import create_app
@@ -115,7 +115,7 @@ def test_plugin_run_is_valid_only_with_all_operation_kinds_and_equal_replicas():
     assert decide(found, sanity_rows(PARAMS, found)) == ("valid", "all is explained")
     differing = findings(workload_violations={"not-deterministic": "At log entry 7 nodes 1 and 2 differ"})
     assert decide(differing, sanity_rows(PARAMS, differing)) == ("invalid", "At log entry 7 nodes 1 and 2 differ")
-    assert anomaly_of(differing) == "not-deterministic"
+    assert violations_in(differing)[0].violation_class == "not-deterministic"
     found.operations["cas"] = Tally()
     assert decide(found, sanity_rows(PARAMS, found))[0] == "unknown"
 

@@ -117,6 +117,7 @@ class CrashImages:
 
     def _take(self, place: tuple[str, str], next_call: str) -> None:
         calls = tuple(text if times == 1 else f"{text} ({times:,} times)" for text, times in self._calls)
+        last_call = self._calls[-1][0] if self._calls else ""
         recent = tuple(self._kinds.of(text) for text, _ in self._calls)
         for attempt in range(ATTEMPTS):
             if attempt == GENTLE_ATTEMPTS and any(map(self._power.is_mapped, self._power.current_names().files)):
@@ -130,7 +131,7 @@ class CrashImages:
                 again = self._live_image()
                 if again.tree is live.tree and again.contents == live.contents:
                     outside = self._outside.visible_state(live.contents)
-                    take = Take(place, recent, at_ns, calls, next_call, {}, outside)
+                    take = Take(place, recent, at_ns, calls, next_call, {}, outside, last_call)
                     self._taken[place].append(_Taken(take, images))
                     return
 

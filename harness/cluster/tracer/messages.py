@@ -60,6 +60,7 @@ class Take(NamedTuple):
     next_call: str  # empty if none was about to begin
     images: dict[CrashState, int]  # equal images have the same number
     outside: frozenset[tuple[str, str]]  # see ``OutsideFiles.visible_state``
+    last_call: str = ""  # the last of ``calls``, without its number of repetitions
 
 
 class Takes(NamedTuple):

@@ -71,10 +71,8 @@ def test_a_linearizable_history_is_not_blamed_for_another_violation(tmp_path):
     found |= {"class": "not-deterministic", "history_verdict": "valid", "core": []}
     (folder / "verdict.json").write_text(json.dumps(found))
     text = write_report(folder).read_text()
-    assert (
-        "<span>Violation: replica divergence. The program is not deterministic. The client history is linearizable."
-        in text
-    )
+    assert "<span>Violation: replica divergence. The client history is linearizable." in text
+    assert "The program is not deterministic." in text
 
 
 def test_the_same_input_gives_the_same_bytes_in_any_folder(tmp_path: Path) -> None:

@@ -10,7 +10,10 @@ import typer.main
 from harness.report.hints import FaultsNotTried, TryAgain
 from harness.report.remarks import HARNESS_RUN, KINDS, Command, Doubt, Hint, Remark, Suspicion
 from harness.report.result import Result
+from harness.report.violations import Violation
 from impl.cli.app import build
+
+BESIDE_VERDICT = [code for code, kind in KINDS.items() if not issubclass(kind, Violation)]
 
 SHOWING = ("demo", "verify", "harness replay", "harness day", "harness shrink", "harness report")
 
@@ -50,7 +53,7 @@ def test_no_two_kinds_share_a_code():
         class Second(Hint, code="node-crashed"): ...
 
 
-@pytest.mark.parametrize("code", KINDS)
+@pytest.mark.parametrize("code", BESIDE_VERDICT)
 def test_advice_names_only_options_of_the_command_or_else_the_command_that_has_them(code, options):
     for remark in examples(KINDS[code]):
         advised = set(re.findall(r"--[a-z-]+", remark.sentence(HARNESS_RUN)))
@@ -69,7 +72,7 @@ def test_advice_to_choose_faults_says_that_they_replace_a_schedule(options):
     assert FaultsNotTried(families=["power-loss"]).sentence(command).endswith("power-loss instead of --schedule.")
 
 
-@pytest.mark.parametrize("code", KINDS)
+@pytest.mark.parametrize("code", BESIDE_VERDICT)
 def test_a_remark_is_read_as_it_was_written(code):
     key = "coded_doubts" if issubclass(KINDS[code], Doubt) else "coded_hints"
     if issubclass(KINDS[code], Suspicion):

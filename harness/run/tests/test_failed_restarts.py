@@ -18,6 +18,7 @@ from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.tests.support import target
 from harness.report import write_report
 from harness.report.tests.fixtures import History
+from harness.report.violations import FailedRestart, ViolationText
 from harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_record
 from harness.run.failed_restarts import RestartCheck, error_line, exit_error
 from harness.run.runner import Run
@@ -152,7 +153,8 @@ async def test_a_refused_call_excuses_a_failed_restart_only_if_the_node_starts_w
 
 @pytest.mark.parametrize(("ext4_keeps", "hint"), [(False, "also be lost on ext4"), (True, "more than ext4 would lose")])
 def test_a_failed_restart_heads_the_summary_and_the_report(ext4_keeps, hint, tmp_path):
-    found = findings(failed_restarts=[FOUND], all_exited="all nodes exited")
+    restart = FailedRestart(name="node 1", cannot="restart", lost=NAMED, error="bad header")
+    found = findings(failed_restarts=[ViolationText.of(restart)], all_exited="all nodes exited")
     record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
     record |= power_loss_record({1: RecordedDisk(tmp_path, EMPTIED._replace(ext4_keeps=ext4_keeps))})
     assert (record["verdict"], record["violations"]) == ("invalid", {"failed-restart": 1})

@@ -12,10 +12,10 @@ import pytest
 from rich.console import Console
 
 from harness.cli import recorded_result
+from harness.report.earlier import first_sentence
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result import Result
 from harness.report.scope import scope_of
-from harness.report.violation_headline import first_sentence
 from harness.run.summary import details_text, headline_text, show
 from harness.systems.adapter_calls import describe_error
 from harness.systems.system import NotConnected, NotDone, UnknownOutcome

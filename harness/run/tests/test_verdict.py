@@ -21,9 +21,13 @@ from harness.run.checker_process import HistoryCheck, parse_checker_output
 from harness.run.recorder import Tally
 from harness.run.tests.records import headline, verdict_record
 from harness.run.tests.sample_findings import PARAMS, all_tested, findings, verdict
-from harness.run.verdict import SanityRow, anomaly_of, missed_faults, sanity_rows
+from harness.run.verdict import SanityRow, missed_faults, sanity_rows
 from harness.systems.params import SystemParams
 from harness.verify.checks import fault_run
+
+
+def class_of(found) -> str:
+    return verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)["class"]
 
 
 def test_a_good_run_is_valid() -> None:
@@ -153,13 +157,13 @@ def test_a_violation_stands_whatever_else_went_wrong() -> None:
     bad = HistoryCheck("invalid", "message 7 was lost", core=[3, 9], anomaly="lost-write")
     found = findings(history_check=bad, operations={}, faults={}, crashes=["node 2 ended"], interrupted=True)
     assert verdict(found) == ("invalid", "message 7 was lost")
-    assert anomaly_of(found) == "lost-write"
+    assert class_of(found) == "lost-write"
 
 
 def test_two_leaders_of_one_term_are_a_violation_whatever_clients_saw() -> None:
     found = findings(split_terms=["nodes 1 and 2 both led term 4"])
     assert verdict(found)[0] == "invalid"
-    assert anomaly_of(found) == "election-safety"
+    assert class_of(found) == "election-safety"
 
 
 def test_any_check_of_the_workload_makes_the_run_invalid_whichever_others_pass() -> None:

@@ -19,11 +19,11 @@ import trio
 from harness.chat.plugin_run import Digests, KeyValueCaller
 from harness.chat.workloads.client_calls import Service
 from harness.randomness import substream
+from harness.report.violations import NOT_DETERMINISTIC
 from harness.run.built_in_workloads import Mix
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.recorded_calls import Completion
 from harness.run.recorder import Value
-from harness.run.verdict import NOT_DETERMINISTIC
 from harness.simulation.cluster.clients import HEALTHY_TIMEOUTS_S, Clients
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal

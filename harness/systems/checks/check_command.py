@@ -25,8 +25,8 @@ import trio
 
 from harness.message import joined
 from harness.report import doubts, warnings
-from harness.report.result import FAILED_CHECK
 from harness.report.result_keys import CheckOutcome, SystemKeys, VerdictName
+from harness.report.violations import FAILED_CHECK, FailedCheck
 from harness.run.backlog import has_recent_gain
 from harness.run.checker_process import HistoryCheck
 from harness.run.recorded_calls import SetUpFailed
@@ -35,7 +35,6 @@ from harness.run.verdict import Findings
 from harness.systems.adapter_calls import AdaptiveLimit
 from harness.systems.check_calls import CheckCall, FaultExcuses
 from harness.systems.checks.check import Context, Found, ServiceCheck
-from harness.systems.checks.merge import Violation
 from harness.systems.service.commands import Call
 from harness.systems.system import NotDone
 from linearizability.report.fault_intervals import Fault, FaultPairing
@@ -324,13 +323,9 @@ class CheckCommand(ServiceCheck):
         if self.verdict == "valid" and self._last_pass and (errors := self._last_pass.stderr.last_lines()):
             yield warnings.CheckWroteErrors(line=errors[0])
         if self.verdict == "invalid":
-            yield Violation(self._violation(), doubts.CheckUndecided(detail=self._excused))
+            yield self._violation()
 
-    @property
-    def _excused(self) -> str:
-        return f"a data file that nodes or runs share may explain that {self._reason}"
-
-    def _violation(self) -> HistoryCheck:
+    def _violation(self) -> FailedCheck:
         assert self._complaint is not None
         assert self._last_pass is not None
         passed_ns = self._last_pass.began_ns
@@ -343,12 +338,13 @@ class CheckCommand(ServiceCheck):
         times = f"`check` last passed at {passed_ns / NS_PER_S:.1f} s, and failed at {failed_ns / NS_PER_S:.1f} s."
         if not self._complaint.last.stdout:
             context += f" {ONLY_STDERR}"
-        return HistoryCheck(
-            "invalid",
-            self._reason,
-            anomaly=FAILED_CHECK,
+        return FailedCheck(
+            detail=self._reason,
+            node=self._complaint.last.node,
+            since_s=passed_ns / NS_PER_S,
+            at_s=failed_ns / NS_PER_S,
             evidence=list(evidence_of(self._complaint.last)),
-            active_faults=active,
+            faults=active,
             fault_context=f"{times} {context}",
             follows_fault=any(fault.start <= passed_ns for fault in faults),
         )
@@ -364,7 +360,7 @@ class CheckCommand(ServiceCheck):
         complaint = self._complaint
         keys.check = CheckOutcome(
             verdict="unknown" if is_excused else self.verdict,
-            reason=self._excused if is_excused else self._reason,
+            reason=self._violation().excused if is_excused else self._reason,
             not_checked=self._gaps,
             passes_under_load=self._passes_under_load,
             passed_ns=self._last_pass.began_ns if self._last_pass else None,

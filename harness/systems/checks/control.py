@@ -137,7 +137,7 @@ class Control(Check):
     def judge(self, history: HistoryCheck) -> Found:
         if self._failure and history.verdict == "invalid":
             self._violation = history
-            yield Comment(after=f". {self._with_causes(history)}")
+            yield Comment(remark=self._with_causes(history))
 
     def _with_causes(self, history: HistoryCheck) -> str:
         text = f"{self._failure}. The cause is {self.words.mistakes}, or a real bug such as a reply before the commit"

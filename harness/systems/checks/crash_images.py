@@ -15,7 +15,7 @@ from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.crash_images import CrashImages as Family
 from harness.faults.ledger import Entry
 from harness.message import as_message
-from harness.report.crash_findings import coverage, crash_moment
+from harness.report.crash_findings import coverage
 from harness.report.doubts import ImagesLeft, ImagesUndecided
 from harness.report.result_keys import CrashOutcome, SystemKeys
 from harness.run.checker_process import HistoryCheck
@@ -23,7 +23,6 @@ from harness.run.disk_findings import printable
 from harness.run.verdict import MIN_SUCCEEDED, Findings
 from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.check_command import CheckCommand
-from harness.systems.checks.merge import Violation
 from harness.systems.cluster import SystemCluster
 from harness.systems.crashes.findings import save
 from harness.systems.crashes.grouping import group
@@ -188,10 +187,8 @@ class CrashImages(Check):
 
     def judge(self, history: HistoryCheck) -> Found:
         yield from self._doubts
-        for rank, finding in enumerate(self._outcome.findings if self._outcome else (), 1):
-            reason = f"after {crash_moment(finding)}, {finding.reason}"
-            check = HistoryCheck("invalid", reason, anomaly=finding.anomaly)
-            yield Violation(check, ImagesUndecided(detail=f"the set-up may explain this: {reason}"), rank)
+        if self._outcome:
+            yield from (finding.violation for finding in self._outcome.findings)
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
         if self._outcome:

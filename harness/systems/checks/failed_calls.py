@@ -24,7 +24,7 @@ class FailedCalls(Check):
     def judge(self, history: HistoryCheck) -> Found:
         if history.is_unreadable:
             advice = f"Check that {self.words.of('models')} suits the service"
-            yield Comment(after=f". {advice}. The replies come from {describe_method(self.system.ask)}")
+            yield Comment(remark=f"{advice}. The replies come from {describe_method(self.system.ask)}")
         if kinds := self.run.recorder.never_succeeded:
             logs = f"its output in {self.run.folder.client_log}" if self.params.has_load else NODE_LOGS
             if self.params.has_load and self.run.recorder.uncounted.total():

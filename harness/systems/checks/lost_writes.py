@@ -6,6 +6,7 @@ import math
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -16,8 +17,8 @@ from harness.faults.client_link import ENDINGS
 from harness.faults.registry import FAMILIES
 from harness.faults.tier_links import worker_nodes
 from harness.report.hints import JobsNotArrived, ProcessingStopped
-from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import SystemKeys
+from harness.report.violations import LOST_WRITE, Loss, LostWrites, MissingJobs, ViolationText, node_name
 from harness.run.checker_process import HistoryCheck
 from harness.run.params import Params
 from harness.run.verdict import Findings
@@ -25,7 +26,7 @@ from harness.run.workload import FINAL_READ
 from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.late_updates import LateUpdates
 from harness.systems.checks.merge import NEVER_LOSSES, UNSETTLED, Comment
-from harness.systems.missing_jobs import MissingJobs
+from harness.systems.missing_jobs import JobArrivals
 from linearizability import Operation, Outcome, models
 from linearizability.formats import jsonl
 from linearizability.models.keyed import Keyed
@@ -52,7 +53,7 @@ class Write(NamedTuple):
     node: int | None
 
 
-class Loss(NamedTuple):
+class Missing(NamedTuple):
     """An acknowledged write, with the nodes whose final reads lack it and those whose final reads have it."""
 
     operation: Operation
@@ -67,61 +68,86 @@ class Window(NamedTuple):
     missed: float = math.inf
 
 
-class LostWrites(NamedTuple):
-    """A sentence about lost writes, empty if there are none, the faults that it names, and the first write's index."""
+class Episode(NamedTuple):
+    """The lost writes that one node acknowledged together, and the window of every lost write by its index."""
 
-    sentence: str = ""
-    faults: tuple[str, ...] = ()
-    first: int = 0
-    kill_s: float | None = None  # the start of the kill that it names as a later cause
+    writes: list[Write]
+    windows: dict[int, Window]
 
-    def follows(self, check: HistoryCheck) -> bool:
-        """Return whether the history's earliest violation is another one than this loss."""
-        anomaly = next(iter(check.violations), "")
-        return anomaly in NEVER_LOSSES or (bool(check.core) and max(check.core) < self.first)
+    @property
+    def typical(self) -> Operation:
+        """The first and the last write may just touch a fault that the others do not."""
+        return self.writes[len(self.writes) // 2].operation
 
 
-def lost_writes(history: Path, params: Params | None = None, when: str = "") -> LostWrites:
+def lost_writes(history: Path, params: Params | None = None, when: str = "") -> LostWrites | None:
     """Describe the acknowledged writes that a set or a queue has lost, on any node.
 
     Without the run's ``params``, only the built-in faults are considered as causes. ``when`` follows "missing".
     """
     recorded = jsonl.read(history)
-    writes = [op for op in recorded.operations if op.input[0] in ("add", "enqueue") and op.outcome is Outcome.OK]
-    if not writes:
-        return LostWrites()
-    f = writes[0].input[0]
     nodes = _answering_nodes(history, recorded.operations)
-    if f == "add":
-        lost = list(_lost_adds(recorded.operations, nodes))
-    else:
-        found = violations(Keyed(models.find("unordered-queue"), "key"), recorded.operations)
-        with_keys = {op.index: op for op in recorded.operations}
-        lost = [Loss(with_keys[op.index]) for anomaly, op in found if anomaly == "lost-write"]
-    if not lost:
-        return LostWrites()
-    message = f"{len(lost):,} of {len(writes):,} acknowledged {f}s {'is' if len(lost) == 1 else 'are'} missing"
-    message += f"{when}{_divergence(lost)}; "
+    writes = _acknowledged(recorded.operations)
+    if not (lost := _losses(recorded.operations, nodes)):
+        return None
 
-    # One fault may erase writes of several nodes. Of the episodes around the earliest, the largest describes it best.
+    episode = _worst_episode(lost, recorded.operations, nodes)
+    during, suspects = _faults_at_loss(episode, HistoryView(recorded), params)
+    return LostWrites(
+        anomaly=LOST_WRITE,
+        operations=[min(loss.operation.index for loss in lost)],
+        node=episode.writes[0].node,
+        faults=[*during, *(fault.description for fault in suspects)],
+        missing=len(lost),
+        acknowledged=len(writes),
+        operation=writes[0].input[0],
+        together=len(episode.writes),
+        span_s=[episode.writes[0].at_s, episode.writes[-1].at_s],
+        detail=f"{when}{_divergence(lost)}",
+        during=during,
+        before=[f"{fault.description} at {fault.start / 1e9:.1f} s" for fault in suspects],
+    )
+
+
+def likeliest_kill_s(history: Path, params: Params) -> float | None:
+    """Return the start of the kill that shrinking should try first. That is a guess, so no verdict names it."""
+    recorded = jsonl.read(history)
+    nodes = _answering_nodes(history, recorded.operations)
+    if not (lost := _losses(recorded.operations, nodes)):
+        return None
+    recording = HistoryView(recorded)
+    _, suspects = _faults_at_loss(_worst_episode(lost, recorded.operations, nodes), recording, params)
+    kills = [fault for fault in suspects if params.families[fault.family].kills]
+    return (kills[-1].start + recording.origin) / 1e9 if kills else None
+
+
+def _acknowledged(operations: Sequence[Operation]) -> list[Operation]:
+    return [op for op in operations if op.input[0] in ("add", "enqueue") and op.outcome is Outcome.OK]
+
+
+def _losses(operations: Sequence[Operation], nodes: Mapping[int, int | None]) -> list[Missing]:
+    writes = _acknowledged(operations)
+    if not writes:
+        return []
+    if writes[0].input[0] == "add":
+        return list(_lost_adds(operations, nodes))
+    found = violations(Keyed(models.find("unordered-queue"), "key"), operations)
+    with_keys = {op.index: op for op in operations}
+    return [Missing(with_keys[op.index]) for anomaly, op in found if anomaly == LOST_WRITE]
+
+
+def _worst_episode(
+    lost: Sequence[Missing], operations: Sequence[Operation], nodes: Mapping[int, int | None]
+) -> Episode:
+    """One fault may erase writes of several nodes. Of the episodes around the earliest, the largest tells most."""
     episodes = _episodes((loss.operation for loss in lost), nodes)
     earliest = min(episodes, key=lambda episode: episode[0].at_s)
     worst = max((each for each in episodes if each[0].at_s <= earliest[-1].at_s + SAME_EPISODE_S), key=len)
-    who = _name(worst[0].node)
-    if len(worst) == 1:
-        message += f"{'it' if len(lost) == 1 else 'one'} was acknowledged by {who} at {worst[0].at_s:.1f} s"
-    else:
-        share = "all" if len(worst) == len(lost) else f"{len(worst):,}"
-        message += f"{share} of them were acknowledged by {who} between {worst[0].at_s:.1f} and {worst[-1].at_s:.1f} s"
-    # The first and the last write of an episode may just touch a fault that the others do not.
-    typical = worst[len(worst) // 2].operation
-    windows = _windows(lost, recorded.operations, nodes)
-    described = _with_faults(message, typical, windows, HistoryView(recorded), params)
-    return described._replace(first=min(loss.operation.index for loss in lost))
+    return Episode(worst, _windows(lost, operations, nodes))
 
 
 def _windows(
-    lost: Sequence[Loss], operations: Sequence[Operation], nodes: Mapping[int, int | None]
+    lost: Sequence[Missing], operations: Sequence[Operation], nodes: Mapping[int, int | None]
 ) -> dict[int, Window]:
     """Return the window of each lost write, by its index."""
     reads: dict[Any, list[Operation]] = defaultdict(list)
@@ -129,7 +155,7 @@ def _windows(
         finds_empty_queue = op.input[0] == "dequeue" and op.output is None
         if op.index in nodes and (op.input[0] in ("read", FINAL_READ) or finds_empty_queue):
             reads[op.input[1]["key"]].append(op)
-    losses: dict[Any, list[Loss]] = defaultdict(list)
+    losses: dict[Any, list[Missing]] = defaultdict(list)
     for loss in lost:
         losses[loss.operation.input[1]["key"]].append(loss)
 
@@ -169,14 +195,14 @@ def _likeliest(suspects: Sequence[Fault], others: Sequence[Sequence[Fault]]) -> 
     return next((kill for kill in suspects if kill.start in certain), most_common)
 
 
-def _with_faults(
-    message: str, write: Operation, windows: Mapping[int, Window], recording: HistoryView, params: Params | None
-) -> LostWrites:
+def _faults_at_loss(episode: Episode, recording: HistoryView, params: Params | None) -> tuple[list[str], list[Fault]]:
     """Name the faults during a lost write unless it outlived them, and a kill after the last read that still had it.
 
     With tiers, an acknowledged job is still on its way, so the replies that are dropped next may have carried it.
     """
     origin = recording.origin
+    write = episode.typical
+    windows = episode.windows
     window = windows[write.index]
     families = {name: family for name, family in (params.families if params else FAMILIES).items() if family.kills}
     kills = [fault for fault in recording.faults if fault.family in families]
@@ -185,7 +211,6 @@ def _with_faults(
     recent = _within(Window(window.seen - round(SAME_EPISODE_S * 1e9)), recording.faults, origin)
     was_read = window.seen != write.ret
     active = faults_at(recent if was_read else recording.faults, [write], origin).active
-    message += f", during: {'; '.join(active)}" if active else ""
 
     later = [
         fault for fault in _within(window, recording.faults, origin) if fault.start > recording.ticks(write.ret or 0)
@@ -198,17 +223,9 @@ def _with_faults(
         erasing = [fault for fault in erasing if families[fault.family].requires == "power"]
     if params and params.has_jobs and not was_read:  # it fits every later kill, but it would not have waited so long
         del erasing[1:]
-    kill_s = None
     if erasing:
         suspects.append(_likeliest(erasing, [_within(other, kills, origin) for other in windows.values()]))
-        kill_s = (suspects[-1].start + origin) / 1e9
-    if suspects:
-        message += ", before: " + "; ".join(f"{fault.description} at {fault.start / 1e9:.1f} s" for fault in suspects)
-    return LostWrites(message, (*active, *(fault.description for fault in suspects)), kill_s=kill_s)
-
-
-def _name(node: int | None) -> str:
-    return "an unknown node" if node is None else f"node {node}"
+    return active, suspects
 
 
 def _answering_nodes(history: Path, operations: Iterable[Operation]) -> dict[int, int | None]:
@@ -219,7 +236,7 @@ def _answering_nodes(history: Path, operations: Iterable[Operation]) -> dict[int
     return {op.index: nodes[op.process, op.ret] for op in operations if op.outcome is Outcome.OK}
 
 
-def _lost_adds(operations: Sequence[Operation], nodes: Mapping[int, int | None]) -> Iterator[Loss]:
+def _lost_adds(operations: Sequence[Operation], nodes: Mapping[int, int | None]) -> Iterator[Missing]:
     """Yield the acknowledged adds that a final read lacks.
 
     A node's last read of a key is final if no add follows it, or if no read does. An earlier one may just be stale.
@@ -233,7 +250,7 @@ def _lost_adds(operations: Sequence[Operation], nodes: Mapping[int, int | None])
         yield from _lost_adds_of_key(part, nodes)
 
 
-def _lost_adds_of_key(operations: Sequence[Operation], nodes: Mapping[int, int | None]) -> Iterator[Loss]:
+def _lost_adds_of_key(operations: Sequence[Operation], nodes: Mapping[int, int | None]) -> Iterator[Missing]:
     adds = [op for op in operations if op.input[0] == "add"]
     last_add = max((add.call for add in adds), default=0)
     final_reads = _final_reads(operations, nodes, last_add)
@@ -246,7 +263,7 @@ def _lost_adds_of_key(operations: Sequence[Operation], nodes: Mapping[int, int |
         having = {node for node in final_reads if added in elements[node]}
         read_later = {node for node, read in final_reads.items() if add.ret < read.call}
         if lacking := read_later - having:
-            yield Loss(add, frozenset(lacking), frozenset(having))
+            yield Missing(add, frozenset(lacking), frozenset(having))
 
 
 def _final_reads(
@@ -259,7 +276,7 @@ def _final_reads(
     return {node: read for node, read in last_reads.items() if read.call >= min(last_add, last_read)}
 
 
-def _divergence(lost: Sequence[Loss]) -> str:
+def _divergence(lost: Sequence[Missing]) -> str:
     """Return a clause that says which nodes lack writes that others have, or "" if every loss is on all nodes."""
     holders: dict[int | None, list[frozenset[int | None]]] = defaultdict(list)  # by lacking node, for each write
     for loss in lost:
@@ -268,8 +285,8 @@ def _divergence(lost: Sequence[Loss]) -> str:
     parts = []
     for node in sorted(holders, key=lambda node: (-len(holders[node]), node or 0))[:NODES_SHOWN]:
         common = frozenset.intersection(*holders[node])
-        others = f"{min(map(_name, common))} has" if common else "other nodes have"
-        parts.append(f"{_name(node)} lacks {len(holders[node]):,} that {others}")
+        others = f"{min(map(node_name, common))} has" if common else "other nodes have"
+        parts.append(f"{node_name(node)} lacks {len(holders[node]):,} that {others}")
     if parts and (nowhere := sum(not loss.having for loss in lost)):
         parts.append(f"no node has the other {nowhere:,}")
     return f" on at least one node (the replicas diverged: {', '.join(parts)})" if parts else ""
@@ -297,22 +314,30 @@ class Losses(Check):
             yield Comment(after=f",{self._late.after_wait}")
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
-        if findings.history_check.verdict == "invalid":
-            is_certain = self._can_count and not self._late.unsettled
-            lost = (
-                lost_writes(self.run.folder.history, self.params, self._late.after_wait) if is_certain else LostWrites()
-            )
-            is_first = is_certain and not lost.follows(findings.history_check)
-            if self.params.has_jobs and self.context.shortfall and not self._late.unsettled:
-                lost = self._with_fate(lost, findings)
-            findings.lost = lost.sentence if is_first else ""
-            keys.lost = lost.sentence
-            keys.faults_at_loss = list(lost.faults)
+        history = findings.history_check
+        if history.verdict != "invalid":
+            return
 
-    def _with_fate(self, lost: LostWrites, findings: Findings) -> LostWrites:
+        counted = None
+        if self._can_count and not self._late.unsettled:
+            counted = lost_writes(self.run.folder.history, self.params, self._late.after_wait)
+        loss: Loss | None = counted
+        if self.params.has_jobs and self.context.shortfall and not self._late.unsettled:
+            loss = self._with_fate(counted, findings)
+
+        keys.lost = loss.summary if loss else ""
+        keys.faults_at_loss = loss.faults if loss else []
+        if loss and _comes_first(loss, history):
+            findings.lost = ViolationText.of(loss)
+        elif loss:
+            findings.later_loss = loss.model_copy(update={"is_first": False})
+
+    def _with_fate(self, lost: LostWrites | None, findings: Findings) -> Loss | None:
         """Add a hint on what happened to the missing jobs, and return the description with it."""
         recorded = jsonl.read(self.run.folder.history)
-        jobs = MissingJobs(recorded.operations, is_counter=not self._can_count)
+        jobs = JobArrivals(recorded.operations, is_counter=not self._can_count)
+        anomaly = LOST_WRITE if self._can_count else "undercount"
+        missing = partial(MissingJobs, anomaly=anomaly, operations=lost.operations if lost else [])
         topology = self.params.topology
         # The front may acknowledge jobs that it never hands on.
         suspects = [*sorted(worker_nodes(self.cluster.links, topology)), *topology.members[FRONT]]
@@ -327,12 +352,22 @@ class Losses(Check):
                 logs=logs,
             )
             findings.hints.append(stopped)
-            also = f". Adds that a read had shown are gone too: {lost.sentence or 'a counter has fallen'}"
-            sentence = stopped.sentence(HARNESS_RUN) + (also if jobs.have_vanished else "")
-            return lost._replace(sentence=sentence, faults=tuple(stopped.faults))
+            gone = (lost.summary if lost else "a counter has fallen") if jobs.have_vanished else ""
+            return missing(fate=stopped, detail=gone, at_s=stopped.at_s, faults=stopped.faults)
         if jobs.have_vanished or findings.history_check.anomaly == "impossible-sum":  # it may be a repeated add
             return lost
 
         late = JobsNotArrived(patience_s=self.system.patience_s, logs=logs)
         findings.hints.append(late)
-        return lost._replace(sentence=". ".join(filter(None, [lost.sentence, late.sentence(HARNESS_RUN)])))
+        if lost is None:
+            return missing(fate=late)
+        return missing(fate=late, detail=lost.summary, since_s=lost.since_s, at_s=lost.at_s, faults=lost.faults)
+
+
+def _comes_first(loss: Loss, check: HistoryCheck) -> bool:
+    """Return whether this loss is the history's earliest violation."""
+    anomaly = next(iter(check.violations), "")
+    if anomaly == loss.anomaly:
+        return True
+    is_other_earlier = bool(check.core) and max(check.core) < min(loss.operations, default=math.inf)
+    return loss.anomaly == LOST_WRITE and anomaly not in NEVER_LOSSES and not is_other_earlier

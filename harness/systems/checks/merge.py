@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from harness.report import doubts
 from harness.report.remarks import KINDS, Doubt, DoubtText, PossibleCause, Problem, Suspicion, doubt_of
+from harness.report.violations import Violation, ViolationText, ranked
 from harness.run.checker_process import HistoryCheck
 from harness.run.verdict import Findings
 
@@ -46,14 +47,6 @@ RANKS: Sequence[type[Doubt]] = (
 """The doubts of checks. One doubt often causes others, and the first is the verdict's reason, so causes come first."""
 
 
-class Violation(NamedTuple):
-    """A violation outside the history. If an excuse names its anomaly, the doubt ``undecided`` takes its place."""
-
-    check: HistoryCheck
-    undecided: Doubt
-    rank: int = 0  # the lowest leads the verdict
-
-
 class Excuse(NamedTuple):
     """A doubt that explains violations, and counts only if none remains. If it stands anyway, yield it alone too."""
 
@@ -65,9 +58,11 @@ class Excuse(NamedTuple):
 
     def explains(self, check: HistoryCheck, anomaly: str = "") -> bool:
         """Return whether it explains this anomaly of an invalid ``check``, by default the one that it reports."""
-        if self.from_start and check.follows_fault:
+        return self.covers(anomaly or check.anomaly or next(iter(check.violations), ""), check.follows_fault)
+
+    def covers(self, anomaly: str, follows_fault: bool) -> bool:
+        if self.from_start and follows_fault:
             return False
-        anomaly = anomaly or check.anomaly or next(iter(check.violations), "")
         return anomaly in self.only if self.only else anomaly not in self.never
 
 
@@ -79,10 +74,11 @@ class Caveat(NamedTuple):
 
 
 class Comment(NamedTuple):
-    """Words around the checker's reason, unless its violations are excused."""
+    """Words around the checker's reason, unless its violations are excused. See ``HistoryCheck.amended``."""
 
     before: str = ""
     after: str = ""
+    remark: str = ""
 
 
 Finding: TypeAlias = Violation | Doubt | Excuse | Caveat | Suspicion | Comment
@@ -94,8 +90,9 @@ def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
     history, used = _without_excused(findings.history_check, excuses)
     stands = history.verdict == "invalid"
     if not used:
-        for before, after in sorted(comment for comment in found if isinstance(comment, Comment)):
-            history = replace(history, reason=before + history.reason + after)
+        comments = [comment for comment in found if isinstance(comment, Comment)]
+        for comment in sorted(comments, key=lambda comment: (comment.remark, comment)):
+            history = history.amended(*comment)
 
     remarks = [*found, *findings.warnings, *(excuse.doubt for excuse in used)]
     remarks += [caveat.warning if stands else caveat.doubt for caveat in found if isinstance(caveat, Caveat)]
@@ -103,20 +100,11 @@ def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
         remarks = [remark for remark in remarks if not isinstance(remark, PossibleCause)]
 
     violations = dict(findings.workload_violations)
-    outside = [violation for violation in found if isinstance(violation, Violation)]
-    for check, undecided, _ in sorted(outside, key=lambda violation: (violation.rank, repr(violation))):
-        if any(excuse.only and excuse.explains(check) for excuse in excuses):
-            remarks.append(undecided)
-            continue
-        if not stands and not any(violations.values()):  # the verdict shows the evidence of its first violation
-            history = replace(
-                history,
-                anomaly=check.anomaly,
-                evidence=check.evidence,
-                active_faults=check.active_faults,
-                fault_context=check.fault_context,
-            )
-        violations.setdefault(check.anomaly, check.reason)
+    for violation in ranked(violation for violation in found if isinstance(violation, Violation)):
+        if any(excuse.only and excuse.covers(violation.anomaly, violation.follows_fault) for excuse in excuses):
+            remarks.append(violation.undecided())
+        else:
+            violations.setdefault(violation.anomaly, ViolationText.of(violation))
 
     problems = dict.fromkeys(DoubtText.of(remark) for remark in remarks if isinstance(remark, Doubt))
     return replace(

@@ -32,7 +32,7 @@ from harness.cluster.tracer.file_tree import Inotify
 from harness.cluster.tracer.outside_files import CACHES, READ_ONCE
 from harness.faults.ledger import Unreached
 from harness.report import doubts, warnings
-from harness.report.result import FAILED_CHECK, IMPOSSIBLE_STEP
+from harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import FILES_NAMED, printable
 from harness.systems import socket_owners

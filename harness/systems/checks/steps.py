@@ -18,12 +18,11 @@ from harness.cluster.log_timestamps import Growth
 from harness.cluster.step_log import FILE, Gap, StepLog
 from harness.message import joined
 from harness.report import doubts, warnings
-from harness.report.result import IMPOSSIBLE_STEP
 from harness.report.result_keys import ProtocolOutcome, ShownStep, SystemKeys
+from harness.report.violations import IMPOSSIBLE_STEP, ImpossibleStep
 from harness.run.checker_process import HistoryCheck, run_checker
 from harness.run.verdict import Findings
 from harness.systems.checks.check import Found, ServiceCheck
-from harness.systems.checks.merge import Violation
 from harness.systems.cluster import SystemCluster
 from harness.systems.service.node_program import number_in_tier, steps_file
 from harness.systems.system import Site
@@ -115,7 +114,7 @@ class Steps(ServiceCheck):
         check = self._result
         yield from (warnings.AboutSteps(detail=text) for text in check.warnings)
         if check.verdict == "invalid":
-            yield Violation(msgspec.structs.replace(check, anomaly=IMPOSSIBLE_STEP), _undecided(_excused(check)))
+            yield _violation(check)
         elif check.verdict == "unknown" and self._log:
             yield _undecided(check)
 
@@ -124,7 +123,7 @@ class Steps(ServiceCheck):
         if check.verdict == "valid":
             findings.cover(check.reason)
         elif check.verdict == "invalid" and IMPOSSIBLE_STEP not in findings.workload_violations:
-            check = _excused(check)
+            check = msgspec.structs.replace(check, verdict="unknown", reason=_violation(check).excused)
 
         if self._log:
             keys.protocol = ProtocolOutcome(
@@ -137,8 +136,15 @@ class Steps(ServiceCheck):
             )
 
 
-def _excused(check: StepCheck) -> StepCheck:
-    return msgspec.structs.replace(check, verdict="unknown", reason=f"the set-up may explain the step {check.reason}")
+def _violation(check: StepCheck) -> ImpossibleStep:
+    return ImpossibleStep(
+        detail=check.reason,
+        at_s=check.at_s,
+        evidence=check.evidence,
+        faults=check.active_faults,
+        fault_context=check.fault_context,
+        follows_fault=check.follows_fault,
+    )
 
 
 def _undecided(check: StepCheck) -> doubts.StepsUndecided:

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 from harness.cluster.tracer.messages import Restore
 from harness.report.crash_findings import FOLDER
-from harness.report.result import FAILED_CHECK, FAILED_RESTART
 from harness.report.result_keys import CrashFinding
-from harness.run.disk_findings import describe_files, printable
+from harness.report.violations import FAILED_CHECK, FAILED_RESTART
+from harness.run.disk_findings import describe_files, name_files, printable
 from harness.run.failed_restarts import CAUSE, error_line
 from harness.systems.checks.check import Context
 from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
@@ -53,23 +53,30 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
     elif anomaly == FAILED_CHECK and outcome.symptom:
         reason = f"`check` {outcome.symptom.error}"
     elif anomaly in LOSSES and context.params.model_name in COLLECTIONS and context.params.partition_by == "key":
-        reason = lost_writes(history).sentence or reason
+        loss = lost_writes(history)
+        reason = loss.summary if loss else reason
     if outcome.follows_kill:
         reason = f"the node recovers and accepts an update, but after a second kill, {reason}"
     log = outcome.log.expandtabs(4).splitlines()[-LOG_LINES:] if anomaly == FAILED_RESTART else []
+    restart = outcome.symptom if anomaly == FAILED_RESTART else None
+    mentions = f"{outcome.symptom.error if outcome.symptom else ''} {outcome.log}"
     return CrashFinding(
         anomaly=anomaly,
         reason=reason,
         state=state,
         calls=list(map(printable, take.calls)),
+        last_call=printable(take.last_call),
         next_call=printable(take.next_call),
         places=len({failure.take.place for failure in failures}),
-        lost=describe_files(lost, f"{reason} {outcome.log}"),
+        lost=describe_files(lost, mentions),
+        lost_files=name_files(lost, mentions),
+        lost_summary="; ".join(name_files(lost, mentions, with_sizes=False)),
         contradiction=contradiction_lines(history, check.core[:MAX_CORE_SIZE], check.labels),
         folder=f"{FOLDER}/{number}",
         start=shlex.join(["sh", portable(context.run.folder.path / FOLDER / str(number) / SCRIPT)]),
         start_note=launch.note(),
         log=[shortened(printable(line), LOG_COLUMNS) for line in log],
         check_output=list(outcome.symptom.output) if outcome.symptom else [],
-        cannot=outcome.symptom.verb if outcome.symptom and anomaly == FAILED_RESTART else "",
+        cannot=restart.verb if restart else "",
+        error=restart.error if restart else "",
     )

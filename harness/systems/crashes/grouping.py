@@ -9,7 +9,7 @@ from typing import TypeAlias, get_args
 from harness.cluster.tracer.aimed_calls import SYNCS
 from harness.cluster.tracer.messages import CrashState
 from harness.report.crash_findings import shows_anywhere
-from harness.report.result import FAILED_CHECK, FAILED_RESTART
+from harness.report.violations import FAILED_CHECK, FAILED_RESTART
 from harness.systems.crashes.evidence import signature
 from harness.systems.crashes.search import Failure
 from harness.systems.recovery import PASS_CHECK

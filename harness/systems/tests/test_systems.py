@@ -341,7 +341,7 @@ def test_with_tiers_dropped_replies_are_a_possible_cause_of_lost_writes(make_run
             recorder.nemesis(family, {"phase": "start", "kind": kind, "description": kind})
         recorder.invoke(0, "read", {"key": "a"})
         recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
-    assert lost_writes(run.folder.history, run.params.model_copy(update={"tiers": tiers})).faults == named
+    assert lost_writes(run.folder.history, run.params.model_copy(update={"tiers": tiers})).faults == list(named)
 
 
 async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run, tmp_path, autojump_clock):
@@ -554,7 +554,7 @@ def test_lost_writes_are_reported_first(tmp_path):
     done("read", None, [1, 4], 2)
     history = tmp_path / "history.jsonl"
     history.write_bytes(stream.getvalue())
-    assert lost_writes(history).sentence == (
+    assert lost_writes(history).summary == (
         "2 of 4 acknowledged adds are missing; all of them were acknowledged by node 1 between 5.0 and 7.0 s, during: "
         "node 1 cut off"
     )
@@ -592,8 +592,8 @@ def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(
         recorder.invoke(0, "read", {"key": "a"})
         recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
     lost = lost_writes(history, params)
-    assert lost.sentence.endswith(ending)
-    assert lost.faults == tuple(fault for fault in ("delay", kill) if fault in ending)
+    assert lost.summary.endswith(ending)
+    assert lost.faults == [fault for fault in ("delay", kill) if fault in ending]
     if family in FAMILIES and not lose_unsynced:  # the history alone says enough
         assert lost_writes(history) == lost
 

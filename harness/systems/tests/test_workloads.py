@@ -320,7 +320,7 @@ ADDS = [("add", 1, 1), ("add", 2, 1), ("add", 3, 2)]
 )
 def test_diverged_replicas_are_named_whichever_was_read_last(reads, output, order, tmp_path):
     finals = [("read", elements, node) for node, elements in enumerate(reads, 1)][::order]
-    assert lost_writes(history_of(tmp_path / "h", [*ADDS, *finals])).sentence.partition(";")[0] == output
+    assert getattr(lost_writes(history_of(tmp_path / "h", [*ADDS, *finals])), "summary", "").partition(";")[0] == output
 
 
 @pytest.mark.parametrize(
@@ -351,12 +351,12 @@ def test_the_earliest_loss_is_described_although_a_later_one_is_larger(tmp_path)
             f, request = ("add", {"key": "a", "value": now_s}) if now_s < 60 else ("read", {"key": "a"})
             recorder.invoke(0, f, request)
             recorder.complete(0, "ok", {"request": request, "reply": None if f == "add" else [], "node": 1})
-    assert lost_writes(tmp_path / "h").sentence.endswith("one was acknowledged by node 1 at 5.0 s")
+    assert lost_writes(tmp_path / "h").summary.endswith("one was acknowledged by node 1 at 5.0 s")
 
 
 def test_a_node_that_was_last_read_during_the_run_has_lost_nothing(tmp_path):
     steps = [ADDS[0], ("read", [], 3), *ADDS[1:], ("read", [1, 2, 3], 1)]
-    assert lost_writes(history_of(tmp_path / "h", steps)).sentence == ""
+    assert lost_writes(history_of(tmp_path / "h", steps)) is None
 
 
 @pytest.mark.long

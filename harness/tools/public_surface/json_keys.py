@@ -140,6 +140,8 @@ def _model_fields(path: str, model: type[BaseModel], enclosing: tuple[type, ...]
     for inner, member in members.items():
         yield inner, "object"
         for name, field in member.model_fields.items():
+            if field.exclude:
+                continue
             key = f"{inner}.{field.serialization_alias or name}"
             yield from _declared(key, types.type_info(field.annotation), (*enclosing, member))
 

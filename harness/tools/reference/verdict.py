@@ -8,6 +8,7 @@ from typing import Any, get_args, get_origin
 from harness.report import result_keys as keys
 from harness.report.remarks import KINDS, Doubt, Hint, Remark, Suspicion
 from harness.report.result import Result
+from harness.report.violations import Violation
 from harness.tools.public_surface.json_keys import keys_of_type
 from harness.tools.reference.declarations import attributes, docstring
 from harness.tools.reference.markdown import from_docstring, table
@@ -20,7 +21,12 @@ HEADINGS: dict[type, str] = {
     keys.ReportKeys: "The report",
 }
 
-REMARKS = (("Doubts", Doubt, "coded_doubts"), ("Warnings", Suspicion, "coded_warnings"), ("Hints", Hint, "coded_hints"))
+REMARKS = (
+    ("Violations", Violation, "coded_violations"),
+    ("Doubts", Doubt, "coded_doubts"),
+    ("Warnings", Suspicion, "coded_warnings"),
+    ("Hints", Hint, "coded_hints"),
+)
 
 
 def blocks() -> Iterator[str]:
@@ -28,7 +34,10 @@ def blocks() -> Iterator[str]:
     for heading, base, key in REMARKS:
         kinds = [kind for kind in KINDS.values() if issubclass(kind, base)]
         yield f"## {heading}"
-        yield table(("code", "fields", "meaning"), (_remark_row(kind, f".{key}[]", types) for kind in kinds))
+        if base.model_fields:
+            yield from_docstring(docstring(base))
+            yield table(("field", "type", "meaning"), _common_rows(base, f".{key}[]<{kinds[0].code}>", types))
+        yield table(("code", "fields", "meaning"), (_remark_row(kind, base, f".{key}[]", types) for kind in kinds))
 
     for group in reversed(Result.__bases__):
         yield f"## {HEADINGS[group]}"
@@ -37,8 +46,19 @@ def blocks() -> Iterator[str]:
         yield table(("key", "type", "meaning"), rows)
 
 
-def _remark_row(kind: type[Remark], path: str, types: dict[str, list[str]]) -> tuple[str, str, str]:
-    fields = [f"`{name}` ({_type(f'{path}<{kind.code}>.{name}', types)})" for name in kind.model_fields]
+def _stored_fields(kind: type[Remark]) -> list[str]:
+    return [name for name, field in kind.model_fields.items() if not field.exclude]
+
+
+def _common_rows(base: type[Remark], path: str, types: dict[str, list[str]]) -> Iterator[tuple[str, str, str]]:
+    meanings = {attribute.name: attribute.description for attribute in attributes(base)}
+    for name in _stored_fields(base):
+        yield f"`{name}`", _type(f"{path}.{name}", types), from_docstring(meanings[name])
+
+
+def _remark_row(kind: type[Remark], base: type[Remark], path: str, types: dict[str, list[str]]) -> tuple[str, str, str]:
+    own = [name for name in _stored_fields(kind) if name not in base.model_fields]
+    fields = [f"`{name}` ({_type(f'{path}<{kind.code}>.{name}', types)})" for name in own]
     return f"`{kind.code}`", ", ".join(fields), from_docstring(docstring(kind))
 
 

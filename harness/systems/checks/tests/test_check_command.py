@@ -373,9 +373,9 @@ async def test_violation_has_both_streams_and_its_faults(prepared, autojump_cloc
     check = await prepared()
     answering(check, (1, "row", "why"))
     await check.after_final_reads()
-    found = merged(check, VALID).history_check
+    found = merged(check, VALID).workload_violations["failed-check"].violation
     assert found.evidence == ["`check` exited with status 1", "stdout: row", "stderr: why"]
-    assert found.active_faults == ["pause node 1"]
+    assert found.faults == ["pause node 1"]
 
 
 async def test_load_returns_to_a_restarted_node():

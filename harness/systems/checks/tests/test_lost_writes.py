@@ -22,7 +22,12 @@ from harness.systems.tests.table_system import Table
 
 @pytest.mark.parametrize(
     ("history", "is_shown"),
-    [(invalid(core=[2]), True), (invalid(core=[1]), False), (invalid("phantom"), False), (VALID, False)],
+    [
+        (invalid("stale-read", core=[2]), True),
+        (invalid("stale-read", core=[1]), False),
+        (invalid("phantom"), False),
+        (VALID, False),
+    ],
 )
 def test_loss_is_shown_unless_another_violation_precedes_it(tmp_path, history, is_shown):
     check = check_of(Losses, system=Table("set"))
@@ -82,18 +87,18 @@ def write_history(folder, steps, update="add", read="read"):
     ],
 )
 def test_blame_begins_at_the_last_read_that_had_the_value(tmp_path, steps, blamed):
-    assert lost_writes(write_history(tmp_path, steps)).faults == blamed
+    assert lost_writes(write_history(tmp_path, steps)).faults == list(blamed)
 
 
 def test_write_is_lost_if_any_node_lacks_it(tmp_path):
-    sentence = lost_writes(write_history(tmp_path, "a+1 a+2 a+3 a=12 a=1@2")).sentence
+    sentence = lost_writes(write_history(tmp_path, "a+1 a+2 a+3 a=12 a=1@2")).summary
     assert sentence.startswith("2 of 3 acknowledged adds are missing")
     assert "node 2 lacks 1 that node 1 has, no node has the other 1" in sentence
 
 
 def test_old_element_of_a_queue_is_lost_with_the_newer_ones(tmp_path):
     history = write_history(tmp_path, "c+1 K1 a+2 K2 a= K3 c=", "enqueue", "dequeue")
-    assert lost_writes(history).faults == ("K2",)
+    assert lost_writes(history).faults == ["K2"]
 
 
 def test_shrinking_begins_with_the_blamed_kill(tmp_path):

@@ -8,9 +8,11 @@ from hypothesis import strategies as st
 
 from harness.report import doubts, warnings
 from harness.report.remarks import Doubt, doubt_of
+from harness.report.violations import ImpossibleStep, Violation
 from harness.run.checker_process import HistoryCheck
-from harness.run.verdict import Findings, decide
-from harness.systems.checks.merge import Caveat, Comment, Excuse, Violation, merge
+from harness.run.found_violations import proof_in
+from harness.run.verdict import Findings, decide, violations_in
+from harness.systems.checks.merge import Caveat, Comment, Excuse, merge
 from harness.systems.checks.tests.support import (
     VALID,
     invalid,
@@ -26,7 +28,7 @@ CAUSES = [
 PLAIN = [warnings.AllNodesLead(), warnings.AboutFile(detail="x")]
 POSSIBLE_CAUSE = warnings.NoPeerTraffic()
 CAVEAT = Caveat(doubts.TiersUnused(tiers=["db"]), warnings.TiersIdle(tiers=["db"], detail="x"))
-STEP = Violation(invalid("impossible-step", evidence=["line 2"]), doubts.StepsUndecided(detail="x"))
+STEP = ImpossibleStep(detail="why", evidence=["line 2"])
 REMARKS = [*CAUSES, *PLAIN, POSSIBLE_CAUSE, CAVEAT, STEP, Comment("a "), Comment("b ", " c")]
 
 subsets = st.sampled_from([(), ("lost-write",), ("phantom", "stale-read"), ("impossible-step",)])
@@ -101,7 +103,7 @@ def test_no_doubt_plain_warning_or_violation_is_lost(history, found):
     assert result.problems.index("z") < result.problems.index("a")
     assert len(set(result.problems)) == len(result.problems)
     assert (CAVEAT.doubt in kept) + (CAVEAT.warning in kept) == (CAVEAT in found)
-    assert (STEP.undecided in kept) + ("impossible-step" in result.workload_violations) == (STEP in found)
+    assert (STEP.undecided() in kept) + ("impossible-step" in result.workload_violations) == (STEP in found)
 
 
 @quick
@@ -125,7 +127,7 @@ def test_causes_precede_their_effects():
 
 @pytest.mark.parametrize(("history", "evidence"), [(VALID, ["line 2"]), (invalid(evidence=["a read"]), ["a read"])])
 def test_evidence_belongs_to_the_reported_violation(history, evidence):
-    assert merge(run_with(history), [STEP]).history_check.evidence == evidence
+    assert proof_in(violations_in(merge(run_with(history), [STEP]))).evidence == evidence
 
 
 @pytest.mark.parametrize(("anomaly", "expected"), [("phantom", "invalid"), ("lost-write", "unknown")])

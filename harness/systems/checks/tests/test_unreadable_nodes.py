@@ -29,7 +29,7 @@ def check_after(steps, folder, recovery):
     cluster = cluster_of()
     cluster.stop = AsyncMock()
     node = cluster.nodes[1]
-    vars(node).update(crash=AsyncMock(), step_log=None, traced_disk=None)
+    vars(node).update(crash=AsyncMock(), step_log=None, traced_disk=None, log_tail=lambda lines: "")
     check = check_of(unreadable_nodes.UnreadableNodes, cluster)
     recovery.workload = check.context.workload = check.system.workload()
     check.run.liveness = "no progress"

@@ -42,7 +42,7 @@ BROKEN = Files(exits=math.inf)
 
 
 def take(previous="write log", coming="fsync log", at_ns=50, outside=(), **images):
-    return Take((previous, coming), (previous,), at_ns, (previous,), coming, images, frozenset(outside))
+    return Take((previous, coming), (previous,), at_ns, (previous,), coming, images, frozenset(outside), previous)
 
 
 class Store(Table):

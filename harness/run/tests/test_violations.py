@@ -1,0 +1,187 @@
+"""A violation is a value: every output reads it, one table ranks it, and nobody searches its words."""
+
+import io
+import json
+from itertools import combinations
+
+import pytest
+from msgspec.structs import replace
+from rich.console import Console
+
+from harness.campaign.real.campaign import _violation
+from harness.report import violation_headline, violations
+from harness.report.doubts import KeyIgnored
+from harness.report.hints import JobsNotArrived, ProcessingStopped
+from harness.report.remarks import HARNESS_RUN, KINDS
+from harness.report.result import Result
+from harness.report.violations import Violation, ViolationText
+from harness.run.checker_process import HistoryCheck
+from harness.run.summary import headline_text, show
+from harness.run.tests.sample_findings import PARAMS, findings
+from harness.run.verdict import result_of
+from harness.systems.checks.merge import Excuse, merge
+
+ROW = "order of J. Smith has no items (not checked: x); its log ends: The End"
+"""A user's text, with all that a parser could trip over."""
+
+HISTORY = HistoryCheck(
+    "invalid",
+    f"a read returned {ROW}. Nobody wrote that",
+    core=[3, 9],
+    key="J. Smith",
+    anomaly="phantom",
+    violations={"phantom": 2},
+    summary=f"a read returned {ROW}",
+    details="Nobody wrote that",
+    outlined_reason=f"a read returned {ROW}. Nobody wrote that",
+)
+
+LOSS = {"anomaly": "lost-write", "detail": ROW}
+STOP = ProcessingStopped(at_s=2, adds=12, faults=["kill"], tiers=["worker"], logs=["worker.log"])
+IMAGE = {"state": "kill", "last_call": "write J. Smith", "next_call": "", "lost_summary": "", "cannot": ""}
+
+LOSSES = [
+    violations.Loss(**LOSS),
+    violations.LostWrites(**LOSS, missing=2, acknowledged=9, operation="add", together=2, span_s=[1, 2], node=1),
+    violations.MissingJobs(**LOSS, fate=STOP),
+    violations.MissingJobs(**LOSS, fate=JobsNotArrived(patience_s=5, logs=[])),
+]
+
+OTHERS = [
+    violations.FailedCheck(detail=f"`check` printed: {ROW}", at_s=4.0, evidence=[ROW]),
+    violations.ImpossibleStep(detail=f"in line 3: {ROW}"),
+    violations.ReplicasDiffer(detail=ROW),
+    violations.CrashImage(anomaly="lost-update", reason=ROW, **IMAGE),
+    violations.TwoLeaders(term=4, nodes=[1, 2]),
+    violations.FailedRestart(node=1, name="node 1", cannot="restart", lost="", error=ROW),
+]
+"""In the order of their ranks."""
+
+
+def with_violations(*found):
+    """Put each into the field in which the released hooks find it."""
+    result = findings()
+    for violation in found:
+        text = ViolationText.of(violation)
+        if isinstance(violation, violations.Loss):
+            result.history_check = HISTORY
+            result.lost = text
+        elif isinstance(violation, violations.TwoLeaders):
+            result.split_terms = [text]
+        elif isinstance(violation, violations.FailedRestart):
+            result.failed_restarts = [text]
+        else:
+            result.workload_violations = {**result.workload_violations, violation.anomaly: text}
+    return result
+
+
+def concluded(found, **extras):
+    """Return the result as a later command reads it."""
+    result = result_of(PARAMS, found, run_dir="x", replay="y", duration_s=1, extras=extras)
+    return Result.model_validate_json(json.dumps(result.record()))
+
+
+def outputs(result):
+    console = Console(file=io.StringIO(), width=5000)
+    show(result, HARNESS_RUN, console)
+    campaign = _violation(result)
+    lines = [*console.file.getvalue().splitlines(), headline_text(result, HARNESS_RUN), result.reason]
+    return [*lines, *violation_headline.statements(result, HARNESS_RUN), campaign.summary, campaign.details]
+
+
+def test_every_kind_has_an_example():
+    kinds = {kind for kind in KINDS.values() if issubclass(kind, Violation)}
+    assert kinds - set(map(type, LOSSES + OTHERS)) == {violations.InvalidHistory, violations.OtherViolation}
+
+
+@pytest.mark.parametrize("violation", LOSSES + OTHERS, ids=lambda violation: violation.code)
+def test_violation_is_stored_and_its_quotation_never_cut(violation):
+    result = concluded(with_violations(violation))
+    assert (result.verdict, result.anomaly) == ("invalid", violation.anomaly)
+    assert result.violation.model_dump() == violation.model_dump()
+    assert violation.sentence(HARNESS_RUN) in result.reason
+    for line in outputs(result):
+        assert line.count("rder of J.") == line.count(ROW[1:])
+
+
+def test_history_is_placed_by_its_fields():
+    result = concluded(findings(history_check=HISTORY))
+    assert violation_headline.opening(result, HARNESS_RUN)[:2] == [
+        "phantom value in operations #3 and #9 of key J. Smith",
+        f"a read returned {ROW}",
+    ]
+    assert violation_headline.details(result) == "Nobody wrote that"
+
+
+@pytest.mark.parametrize(("first", "second"), list(combinations(OTHERS, 2)), ids=lambda violation: violation.code)
+def test_reason_class_and_anomaly_name_the_same_violation(first, second):
+    result = concluded(with_violations(second, first))
+    assert [violation.code for violation in result.coded_violations] == [first.code, second.code]
+    assert result.reason.endswith(first.sentence(HARNESS_RUN))
+    assert result.violation_class == result.anomaly == first.anomaly
+    assert list(result.violations) == [first.anomaly, second.anomaly]
+
+
+@pytest.mark.parametrize("violation", LOSSES + OTHERS, ids=lambda violation: violation.code)
+def test_rewording_a_claim_changes_nothing_else(violation, monkeypatch):
+    def run_with(words):
+        monkeypatch.setattr(type(violation), "claim", words)
+        result = concluded(with_violations(violation))
+        texts = [line.replace(words, "CLAIM") for line in outputs(result)]
+        return texts, result.violations, result.violation_class
+
+    assert run_with("`one` claim") == run_with("`In` key 3. The (not checked: y), during: z. Found at least 1 x")
+
+
+def test_run_may_edit_or_remove_the_texts():
+    found = with_violations(*OTHERS[-2:], OTHERS[0], LOSSES[1])
+    found.lost = "mine"
+    found.history_check = replace(found.history_check, reason=f"{HISTORY.reason}. Too")
+    found.workload_violations = {"failed-check": f"{found.workload_violations['failed-check']}!", "own": "J. Smith"}
+    found.split_terms = []
+    found.failed_restarts = ["stuck"]
+    result = concluded(found)
+    assert result.reason == f"mine: {HISTORY.reason}. Too"
+    assert list(result.violations) == ["lost-write", "phantom", "failed-check", "own", "failed-restart"]
+    assert all(text in "\n".join(outputs(result)[:12]) for text in ("mine", "Too", f"{ROW}!", "J. Smith", "Stuck"))
+
+    found.history_check = replace(HISTORY, verdict="valid", core=[], violations={})
+    found.workload_violations = {}
+    found.failed_restarts = []
+    result = concluded(found)
+    assert (result.verdict, result.violations, result.coded_violations) == ("valid", {}, [])
+
+
+@pytest.mark.parametrize(
+    ("found", "extras", "first_line"),
+    [
+        (findings(), {"verdict": "invalid", "reason": ROW}, f"broken guarantee: {ROW}"),
+        (with_violations(OTHERS[-2]), {"reason": ROW}, f"two leaders in one term: {ROW}"),
+        (with_violations(LOSSES[1]), {"lost": "mine"}, "lost write: mine"),
+        (findings(history_check=HISTORY), {"anomaly": "own"}, "own in operations #3 and #9 of key J. Smith"),
+    ],
+)
+def test_keys_that_a_run_replaces_are_shown(found, extras, first_line):
+    assert violation_headline.opening(concluded(found, **extras), HARNESS_RUN)[0] == first_line
+
+
+def test_new_kind_needs_only_its_class(monkeypatch):
+    monkeypatch.setitem(KINDS, "leaked-lock", None)
+    del KINDS["leaked-lock"]
+
+    class LeakedLock(Violation, code="leaked-lock"):
+        template = "{name} is still held"
+        name: str
+
+    violation = LeakedLock(name=ROW, at_s=3.0, evidence=["held by 7"])
+    result = concluded(merge(findings(), [violation]))
+    assert (result.violation, result.violation_class, result.evidence) == (violation, "leaked-lock", ["held by 7"])
+    assert outputs(result)[0] == f"INVALID  Leaked lock: {ROW} is still held."
+
+    excused = concluded(merge(findings(), [violation, Excuse(KeyIgnored(), only=["leaked-lock"])]))
+    assert (excused.verdict, ROW in excused.reason) == ("unknown", True)
+
+
+def test_violation_of_a_later_release_is_still_one():
+    result = Result.model_validate({"verdict": "invalid", "coded_violations": [{"code": "newer"}]})
+    assert "newer" in outputs(result)[0]
