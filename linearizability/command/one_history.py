@@ -245,6 +245,7 @@ def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: boo
         details="\n".join([headline, *details]),
         brief=brief_summary(model, result, seconds) + given.brief_notes,
         warnings=result.warnings,
+        found=result.verdict,
     )
     return outcome.with_write_error(write_error) if write_error else outcome
 

@@ -11,8 +11,6 @@ from linearizability.display.output import error_line
 from linearizability.history import CheckError, HistoryError
 from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
 
-INTERRUPTED = "interrupted: no verdict"
-
 
 class Outcome(NamedTuple):
     """What there is to print and report about one history. It does not keep the history in memory."""
@@ -26,6 +24,8 @@ class Outcome(NamedTuple):
     command: str = ""  # if the input could be read
     brief: str = ""  # the result in one line
     warnings: Sequence[str] = ()
+    found: Verdict | None = None  # the verdict of the result, even if that could not be written
+    is_interrupted: bool = False
 
     @property
     def verdict(self) -> Verdict:
@@ -42,14 +42,21 @@ def no_verdict(history: Path, why: str) -> Outcome:
     return Outcome(ExitCode.UNKNOWN, why, fields, messages=[why])
 
 
-def crashed(history: Path, why: str) -> Outcome:
-    """Return the outcome of a check that an exception ended. ``why`` is its ``crash_reason``."""
-    return no_verdict(history, why)._replace(messages=[crash_message(why)])
+class Crash(NamedTuple):
+    """Why an exception ended a check."""
+
+    reason: str
+    is_interrupt: bool = False
+
+    @property
+    def message(self) -> str:
+        """The line for standard error. An interrupt is not an error."""
+        return self.reason if self.is_interrupt else error_line(self.reason)
 
 
-def crash_message(why: str) -> str:
-    """Return the line for standard error about a ``crash_reason``. An interrupt is not an error."""
-    return why if why == INTERRUPTED else error_line(why)
+def crashed(history: Path, crash: Crash) -> Outcome:
+    """Return the outcome of a check that an exception ended."""
+    return no_verdict(history, crash.reason)._replace(messages=[crash.message], is_interrupted=crash.is_interrupt)
 
 
 def input_error(error: CheckError | OSError, history: Path, notes: Sequence[str] = ()) -> Outcome:
@@ -57,23 +64,27 @@ def input_error(error: CheckError | OSError, history: Path, notes: Sequence[str]
     if isinstance(error, OSError):
         error = HistoryError(f"cannot be read: {error.strerror or error}", source=str(error.filename or history))
     source, line = (error.source, error.line) if isinstance(error, HistoryError) else ("", 0)
-    message = str(error)
+    message = brief = str(error)
     if isinstance(error, HistoryError) and not source:
         message = f"{history}: {message}"
+    elif isinstance(error, HistoryError) and source == str(history):  # the line of a history begins with its name
+        brief = str(HistoryError(error.fault, source=f"line {line}" if line else "", advice=error.advice))
 
     fields = {"error": message, "history": str(history), "file": source or str(history), "line": line or None}
-    return Outcome(ExitCode.USAGE, message, fields, messages=[*notes, error_line(message)], details="\n".join(notes))
+    return Outcome(
+        ExitCode.USAGE, message, fields, messages=[*notes, error_line(message)], details="\n".join(notes), brief=brief
+    )
 
 
-def crash_reason(error: BaseException) -> str:
+def crash_of(error: BaseException) -> Crash:
     """Describe an exception that ended a check, and free its frames, in case memory has run out."""
     error.__traceback__ = None
     error.__context__ = None
     error.__cause__ = None
     if isinstance(error, KeyboardInterrupt):
-        return INTERRUPTED
+        return Crash("interrupted: no verdict", is_interrupt=True)
 
     gc.collect()
     if isinstance(error, MemoryError):
-        return "out of memory: no verdict. Allow the process more memory, or check a shorter history"
-    return f"the checker crashed, no verdict: {type(error).__name__}: {error}"
+        return Crash("out of memory: no verdict. Allow the process more memory, or check a shorter history")
+    return Crash(f"the checker crashed, no verdict: {type(error).__name__}: {error}")

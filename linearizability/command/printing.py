@@ -24,8 +24,7 @@ def print_in_full(outcome: Outcome, arguments: Arguments) -> Outcome:
     try:
         _print(outcome.text, outcome.fields, arguments)
     except OutputLost as lost:
-        if outcome.text:
-            verdict = outcome.text[0].split()[0]
+        if verdict := outcome.found:
             outcome = outcome.with_write_error(f"the verdict ({verdict}) cannot be written to standard output: {lost}")
     for message in outcome.messages:
         print_stderr(message)
@@ -35,7 +34,7 @@ def print_in_full(outcome: Outcome, arguments: Arguments) -> Outcome:
 def print_line(history: Path, outcome: Outcome, arguments: Arguments) -> None:
     """Print one of several outcomes, with its warnings or its explanation below it. May raise ``OutputLost``."""
     name = str(history)
-    result = outcome.brief or outcome.reason.removeprefix(f"{name}: ").removeprefix(f"{name}, ")
+    result = outcome.brief or outcome.reason
     result, *continued = result.split("\n")  # an error may list options
     below = warning_lines(outcome.warnings)
     if arguments.explain and outcome.code is not ExitCode.VALID:

@@ -15,7 +15,7 @@ from linearizability.command.arguments import STANDARD_INPUT, Arguments
 from linearizability.command.heap import Heap, OwnedHeap
 from linearizability.command.inputs import Input
 from linearizability.command.one_history import check_history
-from linearizability.command.outcome import INTERRUPTED, Outcome, crash_message, crash_reason, crashed, input_error
+from linearizability.command.outcome import Outcome, crash_of, crashed, input_error
 from linearizability.command.printing import print_count, print_in_full, print_line, print_stderr
 from linearizability.command.usage import require_consistent
 from linearizability.display import progress
@@ -43,7 +43,7 @@ def run(arguments: Arguments, *, owns_process: bool = False) -> ExitCode:
     try:
         return _Runner(arguments, heap).run()
     except BaseException as error:  # Python's own exit code, 1, would mean invalid
-        print_stderr(crash_message(crash_reason(error)))
+        print_stderr(crash_of(error).message)
         return ExitCode.UNKNOWN
     finally:
         heap.abandon()
@@ -69,9 +69,9 @@ class _Runner:
         try:
             self._check_all()
         except BaseException as error:
-            why = crash_reason(error)
+            crash = crash_of(error)
             for history in self._histories[len(self._finished) :]:
-                self._finish(history, crashed(history, why), 0.0)
+                self._finish(history, crashed(history, crash), 0.0)
 
         codes = [code for code, _ in self._finished]
         if arguments.more_histories:
@@ -97,7 +97,7 @@ class _Runner:
             with self._showing_progress():
                 outcome = self._check(history)
             self._finish(history, outcome, time.monotonic() - started_s)
-            if outcome.reason == INTERRUPTED:
+            if outcome.is_interrupted:
                 raise KeyboardInterrupt
 
     def _check(self, history: Path) -> Outcome:
@@ -107,7 +107,7 @@ class _Runner:
             with nullcontext() if _has_user_model(arguments) else packing_sets():
                 return check_history(replace(arguments, history=history), self._heap, is_brief=not needs_reason)
         except BaseException as error:  # also a model that calls sys.exit
-            return crashed(history, crash_reason(error))
+            return crashed(history, crash_of(error))
 
     def _finish(self, history: Path, outcome: Outcome, seconds: float) -> None:
         """Print and record an outcome."""

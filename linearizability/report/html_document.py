@@ -40,7 +40,7 @@ def policy(script: str) -> str:
 
 def document(
     title: str,
-    brand: str,
+    brand: str | tuple[str, str],
     main: str,
     *,
     name: str = "",
@@ -52,10 +52,11 @@ def document(
 ) -> str:
     """Return a complete HTML document. ``main``, ``footer`` and ``links`` are HTML; other text is escaped.
 
-    The header shows ``brand``, bold up to its first comma, and ``name``. A saved page embeds ``style``, ``script`` and
-    the script's JSON input ``data``. A served page has ``links`` to them instead, and its server sends the policy.
+    The header shows ``brand``, bold up to its first comma, and ``name``. If the bold part is a user's text, give the
+    two parts as a pair. A saved page embeds ``style``, ``script`` and the script's JSON input ``data``. A served page
+    has ``links`` to them instead, and its server sends the policy.
     """
-    bold, _, rest = brand.partition(", ")
+    bold, rest = brand.partition(", ")[::2] if isinstance(brand, str) else brand
     embedded = f'<meta http-equiv="Content-Security-Policy" content="{policy(script)}">\n<style>\n{style}</style>'
     lines = [
         '<!DOCTYPE html>\n<html lang="en">\n<head>\n<meta charset="utf-8">',

@@ -84,7 +84,7 @@ def render(
     if result.suspect is not None:
         data["mark"] = "suspect"
     page_title = f"{result.verdict} – {name} – {result.model}"
-    brand = f"{(result.guarantee or 'linearizability').capitalize()}, {name} as {result.model}"
+    brand = ((result.guarantee or "linearizability").capitalize(), f"{name} as {result.model}")
     footer = f"Generated from {escaped(name)} and its verdict."
     return sections.page(page_title, brand, f"format {history.format}", main, footer, data)
 

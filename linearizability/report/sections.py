@@ -85,7 +85,7 @@ def script() -> str:
     return '(() => {\n"use strict";\n' + "\n".join(asset(name) for name in SCRIPTS) + "})();\n"
 
 
-def page(title: str, brand: str, name: str, parts: Iterable[str], footer: str, data: Any) -> str:
+def page(title: str, brand: str | tuple[str, str], name: str, parts: Iterable[str], footer: str, data: Any) -> str:
     """Return a complete report. ``parts`` and ``footer`` are HTML; ``data`` is the JSON input of the charts."""
     main = "\n".join(filter(None, parts))
     style = html_document.stylesheet("report.css")

@@ -30,9 +30,6 @@ from harness.chat.oracle.wording import name_call
 from linearizability.limits import ticking
 from spec import chat as spec
 
-EXCUSED = "excused "
-"""How each warning of this module begins."""
-
 USER_COUNT = "a user count that is right only if clients outside the history created users"
 CLOSED_REGISTRATION = "a refusal that is right only if a client outside the history closed registration"
 EXPIRED_RESPONSE = "a retry that is right only if its stored response had expired"
@@ -42,6 +39,10 @@ KEPT_REACTION = "a refusal to delete a reaction, which is right only in a releas
 OLD_ADMISSION = "a reply about an invitation or a right to join that is right only in a release before 0.3.0"
 
 MAX_NAMED_CALLS = 3
+
+
+class ExcuseWarning(str):
+    """A warning about replies that the history alone cannot check. The replay of a run's log removes it."""
 
 
 def warnings_of(excused: Mapping[str, Sequence[Call]]) -> tuple[str, ...]:
@@ -54,7 +55,7 @@ def warnings_of(excused: Mapping[str, Sequence[Call]]) -> tuple[str, ...]:
         names = ", ".join(map(name_call, sorted(calls, key=call_order)[:MAX_NAMED_CALLS]))
         if len(calls) > MAX_NAMED_CALLS:
             names += f" and {len(calls) - MAX_NAMED_CALLS:,} more"
-        warnings.append(f"{EXCUSED}{excuse} ({names})")
+        warnings.append(ExcuseWarning(f"excused {excuse} ({names})"))
     return tuple(warnings)
 
 

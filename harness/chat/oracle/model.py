@@ -14,7 +14,7 @@ from harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES
 from harness.chat.oracle.conflicts import conflicts_of
 from harness.chat.oracle.decision import decide, possible_rules
 from harness.chat.oracle.evidence import NO_POSITION, Evidence, reports_whole_length
-from harness.chat.oracle.excuses import EXCUSED
+from harness.chat.oracle.excuses import ExcuseWarning
 from harness.chat.oracle.explanation import explain_reply
 from harness.chat.oracle.history_records import Decoder
 from harness.chat.oracle.proposer import propose, revise
@@ -62,7 +62,7 @@ class ChatModel(Model[State]):
         try:
             return decide(operations, tick).warnings
         except Exhausted as exhausted:
-            return (f"{EXCUSED}replies, if any, are not named: {exhausted}",)
+            return (ExcuseWarning(f"excused replies, if any, are not named: {exhausted}"),)
 
     def check_recording(self, history: History, result: Result, deadline_s: float | None) -> Result:
         """If the history's run also stored its requests and its log, check those too."""

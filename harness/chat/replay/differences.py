@@ -67,7 +67,7 @@ def _value_at(path: tuple[Any, ...], value: Any) -> str:
         value = sorted(value)
 
     text = shortened(value, MAX_VALUE_CHARACTERS)
-    if isinstance(value, dict) and not text.endswith("}"):  # it was cut off
+    if isinstance(value, dict) and len(text) > MAX_VALUE_CHARACTERS:  # it was cut off
         text += "}"
     return text
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import linearizability
-from harness.chat.oracle.excuses import EXCUSED
+from harness.chat.oracle.excuses import ExcuseWarning
 from harness.chat.replay.coverage import accepted_counts
 from harness.chat.replay.guest_arrivals import Arrivals
 from harness.chat.replay.guests import Influence, before, recorded_influence, uninfluenced, with_chats_of_closed_users
@@ -79,7 +79,7 @@ def check_run(
         )
 
     # The log has every user and the rules of every write, so its replay has checked what the history had to excuse.
-    result = replace(result, warnings=tuple(text for text in result.warnings if not text.startswith(EXCUSED)))
+    result = replace(result, warnings=tuple(text for text in result.warnings if not isinstance(text, ExcuseWarning)))
     return replace(result, seconds=limits.elapsed_s())
 
 

@@ -71,7 +71,7 @@ def played(*script):
 def excused(operations, **options):
     result = judged(operations, **options)
     assert result.verdict == "valid", result.reason
-    return [warning.removeprefix(excuses.EXCUSED) for warning in result.warnings if warning.startswith(excuses.EXCUSED)]
+    return [text.removeprefix("excused ") for text in result.warnings if isinstance(text, excuses.ExcuseWarning)]
 
 
 def assert_invalid(operations):

@@ -321,6 +321,7 @@ def test_unrequested_writes_are_accepted_only_from_guests_that_a_proxy_saw(tmp_p
     result = checked(tmp_path)
     assert result.verdict == verdict
     assert ("not checked: 2 writes" in result.reason) == (verdict == "valid")
+    assert result.not_checked == (["2 writes of unrecorded clients"] if verdict == "valid" else [])
 
 
 async def guest_in_one_of_two_chats(run):

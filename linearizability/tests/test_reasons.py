@@ -1,0 +1,103 @@
+"""A reason keeps its parts, so its wording decides nothing, and a user's text is never cut or searched."""
+
+import copy
+import pickle
+from dataclasses import replace
+from html import escape
+
+import pytest
+
+from linearizability import History, Operation, Verdict, check, checker, models
+from linearizability.__main__ import main
+from linearizability._reasons import sentences, with_period, without_period
+from linearizability.causes import value_sources
+from linearizability.command.summary import text_summary
+from linearizability.explaining import explanation
+from linearizability.history import OK
+from linearizability.report.page import render
+from linearizability.verdict import Decision, reason_lines, reason_of
+
+USERS_TEXT = "the order of J. Doe is empty. It had two items"
+
+
+def in_turn(*calls):
+    return [
+        Operation(index=n, process=0, input=input, output=output, call=10 * n, ret=10 * n + 5, outcome=OK)
+        for n, (input, output) in enumerate(calls)
+    ]
+
+
+STALE = in_turn((("write", 1), None), (("write", 2), None), (("read", None), 1))
+
+
+class Orders(type(models.find("register"))):
+    guarantee = "whole, paid orders"
+
+    def decide(self, operations, tick):
+        return Decision(Verdict.INVALID, USERS_TEXT, core=tuple(operations[-1:]))
+
+
+def test_the_page_does_not_cut_the_texts_of_a_users_model():
+    page = render(Orders(), History("orders", tuple(STALE)), check(Orders(), STALE))
+    assert escape(USERS_TEXT[1:]) in page
+    assert '"brand">Whole, paid orders <span>' in page
+
+
+def test_a_reason_is_a_plain_string_whose_parts_survive_copies():
+    result = check(models.find("register"), STALE)
+    parts = reason_of(result).parts
+    assert type(result.reason) is str
+    assert parts.details
+    assert result.reason == f"{parts.summary}. {parts.details}"
+    for other in (replace(result, seconds=0.0), copy.deepcopy(result), pickle.loads(pickle.dumps(result))):
+        assert reason_of(other).parts == parts
+
+
+def test_a_replaced_reason_or_progress_wins_over_the_old_parts():
+    parts = reason_of(replace(check(models.find("register"), STALE), reason=USERS_TEXT)).parts
+    assert (parts.summary, parts.details, parts.last_reader) == (USERS_TEXT, "", None)
+
+    unknown = check(models.find("register"), STALE, max_configurations=1, fast=False)
+    assert reason_lines(unknown)[0].startswith(f"{unknown.reason}; ")
+    assert reason_lines(replace(unknown, progress="half")) == [unknown.reason, "half"]
+    assert reason_lines(replace(unknown, reason="tired"))[0] == "tired"
+
+
+def test_only_our_own_last_period_is_removed():
+    assert without_period(with_period(sentences("first", "it read etc."))).parts.details == "it read etc."
+    assert without_period("it read etc.") == "it read etc."
+
+
+def test_the_partition_is_named_although_a_users_text_contains_its_name():
+    class Store(type(models.find("kv"))):
+        def explain(self, core):
+            return "the monkey 'b' is missing"
+
+    operations = in_turn((("put", ("a", "1")), None), (("get", "b"), "2"))
+    result = check(Store(), operations, fast=False)
+    lines = text_summary(Store(), History("", tuple(operations)), result, None, explain=False)
+    assert lines[1].startswith("in key 'b': the monkey")
+
+
+@pytest.mark.parametrize("wording", ["Seen. At #3", "no order. Of these"])
+def test_rewording_a_sentence_changes_only_that_sentence(monkeypatch, wording):
+    monkeypatch.setattr(value_sources, "_sentence", lambda *_: wording)
+    monkeypatch.setattr(explanation, "_describe_core", lambda *_: wording)
+    parts = reason_of(check(models.find("register"), STALE, fast=False)).parts
+    assert (parts.summary, parts.details, parts.last_reader) == (wording, wording, 2)
+
+
+def test_the_advice_about_the_deadline_does_not_depend_on_the_wording(monkeypatch, tmp_path, capsys):
+    history = tmp_path / "history.jsonl"
+    records = [f'{{"process": 0, "type": "{kind}", "f": "write", "value": 1}}\n' for kind in ("invoke", "ok")]
+    history.write_text("".join(records))
+
+    def give_up(*_, **__):
+        checker.Limits(iter(range(0, 1000, 10)).__next__, 1.0).tick_after_batch()
+
+    monkeypatch.setattr("linearizability.verdict.NO_VERDICT", "undecided: ")
+    monkeypatch.setattr(checker, "_split", give_up)
+    assert main([str(history), "--model", "register"]) == 3
+    printed = capsys.readouterr().out
+    assert "undecided: " in printed
+    assert "raise --deadline" in printed
