@@ -31,7 +31,7 @@ from linearizability.model import INITIAL, Model
 from linearizability.search.overwrites import recent_past
 from linearizability.shrinking import Shrunk, shrink
 from linearizability.vacuity import is_update
-from linearizability.values import literal, name_operation, scalars
+from linearizability.values import describe_request, name_operation, scalars
 from linearizability.verdict import Result, Verdict, reason_of
 
 MAX_TRIED_SINGLY = 8
@@ -262,15 +262,6 @@ def _with_initial_value_before(operations: Sequence[Operation], instant: int) ->
     shift = max((initial[-1].ret or 0) + 1 - instant, 0)
     moved = [replace(op, call=op.call - shift, ret=(op.ret or 0) - shift) for op in initial]
     return [*moved, *operations[len(initial) :]]
-
-
-def describe_request(op: Operation) -> str:
-    """Describe a request as it was recorded, such as "write 71"."""
-    request = op.input
-    if type(request) is not tuple or len(request) != 2 or not isinstance(request[0], str):
-        return literal(request)
-    f, value = request
-    return f if value is None else f"{f} {literal(value)}"
 
 
 def _sentence(found: _Explanation) -> str:

@@ -23,7 +23,7 @@ from linearizability.report.headline import (
     invalid_partition,
     title,
 )
-from linearizability.values import literal, shorten
+from linearizability.values import describe_request, literal, shorten
 from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines, reason_of
 
 if TYPE_CHECKING:
@@ -358,8 +358,6 @@ class Places:
         return lines
 
     def _describe(self, op: Operation) -> str:
-        from linearizability.causes.failed_writes import describe_request
-
         if op in self._result.failed_writes:
             return f"{shorten(describe_request(op))}, recorded as failed"
         try:

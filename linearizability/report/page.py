@@ -9,7 +9,7 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from linearizability.causes.failed_writes import MAX_NAMED_WRITES, describe_request
+from linearizability.causes.failed_writes import MAX_NAMED_WRITES
 from linearizability.explaining.explanation import format_state
 from linearizability.history import CheckError, History, Operation, Order, Outcome, validated
 from linearizability.limits import Exhausted
@@ -35,7 +35,7 @@ from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.sections import copyable
 from linearizability.report.violation_counts import Parts, count_by_class, examples_by_class
 from linearizability.search.state_table import distinct
-from linearizability.values import shorten
+from linearizability.values import describe_request, shorten
 from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines, reason_of
 
 MAX_PARTITION_ROWS = 40

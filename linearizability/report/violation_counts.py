@@ -16,7 +16,6 @@ from math import inf
 from time import monotonic
 from typing import Any, Protocol, TypeAlias, runtime_checkable
 
-from linearizability.causes.failed_writes import describe_request
 from linearizability.contracts.subclass_overrides import built_in_name
 from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.limits import Exhausted, Limits
@@ -26,7 +25,7 @@ from linearizability.models.register import register_access
 from linearizability.models.reply_modes import WithReplies
 from linearizability.monitors.last_writes import observations
 from linearizability.report.headline import UNCLASSIFIED
-from linearizability.values import as_value, name_operation
+from linearizability.values import as_value, describe_request, name_operation
 from linearizability.verdict import AnomalyExample, Result
 
 Violations: TypeAlias = Iterator[tuple[str, Operation]]

@@ -89,6 +89,15 @@ def _sort_key(value: object) -> tuple[int, object]:
     return 1, repr(value)
 
 
+def describe_request(op: Operation) -> str:
+    """Describe a request as it was recorded, such as "write 71"."""
+    request = op.input
+    if type(request) is not tuple or len(request) != 2 or not isinstance(request[0], str):
+        return literal(request)
+    f, value = request
+    return f if value is None else f"{f} {literal(value)}"
+
+
 def name_operation(op: Operation, describe: Callable[[Operation], str]) -> str:
     """Return "operation N of process P (description)", for use in a sentence."""
     return f"operation {op.index} of process {op.process} ({shorten(describe(op))})"
