@@ -28,6 +28,7 @@ import trio
 from harness.cluster.disk_control import DiskControl
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.ld_preload import SteppedClock, merge_environments
+from harness.cluster.log_errors import LINES_READ, buried_error
 from harness.cluster.log_reading import LineSearch, last_lines
 from harness.cluster.network.links import Links
 from harness.cluster.network.ports import is_free
@@ -452,7 +453,6 @@ class SupervisedNode:
     def _note(self, failure: str) -> str:
         how = "" if self._returncode is None else f" ({describe_exit(self._returncode)})"
         refusal = self.refusal()
-        refusal = self.refusal()
         summary = f"{self.label} {failure}{how}" + (f" after {refusal}" if refusal else "")
         suspicion = f"The refusal may be the cause. {ADVICE}." if refusal else ""
         message = joined(self.with_log(summary), suspicion, self._advice_after_exit(), separator="\n")
@@ -469,12 +469,18 @@ class SupervisedNode:
 
     def with_log(self, text: str) -> Message:
         """Add the end of the log to a text about this node."""
-        return with_log(text, "its log ends", self.log_tail())
+        return with_log(text, "its log ends", self.last_words())
 
     def log_tail(self, max_lines: int = LOG_TAIL_LINES) -> str:
         """Return the last lines that were logged since the last start, for an error message."""
         lines = last_lines(self.log_path, max_lines, self._log_offset)
         return "\n".join(f"  {line}" for line in lines) or "  (empty)"
+
+    def last_words(self) -> str:
+        """Return the end of the log. If that is only the rest of a stack trace, its error comes first."""
+        tail = self.log_tail()
+        error = buried_error(self.log_tail(LINES_READ))
+        return tail if error in ("", buried_error(tail)) or error in tail else f"  {error}\n  ...\n{tail}"
 
     def _signal(self, number: signal.Signals, trees: Iterable[ProcessTree] | None = None) -> None:
         if number == signal.SIGKILL:

@@ -6,8 +6,6 @@ fault heals. Lines that differ only in numbers are shown once; if there are stil
 
 from __future__ import annotations
 
-import json
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -15,9 +13,11 @@ from itertools import groupby
 from pathlib import Path
 
 from harness.cluster import log_timestamps
+from harness.cluster.log_entries import ANSI_COLOR, format_line
+from harness.cluster.log_errors import MAX_COLUMNS, NUMBER
 from harness.cluster.log_timestamps import Growth
 from harness.cluster.topology import node_label, short_name
-from harness.report.recorded_run import RecordedRun, ReportError, as_text
+from harness.report.recorded_run import RecordedRun, ReportError
 from linearizability.history import Operation
 from linearizability.report.formatting import NS_PER_S, count, escaped, plural, shortened
 from linearizability.report.html_document import note, section
@@ -28,18 +28,8 @@ MARGIN_NS = 1_000_000_000
 MAX_LINES = 16
 """Maximum lines per node, so that three nodes fill a screen or two."""
 
-MAX_COLUMNS = 280
-"""Maximum line width, since some systems log entire requests."""
-
 MAX_READ_BYTES = 1 << 20
 """Maximum bytes read per log and interval, since some systems log every request."""
-
-NUMBER = re.compile(r"\w*\d\w*")
-ANSI_COLOR = re.compile(r"\x1b\[[0-9;]*m")
-
-MESSAGE_KEYS = ("msg", "message", "event")
-TIME_KEYS = ("ts", "time", "timestamp")
-"""The names of the message and of the time in lines that are JSON objects."""
 
 
 @dataclass(frozen=True, order=True)
@@ -121,19 +111,6 @@ def read_lines(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Li
         if text:
             yield Line(growth.written_at(offset), offset, text)
         offset += len(line)
-
-
-def format_line(line: str) -> str:
-    """Format a JSON log line as its message and its other fields except the time. Return other lines unchanged."""
-    if not line.startswith("{"):
-        return line
-    try:
-        record = json.loads(line)
-    except ValueError:
-        return line
-    message = next((as_text(record.pop(name)) for name in MESSAGE_KEYS if name in record), "")
-    fields = (f"{name}={as_text(value)}" for name, value in record.items() if name not in TIME_KEYS)
-    return " ".join([message, *fields]).strip()
 
 
 def select_lines(run: RecordedRun, lines: Iterable[Line]) -> list[Line]:

@@ -18,7 +18,6 @@ run no clock steps, after which a node may rightly refuse files from the future.
 
 from __future__ import annotations
 
-import re
 import shutil
 import signal
 from collections import Counter
@@ -32,16 +31,15 @@ from typing import Any, TypeAlias, TypeVar
 import trio
 
 from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.log_errors import LINES_READ, LINES_SEARCHED, error_line, is_same_error
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster, SupervisedNode
 from harness.cluster.topology import NO_TIERS, short_name
 from harness.cluster.tracer.lost_files import DATA_DROPPED
 from harness.cluster.tracer.messages import LostFile
 from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.report.node_logs import ANSI_COLOR, MAX_COLUMNS, NUMBER, format_line
 from harness.report.violations import FailedRestart, ViolationText
 from harness.run.disk_findings import describe_files, lost_files
 from impl.runtime.supervisor import describe_exit
-from linearizability.report.formatting import shortened, visible
 
 E = TypeVar("E")
 Step: TypeAlias = Callable[[], Awaitable[E | None]]
@@ -54,64 +52,19 @@ SLACK_S = 0.5
 STARTUP_SLACK = 1.5
 MAX_WATCH_S = 60.0
 
-LINES_SEARCHED = 200
-
 SHELL_SIGNALS = 128
 """A shell whose child dies of a signal exits with its number plus this."""
-
-CAUSE = re.compile(r"\w(Exception|Error)(:|$)|\b(?i:panic|panicked|fatal)\b")
-PYTHON_FRAME = re.compile(r'\s+File ".*", line \d+')
-DUMPED_FRAME = re.compile(r'", line \d+ in ')  # of faulthandler, whose cause precedes its frames
-PYTHON_EXCEPTION = re.compile(r"\s*(?!SystemExit|KeyboardInterrupt)[\w.<>]+(:|$)")
-ERROR = re.compile(r"\b(error|corrupt\w*)\b", re.IGNORECASE)
-
-
-def error_line(log: str) -> str:
-    """Return the line that best explains an exit: the last exception or panic, the first error, or the last line."""
-    lines = []
-    causes: list[str] = []
-    ends_in_exception = False
-    is_unfinished = False  # the message of an exception follows on the next line
-    is_ignored = False  # as in an exit handler
-    frame_indent = 0  # of the frames of a Python traceback, while one lasts
-    for text in filter(str.strip, ANSI_COLOR.sub("", log).splitlines()):
-        indent = len(text) - len(text.lstrip())
-        if PYTHON_FRAME.match(text):
-            frame_indent = indent
-            ends_in_exception = not DUMPED_FRAME.search(text)
-        if frame_indent and indent >= frame_indent:
-            continue
-
-        lines.append(format_line(text.strip()))
-        is_named = CAUSE.search(lines[-1]) and "panic.go" not in text  # a frame of Go's stack trace
-        is_exception = bool(frame_indent and ends_in_exception and not is_ignored and PYTHON_EXCEPTION.match(text))
-        if is_unfinished:
-            causes[-1] += f" {lines[-1]}"
-        elif is_named or is_exception:
-            causes.append(lines[-1])
-        elif causes and not CAUSE.search(causes[-1]) and ERROR.search(text):  # the program went on after the exception
-            causes.pop()
-        is_unfinished = is_exception and lines[-1].endswith(":")
-        is_ignored = text.lstrip().startswith("Exception ignored") or (is_ignored and not frame_indent)
-        frame_indent = 0
-    errors = [line for line in lines if ERROR.search(line)]
-    chosen = causes[-1:] or errors[:1] or lines[-1:]
-    return visible(shortened("".join(chosen), MAX_COLUMNS))
 
 
 def exit_error(node: SupervisedNode) -> str:
     """Return why a node has exited: the signal, if there was one, and the best line of its log."""
-    log = node.log_tail(LINES_SEARCHED)
+    log = node.log_tail(LINES_READ)
     code = node.exit_code
     if code - SHELL_SIGNALS in signal.valid_signals():
         code = SHELL_SIGNALS - code
     if log.strip() == "(empty)":
         return f"{describe_exit(code)}, without any output"
     return f"{describe_exit(code)}, after: {error_line(log)}" if code < 0 else error_line(log)
-
-
-def is_same_error(one: str, other: str) -> bool:
-    return NUMBER.sub("", one) == NUMBER.sub("", other)
 
 
 def describe_failure(node: SupervisedNode, verb: str, error: str) -> ViolationText:

@@ -118,6 +118,9 @@ class CheckCall(Call):
     @cached_property
     def error(self) -> str:
         """The line of stderr that reports an error, or "". A pipeline exits with 0 if only its last program does."""
+        if uncaught := self.stderr.uncaught_error():
+            return uncaught
+
         lines = list(filter(_reports_error, self.stderr.kept_lines()))
         return next((line for line in lines if not line.startswith("Traceback")), next(iter(lines), ""))
 

@@ -19,6 +19,7 @@ from typing import Any
 
 import trio
 
+from harness.cluster.log_errors import LINES_READ, LINES_SEARCHED, error_line
 from harness.cluster.node import NodeState, SupervisedNode
 from harness.faults import outage
 from harness.faults.family import Family, FaultMissed, Target
@@ -32,7 +33,6 @@ from harness.run.backlog import Backlog
 from harness.run.built_in_workloads import Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.client_log import logging_to
-from harness.run.failed_restarts import LINES_SEARCHED, error_line
 from harness.run.job_flow import JobFlow
 from harness.run.keyed_workload import BacklogWait, KeyedWorkload
 from harness.run.node_status import StatusObserver
@@ -246,7 +246,7 @@ class SystemRun(Run[SystemCluster]):
         if exits.bit_count() == 1:
             log = node.log_tail(LINES_SEARCHED)
             advice = node.machine.advice(log) if node.machine else ""
-            cause = ". ".join(filter(None, [error_line(log), advice]))
+            cause = ". ".join(filter(None, [error_line(node.log_tail(LINES_READ)), advice]))
             self._note(f"{exit_summary}; restart {exits}. Its log: {cause}")
 
     def create_observer(self, cluster: SystemCluster) -> StatusObserver:

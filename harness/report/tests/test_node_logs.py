@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import log_timestamps
+from harness.cluster.log_errors import MAX_COLUMNS
 from harness.cluster.log_timestamps import Growth
 from harness.report import ReportError, write_report
-from harness.report.node_logs import MAX_COLUMNS, MAX_LINES, read_lines
+from harness.report.node_logs import MAX_LINES, read_lines
 from harness.report.tests.fixtures import MS, History
 from linearizability.report.tests.fixtures import HOSTILE, checked
 

@@ -20,7 +20,7 @@ from harness.report import write_report
 from harness.report.tests.fixtures import History
 from harness.report.violations import FailedRestart, ViolationText
 from harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_record
-from harness.run.failed_restarts import RestartCheck, error_line, exit_error
+from harness.run.failed_restarts import RestartCheck, exit_error
 from harness.run.runner import Run
 from harness.run.tests.records import headline_text, verdict_record
 from harness.run.tests.sample_findings import PARAMS, findings, verdict
@@ -196,20 +196,8 @@ def test_notes_on_many_losses_of_many_files_are_bounded(tmp_path):
     assert notes[0].isprintable()
 
 
-@pytest.mark.parametrize(
-    "lines",
-    [
-        ["ERROR giving up", "java.io.IOException: no header", "\tat Store.open(Store.java:7)", "ERROR exit code 1"],
-        ["opening", "panic: no header", "goroutine 1:", "\truntime/panic.go:9"],
-        ["[Note] opening", "[ERROR] no header", "[ERROR] Aborting"],
-        ["opening", "no header", ""],
-    ],
-)
-def test_the_error_line_is_the_cause_and_not_what_follows_it(lines):
-    assert error_line("\n".join(lines)) == lines[1]
-
-
 TRACEBACK = 'Traceback (most recent call last):\n  File "error.pxi", line 9, in check\n    raise FatalError\n'
+GOROUTINE = "goroutine 7 [select]:\nmain.serve()\n\t/app/main.go:9 +0x1d\n\n"
 DUMP = 'Fatal Python error: Aborted\n\nCurrent thread 0x1 (most recent call first):\n  File "a.py", line 1 in f\n'
 
 
@@ -222,14 +210,15 @@ DUMP = 'Fatal Python error: Aborted\n\nCurrent thread 0x1 (most recent call firs
         (1, f"{TRACEBACK}Damaged: \n  no header\nstopping", "Damaged: no header"),
         (-6, DUMP, "signal SIGABRT, after: Fatal Python error: Aborted"),
         (134, f"{DUMP}Aborted", "signal SIGABRT, after: Fatal Python error: Aborted"),
+        (2, "panic: no header\n\n" + GOROUTINE * 100, "panic: no header"),
         (139, "Segmentation fault", "signal SIGSEGV, after: Segmentation fault"),
         (-11, "(empty)", "signal SIGSEGV, without any output"),
         (255, "(empty)", "exit code 255, without any output"),
     ],
 )
 def test_the_error_names_the_signal_and_the_last_exception(code, log, error):
-    tail = "\n".join(f"  {line}" for line in log.splitlines())
-    assert exit_error(SimpleNamespace(exit_code=code, log_tail=lambda lines: tail)) == error
+    lines = [f"  {line}" for line in log.splitlines()]
+    assert exit_error(SimpleNamespace(exit_code=code, log_tail=lambda count: "\n".join(lines[-count:]))) == error
 
 
 class TimedNode:
@@ -364,15 +353,3 @@ async def test_after_a_loss_only_the_same_error_in_the_control_is_an_excuse(erro
     check = RestartCheck(replies, lambda phase: None)
     await live_through(node, check, replies, served=(5, 0))
     assert await failed_restarts(check, tmp_path, node) == found
-
-
-@pytest.mark.parametrize(
-    ("log", "chosen"),
-    [
-        ("TRACE_queue.Empty\nerror: corrupt log", "error: corrupt log"),
-        ("TRACEValueError: bad sum\nException ignored in atexit\nTRACEstore.Closed: closed", "ValueError: bad sum"),
-        ("TRACEValueError: bad sum\nTRACESystemExit: 3", "ValueError: bad sum"),
-    ],
-)
-def test_an_exception_that_is_not_the_cause_is_not_quoted(log, chosen):
-    assert error_line(log.replace("TRACE", 'Traceback:\n  File "a.py", line 3, in f\n')) == chosen

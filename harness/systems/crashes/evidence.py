@@ -7,10 +7,9 @@ from typing import NamedTuple
 
 import trio
 
+from harness.cluster.log_errors import LINES_SEARCHED, NUMBER
 from harness.cluster.tracer.messages import CrashState, Take
-from harness.report.node_logs import NUMBER
 from harness.run.backlog import RECENT_SHARE
-from harness.run.failed_restarts import LINES_SEARCHED
 from harness.systems.checks.merge import UNSETTLED
 from harness.systems.crashes.histories import Histories, digest
 from harness.systems.recovery import Recovery, Symptom

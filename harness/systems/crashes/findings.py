@@ -5,12 +5,12 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 
+from harness.cluster.log_errors import exception_line
 from harness.cluster.tracer.messages import Restore
 from harness.report.crash_findings import FOLDER
 from harness.report.result_keys import CrashFinding
 from harness.report.violations import FAILED_CHECK, FAILED_RESTART
 from harness.run.disk_findings import describe_files, name_files, printable
-from harness.run.failed_restarts import CAUSE, error_line
 from harness.systems.checks.check import Context
 from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
 from harness.systems.crashes.grouping import LOSSES, anomaly_of
@@ -47,8 +47,8 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
     reason = check.reason
     if anomaly == FAILED_RESTART and outcome.symptom:
         reason = f"the node cannot {outcome.symptom.verb}. Its error: {outcome.symptom.error}"
-        logged = error_line(outcome.log)
-        if CAUSE.search(logged) and logged not in reason:  # a client gets only the beginning of a long error
+        logged = exception_line(outcome.log)
+        if logged not in reason:  # a client gets only the beginning of a long error
             reason += f". Its log: {logged}"
     elif anomaly == FAILED_CHECK and outcome.symptom:
         reason = f"`check` {outcome.symptom.error}"

@@ -19,6 +19,8 @@ from typing import Any, NamedTuple
 
 import trio
 
+from harness.cluster.log_errors import LINES_READ, exception_line
+from harness.cluster.log_reading import last_lines
 from harness.cluster.process_tree import ProcessTree
 from harness.message import joined
 from harness.run.adapter_error import AdapterError
@@ -66,6 +68,7 @@ class ClientProgram:
         self._has_answered = False
         self._due_s: float | None = None  # set while an answer is outstanding
         self._has_served_workload = False
+        self._log_offset = 0  # the size of the log when the program started
 
         self.extra_answer = ""
         """A quotation of an answer without a request, if the history may have other answers that are misplaced."""
@@ -135,11 +138,18 @@ class ClientProgram:
                 raise AdapterError(f"the client wrote a line of more than {MAX_LINE_BYTES:,} bytes")
             chunk = await self._answers.receive_some()
             if not chunk:
-                raise UnknownOutcome(f"the client exited without an answer; see {self._settings.log}")
+                raise UnknownOutcome(self._describe_exit())
             self._received += chunk
 
         line, _, self._received = self._received.partition(b"\n")
         return line
+
+    def _describe_exit(self) -> str:
+        log = self._settings.log
+        error = ""
+        with suppress(OSError):
+            error = exception_line("\n".join(last_lines(log, LINES_READ, self._log_offset)))
+        return f"the client exited without an answer; see {log}" + (f", which has: {error}" if error else "")
 
     def _take_output(self) -> None:
         """Receive what the program has written so far, without waiting."""
@@ -165,6 +175,7 @@ class ClientProgram:
         invocation = Invocation(settings.command, settings.directory, settings.environment)
         try:
             with settings.log.open("ab") as log:
+                self._log_offset = log.tell()
                 self._tree = invocation.start(their_input, their_output, log.fileno())
         except OSError as error:
             raise AdapterError(f"the client {settings.command[0]} cannot be started: {error}") from error

@@ -15,9 +15,10 @@ from typing import NamedTuple
 
 import trio
 
+from harness.cluster.log_entries import ANSI_COLOR
+from harness.cluster.log_errors import buried_error, uncaught_error
 from harness.cluster.process_tree import ProcessTree
 from harness.cluster.reaper import DAEMON_NOTE
-from harness.report.node_logs import ANSI_COLOR
 from harness.run.adapter_error import AdapterError
 from impl.runtime.supervisor import Process
 from linearizability.report.formatting import shortened, visible
@@ -113,10 +114,29 @@ class Output:
     def last_lines(self) -> list[str]:
         return _lines(self.tail.removesuffix(DAEMON_NOTE))[-SHOWN_LINES:]  # that advice is for nodes
 
+    @property
+    def _tail_text(self) -> str:
+        """The end, without a first line that is cut. A part of a frame would pass for the error of the others."""
+        return _text(self.tail if len(self.tail) < KEPT_BYTES else self.tail.partition(b"\n")[2])
+
+    def uncaught_error(self) -> str:
+        """Return the error of which the program has died, or "". A long stack trace leaves it in the beginning."""
+        return uncaught_error(self._tail_text) or uncaught_error(_text(self.head))
+
     def ending(self) -> str:
-        """Return the last words on one line. Test runners and interpreters put the error there."""
+        """Return the last words on one line, where test runners and Python put the error.
+
+        Other runtimes end with the stack trace, so their error is returned instead.
+        """
+        if error := buried_error(self._tail_text) or self.uncaught_error():
+            return error
+
         text = " ".join(RULER.sub(" ", " ".join(self.last_lines())).split())
         return text if len(text) <= QUOTED_CHARS else f"...{text[-QUOTED_CHARS:]}"
+
+
+def _text(output: bytes) -> str:
+    return output.removesuffix(DAEMON_NOTE).decode(errors="replace")
 
 
 def _lines(output: bytes) -> list[str]:

@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from harness.cluster.restart_policy import RestartPolicy
+from harness.cluster.tests.test_log_errors import UNCAUGHT
 from harness.report.result_keys import SystemKeys
 from harness.run.backlog import Shortfall
 from harness.run.recorded_calls import Completion, SetUpFailed
@@ -395,3 +396,12 @@ async def test_load_succeeds_only_with_traffic_to_the_front(node, sent, expected
     caller = SimpleNamespace(call=AsyncMock(return_value=Completion("ok", {"node": 1})))
     watcher = TrafficWatcher(caller, SimpleNamespace(from_clients=lambda: [(node, link)]), nodes=(1, 2, 3))
     assert (await watcher.call("load", 1, node=None, timeout_s=1)).outcome == expected
+
+
+@pytest.mark.parametrize("status", [0, 1])
+@pytest.mark.parametrize(("error", "log"), UNCAUGHT.items(), ids=lambda text: text[:30])
+def test_complaint_quotes_an_uncaught_error_and_not_its_trace(error, log, status):
+    call = CheckCall(node=1, began_ns=0, status=status)
+    call.stderr.add(log.encode())
+    assert call.complaint.endswith(f": {error}")
+    assert not call.has_passed

@@ -106,6 +106,13 @@ async def test_program_outlives_its_errors(tmp_path):
     assert (tmp_path / "log").read_text() == "hi\n"
 
 
+async def test_exit_of_a_program_quotes_only_an_error_since_its_start(tmp_path):
+    for script, ending in (("echo 'KeyError: 1' >&2", "log, which has: KeyError: 1"), ("echo bye >&2", "log")):
+        with program(tmp_path, script) as client, pytest.raises(UnknownOutcome) as error:
+            await ask(client)
+        assert str(error.value).endswith(ending)
+
+
 async def test_program_that_reopens_standard_error_keeps_the_log(tmp_path):
     with program(tmp_path, "echo a >&2; echo b > /dev/stderr; read r; ok 1") as client:
         assert await ask(client) == 1
