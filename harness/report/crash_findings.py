@@ -131,7 +131,7 @@ def finding_lines(findings: Sequence[ShownFinding], *, is_brief: bool = False) -
     """Yield the findings as text, each followed by an empty line. Paths and commands are not wrapped."""
     for number, finding in enumerate(findings, 1):
         yield f"{number}. {finding.heading}"
-        yield from (wrapped(text, "   ") for text in (finding.reason, finding.state))
+        yield from (wrapped(text, "   ") for text in (finding.reason, finding.state) if text)
         for label, lines in finding.listings(is_brief=is_brief).items():
             yield from (f"   {label}:", *(f"     {line}" for line in lines))
         if finding.image:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from harness.cluster.topology import FRONT
 from harness.report.remarks import Command, Hint
+from linearizability.report.headline import MAX_FAULTS_LISTED
 from linearizability.report.html_document import sentence
 
 
@@ -111,6 +112,8 @@ class ProcessingStopped(Hint, code="processing-stopped"):
     def claim(self) -> str:
         when = "" if self.at_s is None else f" at about {self.at_s:.1f} s"
         cause = f", after: {'; '.join(self.faults)}" if self.faults else ""
+        if len(self.faults) > MAX_FAULTS_LISTED:
+            cause = f", in a time with {len(self.faults)} faults"
         return f"{self.title}{when}{cause}"
 
     @property
@@ -150,7 +153,8 @@ class JobsNotArrived(Hint, code="jobs-not-arrived"):
 
 
 class SyncSuspected(Hint, code="sync-suspected"):
-    """A power loss discarded unsynced writes, which may be the cause. The fields say what else to suspect."""
+    """Power losses were the only crashes at the time of the violation, and discarded unsynced writes. The fields say
+    what else to suspect."""
 
     was_during_sync: bool
     has_failed_syncs: bool

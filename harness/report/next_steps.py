@@ -12,10 +12,10 @@ from pathlib import Path, PurePosixPath
 
 from harness.cluster.log_reading import contains
 from harness.report.crash_findings import findings_of
-from harness.report.hints import ProcessingStopped
+from harness.report.hints import ProcessingStopped, SyncSuspected
 from harness.report.recorded_run import RecordedRun
 from harness.report.result import FAILED_SYNCS
-from harness.report.violations import FAILED_RESTART, MissingJobs
+from harness.report.violations import FAILED_RESTART, FailedRestart, MissingJobs
 from impl.cli.portable_paths import portable
 from linearizability.history import Operation
 from linearizability.report.formatting import escaped
@@ -53,8 +53,10 @@ def _set_up(run: RecordedRun) -> str:
 
 
 def _syncs(run: RecordedRun) -> str:
-    """Render the advice for a run in which power loss discarded something."""
-    if not run.verdict.unsynced_writes_lost:
+    """Render the advice for a violation that follows a power loss which discarded something."""
+    is_suspected = any(isinstance(hint, SyncSuspected) for hint in run.verdict.coded_hints)
+    first = run.verdict.violation
+    if not is_suspected and not (isinstance(first, FailedRestart) and first.lost):
         return ""
 
     steps = ""

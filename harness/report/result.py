@@ -31,6 +31,7 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
             self._faults_noted_as_missed = earlier.missed_faults(self.fault_notes)
         if self.verdict == "invalid" and not self.coded_violations:
             self.coded_violations = earlier.violations(self)
+            self.suspect_syncs()  # those releases did not store when power was lost
         self.coded_hints = [*self.coded_hints, *(hint for hint in self._hints() if hint not in self.coded_hints)]
         return self
 
@@ -50,14 +51,19 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         if self.verdict != "invalid":
             return
 
-        if self.unsynced_writes_lost and self.anomaly != FAILED_RESTART:
-            yield hints.SyncSuspected(
-                was_during_sync=self.power_losses_during_sync > 0, has_failed_syncs=bool(self.faults.get(FAILED_SYNCS))
-            )
         if self.startup_names_lost:
             yield hints.StartupNamesLost(paths=self.startup_names_lost)
         if self.unsynced_writes_lost and self.beyond_ext4 is not None:  # which early releases did not record
             yield hints.FilesLost(files=self.files_lost, beyond_ext4=self.beyond_ext4)
+
+    def suspect_syncs(self) -> None:
+        """Add the hint that a sync may be missing. A failed restart and a crash image name what was lost instead."""
+        hint = hints.SyncSuspected(
+            was_during_sync=self.power_losses_during_sync > 0, has_failed_syncs=bool(self.faults.get(FAILED_SYNCS))
+        )
+        is_explained = self.anomaly == FAILED_RESTART or self.crash_images
+        if self.unsynced_writes_lost and not is_explained and hint not in self.coded_hints:
+            self.coded_hints = [*self.coded_hints, hint]
 
     def code_warnings(self, known: Iterable[Suspicion]) -> None:
         """Give each of ``warnings`` its code. A user's ``Run`` may have added or removed some."""

@@ -417,7 +417,7 @@ class SystemKeys(Keys):
     lost: str = ""
     """In an invalid history, a sentence about the acknowledged writes that are missing, or empty."""
     faults_at_loss: list[str] = []
-    """The faults that this sentence names."""
+    """The faults that may have erased those writes."""
     contradiction: list[str] = []
     """One line for each call of ``core``, or of a failed control."""
     guarantee: str = ""

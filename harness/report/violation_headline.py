@@ -7,8 +7,10 @@ from harness.report.crash_findings import POWER_LOSS_NOT_TRIED, extent
 from harness.report.hints import FilesLost, StartupNamesLost, SyncSuspected
 from harness.report.remarks import Command
 from harness.report.result import Result
-from harness.report.violations import FAILED_RESTART, CrashImage, InvalidHistory, Loss, MissingJobs
+from harness.report.violations import FAILED_RESTART, CrashImage, InvalidHistory, Loss, LostWrites
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence
+
+COINCIDENCE = "A fault at that time need not be the cause; `telegraft harness shrink` shows which ones are needed."
 
 
 def opening(result: Result, command: Command) -> list[str]:
@@ -32,16 +34,16 @@ def _context(result: Result, command: Command) -> list[str]:
     if isinstance(first, CrashImage) and result.crash_images:  # its other findings are listed in full
         return [extent(result.crash_images)]
 
-    found = [] if first.anomaly == FAILED_RESTART else [_counts(result), _faults(result)]
+    found = [] if first.anomaly == FAILED_RESTART else [_counts(result), _faults(result), _coincidence(result)]
     found += [other.summary for other in others if not isinstance(other, InvalidHistory | CrashImage)]
     found += result.hint_sentences(command, SyncSuspected, StartupNamesLost, FilesLost)
     return list(dict.fromkeys(found))
 
 
 def _counts(result: Result) -> str:
-    is_only_jobs = isinstance(result.violation, MissingJobs) and len(result.violations) == 1  # they may not be lost
+    is_counted = isinstance(result.violation, Loss) and len(result.violations) == 1  # by its claim
     is_single = sum(result.violations.values()) == 1  # the title says as much
-    return "" if is_only_jobs or is_single else counts_sentence(result.violations)
+    return "" if is_counted or is_single else counts_sentence(result.violations)
 
 
 def _faults(result: Result) -> str:
@@ -54,6 +56,16 @@ def _faults(result: Result) -> str:
         return result.fault_context
     fired = ", ".join(f"{family} {times}" for family, times in result.faults.items() if times)
     return f"The time of the violation is not known. Faults in this run: {fired}." if fired else NO_FAULT_YET
+
+
+def _coincidence(result: Result) -> str:
+    """A race that needs no fault also occurs during faults."""
+    first = result.violation
+    is_uncertain = bool(result.active_faults)
+    if isinstance(first, Loss) and first.faults:  # a single fault between the last sight and the loss is evidence
+        is_uncertain = len(first.faults) > 1 or (isinstance(first, LostWrites) and bool(first.during))
+    can_shrink = result.phases is None and not result.failed_control
+    return COINCIDENCE if is_uncertain and can_shrink else ""
 
 
 def details(result: Result) -> str:

@@ -156,7 +156,8 @@ class Loss(Violation, code="loss"):
 
 class LostWrites(Loss, code="lost-writes"):
     """Final reads lack ``missing`` of the ``acknowledged`` updates. ``node`` acknowledged ``together`` of them between
-    the two times of ``span_s``. ``detail`` says how long the run waited for them, and whether some nodes have them."""
+    the two times of ``span_s``. ``detail`` says how long the run waited for them, and whether some nodes have them.
+    Any of the ``faults`` may have erased them: they were acknowledged ``during`` some, and ``before`` the others."""
 
     missing: int
     acknowledged: int
@@ -183,8 +184,12 @@ class LostWrites(Loss, code="lost-writes"):
 
     @property
     def _faults(self) -> str:
+        if len(self.faults) > headline.MAX_FAULTS_LISTED:
+            interval = f"between {self.since_s:.1f} and {self.at_s:.1f} s"
+            return f", and went missing {interval}, a time with {len(self.faults)} faults"
         during = f", during: {'; '.join(self.during)}" if self.during else ""
-        return f"{during}, before: {'; '.join(self.before)}" if self.before else during
+        before = "before one of" if len(self.before) > 1 else "before"
+        return f"{during}, {before}: {'; '.join(self.before)}" if self.before else during
 
 
 def node_name(node: int | None) -> str:

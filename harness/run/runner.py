@@ -66,7 +66,7 @@ from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import Recorder
 from harness.run.run_folder import RunFolder, create, replay_command, save_schedule
 from harness.run.summary import headline
-from harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, result_of
+from harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, PowerLoss, result_of
 from harness.run.words import ADAPTER, Words
 from impl.runtime import event_loop
 from impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
@@ -229,6 +229,7 @@ class Run(ABC, Generic[C]):
         planned_s = None if params.planned_s is None else (params.planned_s + schedule.overrun_s) * self._schedule_scale
         self.view = View(params, recorder, planned_s)
         self._avoids_tracer = False
+        self._kills_s: list[float] = []
         self._faults_deadline_s = math.inf  # on trio's clock
         self._scope = trio.CancelScope()  # the phase that a signal cancels
         self._faults_scope: trio.CancelScope | None = None  # set from the first fault until the nodes are restarted
@@ -594,6 +595,12 @@ class Run(ABC, Generic[C]):
             updates_until_healed=ledger.updates_until_healed,
             fault_notes=self.restarts.notes + nemesis_notes + loss_notes,
             failed_restarts=self.restarts.found,
+            kills_s=self._kills_s,
+            power_losses=[
+                PowerLoss((loss.at_ns - self.recorder.started_ns) / 1e9, bool(loss.files))
+                for disk in self._traced_disks.values()
+                for loss in disk.status.losses
+            ],
             faults_required=self.params.required_faults,
             leader_changes=self.observer.leader_changes if self.observer is not None else 0,
             split_terms=self.observer.split_terms if self.observer is not None else [],
@@ -686,6 +693,8 @@ class Run(ABC, Generic[C]):
     def _node_changed(self, node: SupervisedNode, state: NodeState) -> None:
         self.recorder.ledger.node_changed(node.node_id, state)
         self.restarts.node_changed(node)
+        if state == "down" and not node.has_exited:
+            self._kills_s.append(self.view.now_s)
 
     def _note_crash(self, crash: Failure) -> None:
         self.crashes.append(DoubtText.of(doubts.NodeCrashed(node=crash.node, detail=crash)))

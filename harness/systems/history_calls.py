@@ -14,6 +14,7 @@ from harness.run.recorder import NEMESIS
 from harness.run.workload import Request
 from linearizability import Operation
 from linearizability.formats import jsonl
+from linearizability.report.fault_intervals import Fault, FaultPairing
 from linearizability.report.formatting import plural, shortened
 from linearizability.values import as_value
 
@@ -47,6 +48,15 @@ def recorded_calls(history: Path, *, until_fault: bool = False) -> Iterator[tupl
             request = Request.from_record(record["f"], call["request"])
             if not str(request.key).startswith(PROGRESS_KEY):
                 yield record["type"], request, call.get("reply")
+
+
+def recorded_faults(history: Path) -> tuple[Fault, ...]:
+    pairing = FaultPairing()
+    with history.open("rb") as lines:
+        for record in map(msgspec.json.decode, lines):
+            if record["process"] == NEMESIS:
+                pairing.add(record["time"], record["f"], record["value"])
+    return pairing.faults()
 
 
 def operations_at(history: Path, indices: Collection[int]) -> list[Operation]:

@@ -26,8 +26,6 @@ DELAY_NS = 1_000_000_000
 MAX_UNREAD_NS = 3_000_000_000
 """A later read says little about when a job arrived, since a retired key is read again only at the end."""
 
-FAULTS_SHOWN = 2
-
 
 class _Progress(NamedTuple):
     """What the reads of one key show, by the history's clock."""
@@ -82,7 +80,7 @@ class JobArrivals:
             return None  # the fault may have taken the backlog, and no later add has tried the workers
 
         at = max(earliest, during[0].start + origin) if during else latest
-        faults = during[:FAULTS_SHOWN] or begun[-1:]
+        faults = during or begun[-1:]
         return Stop(at / 1e9, len(unprocessed), faults if self.has_arrivals else [])
 
 

@@ -56,7 +56,8 @@ from harness.systems.checks.merge import Comment, merge
 from harness.systems.checks.registry import checks_of
 from harness.systems.cluster import SystemCluster, prepare
 from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
-from harness.systems.history_calls import contradiction_lines
+from harness.systems.history_calls import contradiction_lines, recorded_faults
+from harness.systems.non_durable_reads import with_non_durable_reads
 from harness.systems.params import SystemParams
 from harness.systems.system import Site, System
 from linearizability.explaining.explanation import MAX_CORE_SIZE
@@ -536,13 +537,20 @@ class SystemRun(Run[SystemCluster]):
 
     async def check(self) -> HistoryCheck:
         context = self._check_context
-        history = context.history_check or await self._check_with(
-            {**self.params.check_options, **context.check_options}
-        )
+        history = context.history_check or await self._check_with(context.all_check_options)
+        if history.verdict == "invalid":
+            with trio.CancelScope() as self._scope:
+                history = await trio.to_thread.run_sync(self._with_non_durable_reads, history, abandon_on_cancel=True)
         for check in self._run_checks:
             with trio.CancelScope() as self._scope:
                 await check.after_stop()
         return history
+
+    def _with_non_durable_reads(self, check: HistoryCheck) -> HistoryCheck:
+        families = self.params.families
+        faults = (fault for fault in recorded_faults(self.folder.history) if fault.family in families)
+        kills = [(fault.start, fault.end or math.inf) for fault in faults if families[fault.family].kills]
+        return with_non_durable_reads(check, self.folder.history, kills, self._check_context)
 
     def findings(self, history_check: HistoryCheck) -> Findings:
         found = [finding for check in self._run_checks for finding in check.judge(history_check)]

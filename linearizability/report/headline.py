@@ -35,6 +35,7 @@ TERMS: Mapping[str, tuple[str, str]] = {
     "impossible-reply": ("impossible reply", "impossible replies"),
     "internal-inconsistency": ("internal inconsistency", "internal inconsistencies"),
     "invalid-request": ("invalid request that succeeded", "invalid requests that succeeded"),
+    "non-durable-read": ("non-durable read", "non-durable reads"),
     "non-repeatable-read": ("non-repeatable read", "non-repeatable reads"),
     "not-deterministic": ("replica divergence", "replica divergences"),
     UNCLASSIFIED: ("non-linearizable operation", "non-linearizable operations"),
@@ -166,16 +167,24 @@ def faults_during(faults: Sequence[Fault], spans: Sequence[tuple[int, int]]) -> 
     def was_active(fault: Fault) -> bool:
         return any(fault.start <= end and fault.end_or(last) >= begin for begin, end in spans)
 
+    first = min(begin for begin, _ in spans)
     active = list(dict.fromkeys(_describe(fault) for fault in started if was_active(fault)))
+    between = [_describe(fault) for fault in started if not was_active(fault) and fault.start > first]
+    others = f" Between its operations: {listed_faults(between)}." if between else ""
     if active:
-        more = f"; and {len(active) - MAX_FAULTS_LISTED} more" if len(active) > MAX_FAULTS_LISTED else ""
-        listed = "; ".join(map(shorten, active[:MAX_FAULTS_LISTED]))
-        return FaultContext(active, f"Faults active at the violation: {listed}{more}.")
+        return FaultContext(active, f"The violation occurred during: {listed_faults(active)}.{others}")
+    if len(between) > 1:
+        return FaultContext([], f"No fault was active at the violation.{others}")
 
     latest = max(started, key=lambda fault: fault.end_or(last))
     if any(fault.start == fault.end for fault in started):  # recorded without an end, so it may still have been active
         return FaultContext([], f"Last fault event before the violation: {shorten(latest.label)}.")
     return FaultContext([], f"No fault was active at the violation. Last healed: {shorten(_describe(latest))}.")
+
+
+def listed_faults(faults: Sequence[str]) -> str:
+    """Name all of these faults, or only count them. The first few are no likelier causes than the others."""
+    return "; ".join(map(shorten, faults)) if len(faults) <= MAX_FAULTS_LISTED else f"{len(faults):,} faults"
 
 
 def _describe(fault: Fault) -> str:

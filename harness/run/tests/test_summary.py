@@ -93,7 +93,7 @@ def test_violations_are_counted_only_in_invalid_histories() -> None:
     ("start_ms", "end_ms", "active", "sentence"),
     [
         (40, 50, [], "No fault had started yet."),
-        (25, 50, ["pause of [2]"], "Faults active at the violation: pause of [2]."),
+        (25, 50, ["pause of [2]"], "The violation occurred during: pause of [2]."),
         (22, 25, [], "No fault was active at the violation. Last healed: pause of [2]."),
     ],
 )

@@ -14,11 +14,12 @@ from harness.report.doubts import KeyIgnored
 from harness.report.hints import JobsNotArrived, ProcessingStopped
 from harness.report.remarks import HARNESS_RUN, KINDS
 from harness.report.result import Result
+from harness.report.result_keys import CrashFinding
 from harness.report.violations import Violation, ViolationText
 from harness.run.checker_process import HistoryCheck
 from harness.run.summary import headline_text, show
 from harness.run.tests.sample_findings import PARAMS, findings
-from harness.run.verdict import result_of
+from harness.run.verdict import PowerLoss, result_of
 from harness.systems.checks.merge import Excuse, merge
 
 ROW = "order of J. Smith has no items (not checked: x); its log ends: The End"
@@ -185,3 +186,37 @@ def test_new_kind_needs_only_its_class(monkeypatch):
 def test_violation_of_a_later_release_is_still_one():
     result = Result.model_validate({"verdict": "invalid", "coded_violations": [{"code": "newer"}]})
     assert "newer" in outputs(result)[0]
+
+
+@pytest.mark.parametrize(
+    ("losses", "kills_s", "is_advised"),
+    [
+        ([(5, True)], [5], True),
+        ([(5, True), (6, False)], [1, 5, 6, 9], True),
+        ([(1, True)], [1, 5], False),
+        ([(1, True)], [1], False),
+        ([(5, True)], [5, 6], False),
+        ([(1, True), (5, False)], [1, 5], False),
+    ],
+)
+def test_advice_about_fsync_needs_a_power_loss_as_the_only_crash_at_that_time(losses, kills_s, is_advised):
+    found = findings(history_check=replace(HISTORY, since_s=4, at_s=8), kills_s=kills_s)
+    found.power_losses = [PowerLoss(*loss) for loss in losses]
+    result = concluded(found, unsynced_writes_lost=3)
+    assert ("fsync" in headline_text(result, HARNESS_RUN)) == is_advised
+
+
+@pytest.mark.parametrize("active", [[], ["pause"]])
+def test_fault_that_overlaps_a_violation_points_to_shrinking(active):
+    result = concluded(findings(history_check=replace(HISTORY, active_faults=active), faults={"pause": 1}))
+    assert ("harness shrink" in headline_text(result, HARNESS_RUN)) == bool(active)
+
+
+def test_screen_states_the_damage_of_a_crash_image_once():
+    finding = CrashFinding(anomaly="lost-write", reason="3 of 9 adds are missing", state="kill", calls=["a"] * 3)
+    finding.contradiction = ["a call"] * 30
+    images = {"states": ["kill"], "findings": [finding.record()]}
+    result = concluded(with_violations(finding.violation), crash_images=images)
+    console = Console(file=io.StringIO(), width=100)
+    show(result, HARNESS_RUN, console)
+    assert console.file.getvalue().count("3 of 9") == 1

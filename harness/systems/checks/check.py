@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TypeAlias, TypeVar, cast
 
 from harness.cluster.node import SupervisedNode
 from harness.report.result_keys import SystemKeys
 from harness.run.backlog import Shortfall
-from harness.run.checker_process import HistoryCheck
+from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.recorded_calls import Caller
 from harness.run.runner import Run
@@ -49,6 +50,16 @@ class Context:
     has_read_everything: bool = False
     shortfall: Shortfall | None = None
     end_faults: Callable[[], None] = lambda: None  # heals the active faults, and leaves out the others
+
+    @property
+    def all_check_options(self) -> dict[str, str]:
+        return {**self.params.check_options, **self.check_options}
+
+    def check_here(self, history: Path) -> HistoryCheck:
+        """Check a history in this process, which only a built-in model may. Blocks."""
+        params = self.params
+        deadline_s = self.run.check_deadline_s
+        return check_history(history, deadline_s, params.model_name, params.partition_by, self.all_check_options)
 
     def need(self, kind: type[C]) -> C:
         """Return the run's check of this kind. A check that needs another's result calls this when it is created."""

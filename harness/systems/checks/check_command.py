@@ -17,10 +17,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import cycle
-from pathlib import Path
 from typing import NamedTuple
 
-import msgspec
 import trio
 
 from harness.message import joined
@@ -30,16 +28,15 @@ from harness.report.violations import FAILED_CHECK, FailedCheck
 from harness.run.backlog import has_recent_gain
 from harness.run.checker_process import HistoryCheck
 from harness.run.recorded_calls import SetUpFailed
-from harness.run.recorder import NEMESIS
 from harness.run.verdict import Findings
 from harness.systems.adapter_calls import AdaptiveLimit
 from harness.systems.check_calls import CheckCall, FaultExcuses
 from harness.systems.checks.check import Context, Found, ServiceCheck
+from harness.systems.history_calls import recorded_faults
 from harness.systems.service.commands import Call
 from harness.systems.system import NotDone
-from linearizability.report.fault_intervals import Fault, FaultPairing
 from linearizability.report.formatting import NS_PER_S, plural
-from linearizability.report.headline import MAX_FAULTS_LISTED, faults_during
+from linearizability.report.headline import faults_during, listed_faults
 
 PAUSE_S = 0.5
 """Between two calls."""
@@ -330,11 +327,10 @@ class CheckCommand(ServiceCheck):
         assert self._last_pass is not None
         passed_ns = self._last_pass.began_ns
         failed_ns = self._complaint.first.ended_ns
-        faults = _faults_in(self.run.folder.history)
+        faults = recorded_faults(self.run.folder.history)
         active, context = faults_during(faults, [(passed_ns, failed_ns)])
         if active:
-            more = f"; and {len(active) - MAX_FAULTS_LISTED} more" if active[MAX_FAULTS_LISTED:] else ""
-            context = f"Faults in between: {'; '.join(active[:MAX_FAULTS_LISTED])}{more}."
+            context = f"In between: {listed_faults(active)}."
         times = f"`check` last passed at {passed_ns / NS_PER_S:.1f} s, and failed at {failed_ns / NS_PER_S:.1f} s."
         if not self._complaint.last.stdout:
             context += f" {ONLY_STDERR}"
@@ -376,12 +372,3 @@ def evidence_of(call: Call) -> Iterator[str]:
     yield f"`check` {call.end}"
     yield from (f"stdout: {line}" for line in call.stdout.first_lines())
     yield from (f"stderr: {line}" for line in call.stderr.last_lines())
-
-
-def _faults_in(history: Path) -> tuple[Fault, ...]:
-    pairing = FaultPairing()
-    with history.open("rb") as lines:
-        for record in map(msgspec.json.decode, lines):
-            if record["process"] == NEMESIS:
-                pairing.add(record["time"], record["f"], record["value"])
-    return pairing.faults()

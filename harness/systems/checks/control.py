@@ -21,7 +21,7 @@ import trio
 
 from harness.report.result_keys import SystemKeys
 from harness.run.built_in_workloads import KEYS, WORKLOADS, ListAppend, Mix
-from harness.run.checker_process import HistoryCheck, check_history
+from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.recorded_calls import Completion
 from harness.run.verdict import Findings
@@ -113,13 +113,10 @@ class Control(Check):
 
     def _check_alone(self) -> HistoryCheck:
         """The model is built in, and few calls overlap, so this needs no process of its own."""
-        params = self.params
-        options = {**params.check_options, **self.context.check_options}
         with tempfile.NamedTemporaryFile(suffix=".jsonl") as history:
             history.writelines(msgspec.json.encode(record) + b"\n" for record in self._without_earlier_outcomes())
             history.flush()
-            path = Path(history.name)
-            return check_history(path, params.check_deadline_s, params.model_name, params.partition_by, options)
+            return self.context.check_here(Path(history.name))
 
     def _without_earlier_outcomes(self) -> Iterator[dict[str, Any]]:
         """Yield the history. A process ends with an unknown outcome, so each earlier call gets one of its own."""

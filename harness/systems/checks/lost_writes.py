@@ -13,8 +13,6 @@ from typing import Any, NamedTuple
 import msgspec
 
 from harness.cluster.topology import FRONT, short_name
-from harness.faults.client_link import ENDINGS
-from harness.faults.registry import FAMILIES
 from harness.faults.tier_links import worker_nodes
 from harness.report.hints import JobsNotArrived, ProcessingStopped
 from harness.report.result_keys import SystemKeys
@@ -80,11 +78,8 @@ class Episode(NamedTuple):
         return self.writes[len(self.writes) // 2].operation
 
 
-def lost_writes(history: Path, params: Params | None = None, when: str = "") -> LostWrites | None:
-    """Describe the acknowledged writes that a set or a queue has lost, on any node.
-
-    Without the run's ``params``, only the built-in faults are considered as causes. ``when`` follows "missing".
-    """
+def lost_writes(history: Path, when: str = "") -> LostWrites | None:
+    """Describe the acknowledged writes that a set or a queue has lost, on any node. ``when`` follows "missing"."""
     recorded = jsonl.read(history)
     nodes = _answering_nodes(history, recorded.operations)
     writes = _acknowledged(recorded.operations)
@@ -92,12 +87,18 @@ def lost_writes(history: Path, params: Params | None = None, when: str = "") -> 
         return None
 
     episode = _worst_episode(lost, recorded.operations, nodes)
-    during, suspects = _faults_at_loss(episode, HistoryView(recorded), params)
+    recording = HistoryView(recorded)
+    write = _best_witness(episode, recording)
+    window = episode.windows[write.index]
+    during = _faults_during(write, window, recording)
+    later = _later_faults(write, window, recording)
     return LostWrites(
         anomaly=LOST_WRITE,
         operations=[min(loss.operation.index for loss in lost)],
         node=episode.writes[0].node,
-        faults=[*during, *(fault.description for fault in suspects)],
+        since_s=(write.call if window.seen == write.ret else window.seen) / 1e9,
+        at_s=min(window.missed, recording.origin + recording.end) / 1e9,
+        faults=[*during, *(fault.description for fault in later)],
         missing=len(lost),
         acknowledged=len(writes),
         operation=writes[0].input[0],
@@ -105,7 +106,7 @@ def lost_writes(history: Path, params: Params | None = None, when: str = "") -> 
         span_s=[episode.writes[0].at_s, episode.writes[-1].at_s],
         detail=f"{when}{_divergence(lost)}",
         during=during,
-        before=[f"{fault.description} at {fault.start / 1e9:.1f} s" for fault in suspects],
+        before=[f"{fault.description} at {fault.start / 1e9:.1f} s" for fault in later],
     )
 
 
@@ -116,9 +117,21 @@ def likeliest_kill_s(history: Path, params: Params) -> float | None:
     if not (lost := _losses(recorded.operations, nodes)):
         return None
     recording = HistoryView(recorded)
-    _, suspects = _faults_at_loss(_worst_episode(lost, recorded.operations, nodes), recording, params)
-    kills = [fault for fault in suspects if params.families[fault.family].kills]
-    return (kills[-1].start + recording.origin) / 1e9 if kills else None
+    episode = _worst_episode(lost, recorded.operations, nodes)
+    write = episode.typical
+    window = episode.windows[write.index]
+    families = {name: family for name, family in params.families.items() if family.kills}
+    erasing = [fault for fault in _later_faults(write, window, recording) if fault.family in families]
+    if _faults_during(write, window, recording) and not params.lose_unsynced:  # which are likelier than a plain kill
+        erasing = [fault for fault in erasing if families[fault.family].requires == "power"]
+    if params.has_jobs and window.seen == write.ret:  # it fits every later kill, but it would hardly wait so long
+        del erasing[1:]
+    if not erasing:
+        return None
+
+    kills = [fault for fault in recording.faults if fault.family in families]
+    likeliest = _likeliest(erasing, [_within(other, kills, recording.origin) for other in episode.windows.values()])
+    return (likeliest.start + recording.origin) / 1e9
 
 
 def _acknowledged(operations: Sequence[Operation]) -> list[Operation]:
@@ -195,37 +208,35 @@ def _likeliest(suspects: Sequence[Fault], others: Sequence[Sequence[Fault]]) -> 
     return next((kill for kill in suspects if kill.start in certain), most_common)
 
 
-def _faults_at_loss(episode: Episode, recording: HistoryView, params: Params | None) -> tuple[list[str], list[Fault]]:
-    """Name the faults during a lost write unless it outlived them, and a kill after the last read that still had it.
+def _best_witness(episode: Episode, recording: HistoryView) -> Operation:
+    """Return a typical lost write, or another one of its episode that only some of its faults can have erased."""
 
-    With tiers, an acknowledged job is still on its way, so the replies that are dropped next may have carried it.
-    """
-    origin = recording.origin
-    write = episode.typical
-    windows = episode.windows
-    window = windows[write.index]
-    families = {name: family for name, family in (params.families if params else FAMILIES).items() if family.kills}
-    kills = [fault for fault in recording.faults if fault.family in families]
+    def faults_of(write: Operation) -> set[int]:
+        faults = _within(episode.windows[write.index], recording.faults, recording.origin)
+        return {fault.start for fault in faults}
 
-    # A deposed leader may still show its writes for a moment after the fault.
-    recent = _within(Window(window.seen - round(SAME_EPISODE_S * 1e9)), recording.faults, origin)
-    was_read = window.seen != write.ret
-    active = faults_at(recent if was_read else recording.faults, [write], origin).active
+    best = episode.typical
+    candidates = faults_of(best)
+    for write in episode.writes:
+        fewer = faults_of(write.operation)
+        if fewer and fewer < candidates:
+            best = write.operation
+            candidates = fewer
+    return best
 
-    later = [
-        fault for fault in _within(window, recording.faults, origin) if fault.start > recording.ticks(write.ret or 0)
-    ]
-    suspects = []
-    if params and params.subject.tiers and not active and later and later[0].kind in ENDINGS:
-        suspects.append(later[0])
-    erasing = [fault for fault in later if fault.family in families]
-    if active and not (params and params.lose_unsynced):
-        erasing = [fault for fault in erasing if families[fault.family].requires == "power"]
-    if params and params.has_jobs and not was_read:  # it fits every later kill, but it would not have waited so long
-        del erasing[1:]
-    if erasing:
-        suspects.append(_likeliest(erasing, [_within(other, kills, origin) for other in windows.values()]))
-    return active, suspects
+
+def _faults_during(write: Operation, window: Window, recording: HistoryView) -> list[str]:
+    """Name the faults during a lost write, unless it outlived them."""
+    faults = recording.faults
+    if window.seen != write.ret:  # a deposed leader may still show its writes for a moment after the fault
+        faults = tuple(_within(Window(window.seen - round(SAME_EPISODE_S * 1e9)), faults, recording.origin))
+    return faults_at(faults, [write], recording.origin).active
+
+
+def _later_faults(write: Operation, window: Window, recording: HistoryView) -> list[Fault]:
+    """Return the faults that began after a write, and lie between its last sight and the first read without it."""
+    acknowledged = recording.ticks(write.ret or 0)
+    return [fault for fault in _within(window, recording.faults, recording.origin) if fault.start > acknowledged]
 
 
 def _answering_nodes(history: Path, operations: Iterable[Operation]) -> dict[int, int | None]:
@@ -320,7 +331,7 @@ class Losses(Check):
 
         counted = None
         if self._can_count and not self._late.unsettled:
-            counted = lost_writes(self.run.folder.history, self.params, self._late.after_wait)
+            counted = lost_writes(self.run.folder.history, self._late.after_wait)
         loss: Loss | None = counted
         if self.params.has_jobs and self.context.shortfall and not self._late.unsettled:
             loss = self._with_fate(counted, findings)

@@ -18,9 +18,10 @@ import trio
 from harness.cluster.tracer.messages import Take
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checked_workload import CheckedWorkload
-from harness.run.checker_process import HistoryCheck, check_history, check_in_subprocess
+from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.workload import Request
 from harness.systems.checks.check import Context
+from harness.systems.non_durable_reads import with_non_durable_reads
 
 
 class Histories:
@@ -70,15 +71,20 @@ class Histories:
     async def _check(self, take: Take, recovery: bytes) -> HistoryCheck:
         run = self._context.run
         params = self._context.params
-        options = {**params.check_options, **self._context.check_options}
+        options = self._context.all_check_options
         arguments = (self._file, run.check_deadline_s, params.model_name, params.partition_by)
         self.write(self._file, take, recovery)
         try:
             if params.model_name in WORKLOADS or params.has_load:  # a process would take longer than the check
-                return await trio.to_thread.run_sync(check_history, *arguments, options, abandon_on_cancel=True)
+                return await trio.to_thread.run_sync(self._check_built_in, take, abandon_on_cancel=True)
             return await check_in_subprocess(*arguments, run.machine.move_on_after, options)
         finally:
             self._file.unlink()
+
+    def _check_built_in(self, take: Take) -> HistoryCheck:
+        crash_ns = take.at_ns - self._started_ns
+        check = self._context.check_here(self._file)
+        return with_non_durable_reads(check, self._file, [(crash_ns, crash_ns)], self._context)
 
 
 def digest(recovery: bytes) -> bytes:

@@ -22,7 +22,6 @@ from harness.chat.params import ChatParams
 from harness.chat.system import Chat
 from harness.cli import harness_app
 from harness.faults.adapter_fault import AdapterFault
-from harness.faults.registry import FAMILIES
 from harness.faults.schedule import draw_schedule
 from harness.report import write_report
 from harness.report.remarks import doubt_of
@@ -40,7 +39,7 @@ from harness.systems import NotDone, System, socket_owners
 from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.checks.lost_writes import lost_writes
 from harness.systems.cluster import prepare
-from harness.systems.params import SystemParams, params_for
+from harness.systems.params import params_for
 from harness.systems.registry import SystemUnusable, load
 from harness.systems.run_setup import with_local_code
 from harness.systems.shared_proxies import SharedProxies
@@ -330,8 +329,7 @@ def test_a_run_names_its_adapters_restart_as_a_possible_cause_of_lost_writes(mak
     assert ", before: reinstall on node 1" in run.findings(HistoryCheck("invalid", "a lost write")).lost
 
 
-@pytest.mark.parametrize(("tiers", "named"), [({}, ("kill",)), ({"db": 1}, ("lose-replies", "kill"))])
-def test_with_tiers_dropped_replies_are_a_possible_cause_of_lost_writes(make_run, tiers, named):
+def test_dropped_replies_are_a_possible_cause_of_lost_writes(make_run):
     run = make_run()
     with run.folder.history.open("wb") as stream:
         recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
@@ -341,7 +339,7 @@ def test_with_tiers_dropped_replies_are_a_possible_cause_of_lost_writes(make_run
             recorder.nemesis(family, {"phase": "start", "kind": kind, "description": kind})
         recorder.invoke(0, "read", {"key": "a"})
         recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
-    assert lost_writes(run.folder.history, run.params.model_copy(update={"tiers": tiers})).faults == list(named)
+    assert lost_writes(run.folder.history).faults == ["lose-replies", "kill"]
 
 
 async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run, tmp_path, autojump_clock):
@@ -562,24 +560,11 @@ def test_lost_writes_are_reported_first(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("active", "family", "kill", "lose_unsynced", "ending"),
-    [
-        (False, "kill", "kill -9", False, "3.5 s, before: kill -9 at 3.0 s"),
-        (True, "kill", "kill -9", False, "4.0 s, during: delay"),
-        (True, "kill", "power loss", True, "4.0 s, during: delay, before: power loss at 3.5 s"),
-        (True, "power-loss", "power loss", False, "4.0 s, during: delay, before: power loss at 3.5 s"),
-        (False, "reinstall", "reinstall", False, "3.5 s, before: reinstall at 3.0 s"),
-        (True, "reinstall", "reinstall", False, "4.0 s, during: delay"),
-        (True, "reinstall", "reinstall", True, "4.0 s, during: delay, before: reinstall at 3.5 s"),
-    ],
+    ("active", "ending"),
+    [(False, "3.5 s, before: kill -9 at 3.0 s"), (True, "4.0 s, during: delay, before: kill -9 at 3.5 s")],
 )
-def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(
-    active, family, kill, lose_unsynced, ending, tmp_path
-):
-    own = (AdapterFault("reinstall", "wipe", restarts_node=True),)
-    params = SystemParams(
-        seed=1, adapter="a", model="set", operations=("add",), adapter_faults=own, lose_unsynced=lose_unsynced
-    )
+def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(active, ending, tmp_path):
+    family, kill = "kill", "kill -9"
     with (history := tmp_path / "history.jsonl").open("wb") as stream:
         recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9 // 2)).__next__)
         if active:
@@ -591,11 +576,9 @@ def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(
             recorder.complete(0, "ok", {"request": request, "reply": None, "node": 1})
         recorder.invoke(0, "read", {"key": "a"})
         recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
-    lost = lost_writes(history, params)
+    lost = lost_writes(history)
     assert lost.summary.endswith(ending)
     assert lost.faults == [fault for fault in ("delay", kill) if fault in ending]
-    if family in FAMILIES and not lose_unsynced:  # the history alone says enough
-        assert lost_writes(history) == lost
 
 
 @pytest.mark.long

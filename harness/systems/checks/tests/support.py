@@ -39,6 +39,7 @@ def check_of(kind, cluster=None, system=None, **params):
         observer=None,
         nemesis=None,
         time_scale=1,
+        check_deadline_s=60,
         liveness="",
     )
     return Context(run, system, SystemParams(**fields | params)).need(kind)

@@ -79,11 +79,12 @@ def write_history(folder, steps, update="add", read="read"):
     ("steps", "blamed"),
     [
         ("a+1 K1 a=1 K2 a= K3 a=", ("K2",)),
-        ("c+1 c+2 K1 a+3 K2 a=3 K3 a= K4 c=", ("K3",)),  # like a key of the control, c is read only at the end
+        ("c+1 c+2 K1 a+3 K2 a=3 K3 a= K4 c=", ("K1", "K2", "K3", "K4")),  # c is read only at the end
+        ("c+1 a+2 K1 a=2 K2 a= K3 c=", ("K2",)),  # a write of the same episode narrows it down
         ("a+1 K1 a= b+2 K2 b=", ("K1",)),
         ("a+1 a= K1 a=", ()),
         ("start a+1 end a=1 a=1 K1 a=", ("K1",)),
-        ("start a+1 end a=1 K1 a=", ("delay",)),
+        ("start a+1 end a=1 K1 a=", ("delay", "K1")),
     ],
 )
 def test_blame_begins_at_the_last_read_that_had_the_value(tmp_path, steps, blamed):
@@ -96,9 +97,21 @@ def test_write_is_lost_if_any_node_lacks_it(tmp_path):
     assert "node 2 lacks 1 that node 1 has, no node has the other 1" in sentence
 
 
-def test_old_element_of_a_queue_is_lost_with_the_newer_ones(tmp_path):
+@pytest.mark.parametrize(
+    ("faults", "ending"),
+    [
+        ("K1", "before: K1 at 3.0 s"),
+        ("K1 start end", "before one of: K1 at 3.0 s; delay at 5.0 s"),
+        ("K1 K2 K3 K4 K5", "and went missing between 1.0 and 14.0 s, a time with 5 faults"),
+    ],
+)
+def test_all_candidates_are_named_or_else_the_interval(tmp_path, faults, ending):
+    assert lost_writes(write_history(tmp_path, f"a+1 {faults} a=")).summary.endswith(ending)
+
+
+def test_old_element_of_a_queue_may_be_lost_in_any_later_kill(tmp_path):
     history = write_history(tmp_path, "c+1 K1 a+2 K2 a= K3 c=", "enqueue", "dequeue")
-    assert lost_writes(history).faults == ["K2"]
+    assert lost_writes(history).faults == ["K1", "K2", "K3"]
 
 
 def test_shrinking_begins_with_the_blamed_kill(tmp_path):

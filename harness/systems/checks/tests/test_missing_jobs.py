@@ -115,8 +115,8 @@ def test_no_lease_is_blamed_for_a_sum_that_a_repeated_add_explains(tmp_path):
     assert "lease" not in result.model_dump_json()
 
 
-def test_job_that_never_arrived_is_blamed_on_the_next_kill(tmp_path):
-    assert result_after(tmp_path, "+A-+!B+C-+!").faults_at_loss == ["kill A"]
+def test_job_that_never_arrived_fits_every_later_fault(tmp_path):
+    assert result_after(tmp_path, "+A-+!B+C-+!").faults_at_loss == ["kill A", "kill B", "kill C"]
 
 
 def test_shrinking_begins_with_the_fault_at_the_stop_and_takes_no_lost_job_for_it(tmp_path):

@@ -11,7 +11,6 @@ from harness.run.checker_process import HistoryCheck
 from harness.run.options import check_faults
 from harness.run.verdict import MIN_SUCCEEDED
 from harness.systems.checks import crash_images
-from harness.systems.crashes import histories
 from harness.systems.crashes.grouping import anomaly_of
 from harness.systems.crashes.search import riskiest_first
 from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Store, prepared, take
@@ -55,7 +54,9 @@ async def test_image_before_the_first_update_needs_no_verdict(search, autojump_c
 
 
 async def test_image_after_an_update_needs_a_verdict(search, autojump_clock, monkeypatch):
-    monkeypatch.setattr(histories, "check_history", lambda *arguments: HistoryCheck("unknown", "too hard"))
+    monkeypatch.setattr(
+        "harness.systems.checks.check.check_history", lambda *arguments: HistoryCheck("unknown", "too hard")
+    )
     result = await search(take(at_ns=21, kill=LOST))
     assert (result.verdict, result.outcome.checked) == ("unknown", 0)
 
