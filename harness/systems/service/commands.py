@@ -191,8 +191,9 @@ class Call:
         lines = [self.end, *self.stdout.last_lines(), *self.stderr.last_lines()]
         logging.getLogger(key).warning("%s %s", variables, "\n  ".join(lines))
 
-    def describe_failure(self) -> str:
-        return ": ".join(filter(None, [self.end, self.stderr.ending() or self.stdout.ending()]))
+    def describe_failure(self, end: str = "") -> str:
+        """``end`` replaces the usual words on how it ended."""
+        return ": ".join(filter(None, [end or self.end, self.stderr.ending() or self.stdout.ending()]))
 
 
 async def _collect(stream: trio.lowlevel.FdStream, output: Output) -> None:

@@ -426,9 +426,9 @@ def _second_commands(content: dict[str, Any], folder: Path) -> Iterator[tuple[Lo
     """A server that gets a second command as arguments usually fails. A script ignores them, and the run is valid."""
     for key in (LOAD, "check"):
         text = content.get(key)
-        if isinstance(text, str) and (program := second_command(text, folder)):
-            message = f"no shell runs `{key}`, so its second command, `{program}`, would never run"
-            advice = "Use sh -c 'first && second', or a script. If it is all one command, write it as a list"
+        if isinstance(text, str) and (second := second_command(text, folder)):
+            message = f"no shell runs `{key}`, so its second command, `{second.first_word}`, would never run"
+            advice = f"Use {second.with_shell}, or a script. If it is all one command, write it as a list"
             yield [key], f"{message}. {advice}"
 
 

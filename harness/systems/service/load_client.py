@@ -24,5 +24,6 @@ class LoadClient:
         finally:
             if call.status != 0:
                 call.log("load", f"HOST={self.host} UNIQUE={value}")
-        if call.status != 0:
-            raise UnknownOutcome(call.describe_failure())
+        if call.status:  # a verdict puts the error after "ended with"
+            end = f"exit status {call.status}" if call.status > 0 else f"signal {-call.status}"
+            raise UnknownOutcome(call.describe_failure(end))

@@ -1,25 +1,26 @@
 """Finds a second command in the text of ``load`` or ``check``, which the first would only get as its arguments.
 
-An operator such as ``&&`` gives it away. A new line does not, because one command may be wrapped at any word. So a
-line counts as a command only if it begins with a program, and the words before it do not wait for one.
+An operator such as ``&&`` gives it away. A new line does not, because one command may be wrapped at any word. After
+a script that ignores its arguments, any line counts that could be a command. Otherwise a line counts only if it begins
+with a program, and the words before it do not wait for one.
 """
 
 from __future__ import annotations
 
 import os
 import re
-import shlex
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
+from harness.systems.service.script_arguments import SHELL, path_of, script_of
 from harness.systems.service.shell_syntax import ASSIGNMENT, QUOTED, WORD
-from harness.systems.service.variables import substitute
 
 OPERATOR = re.compile(r"&&|\|\||\|&?|;|(?<![<>])&(?!>)")
 
-INTERPRETER = re.compile(r"(ba|da|z|k)?sh|(python|pypy|perl|ruby|php|lua)[\d.]*|node|deno|bun|tsx|java")
+INTERPRETER = re.compile(rf"{SHELL.pattern}|(python|pypy|perl|ruby|php|lua)[\d.]*|node|deno|bun|tsx|java")
 
 LAUNCHER = re.compile(
     r"env|exec|timeout|time|nice|ionice|nohup|setsid|stdbuf|taskset|flock|xargs|sudo|runuser|gosu|chroot|unshare"
@@ -33,6 +34,12 @@ COMMON_PROGRAM = re.compile(
     r"|source|sudo|docker|kubectl|psql|mysql|mariadb|sqlite3|mongosh|(redis|valkey)-cli"
 )
 """Names that are hardly ever an argument, unlike ``test`` or ``users``. They count even if they are not installed."""
+
+SUBCOMMANDS = ("grep", "cat", "env")
+"""The common programs that other programs have as subcommands, as in ``git grep``."""
+
+COMMAND_WORD = re.compile(r"[!(\[{].*|[A-Za-z_]\w*=.*|(\$here/|[A-Za-z_./])[-+\w./]*")
+"""A word with which a command can begin, unlike an option, a number, a URL or a quoted text."""
 
 BEFORE_COMMAND = ("--", "exec", "-m")
 """After these arguments, a program or a module follows, as in ``wait-for db -- psql`` or ``python -m pytest``."""
@@ -50,8 +57,22 @@ MAX_WORDS = 64
 """Of a command, only so many words are searched for its program."""
 
 
-def second_command(text: str, folder: Path) -> str:
-    """Return the beginning of a command after the first, or "". The text must have balanced quotes."""
+class SecondCommand(NamedTuple):
+    """``operator`` is empty if a line break precedes it."""
+
+    operator: str
+    first_word: str
+
+    @property
+    def with_shell(self) -> str:
+        """How to run both. After ``;``, and in a plain pipe, a failure of the first would be lost."""
+        if self.operator in ("|", "|&"):
+            return f"bash -o pipefail -c 'first {self.operator} second'"
+        return f"sh -c 'first {self.operator if self.operator in ('||', '&') else '&&'} second'"
+
+
+def second_command(text: str, folder: Path) -> SecondCommand | None:
+    """Return a command after the first, if there is one. The text must have balanced quotes."""
     text = text.replace("\\\n", "")
     matches = list(_without_comments(text))
     words = [match[0] for match in matches]  # with their quotes
@@ -67,8 +88,8 @@ def second_command(text: str, folder: Path) -> str:
             is_last = position + 1 == len(words)
             is_alone = is_last or "\n" in text[matches[position].end() : matches[position + 1].start()]
             if _begins_command(words, position, folder, is_hanging=is_hanging, is_alone=is_alone):
-                return words[position]
-    return ""
+                return SecondCommand("", words[position])
+    return None
 
 
 def _without_comments(text: str) -> Iterator[re.Match[str]]:
@@ -81,48 +102,63 @@ def _without_comments(text: str) -> Iterator[re.Match[str]]:
             yield match
 
 
-def _after_operator(words: Sequence[str], position: int, folder: Path) -> str:
-    """Return the program that follows an operator in this word, or ""."""
+def _after_operator(words: Sequence[str], position: int, folder: Path) -> SecondCommand | None:
+    """Return the command that follows an operator in this word."""
     word = words[position]
     following = words[position + 1] if position + 1 < len(words) else ""
     unquoted = QUOTED.sub(lambda quoted: "'" * len(quoted[0]), word)
     for operator in OPERATOR.finditer(unquoted):
         if rest := word[operator.end() :]:
             # Within a word, it is usually data, as in a URL or in a filter of jq.
-            if _is_common(rest) or _is_script(rest, folder) or (operator[0] == "&&" and _is_program(rest, folder)):
-                return rest
+            if operator[0] == "&&":
+                is_command = operator.start() == 0 or bool(VARIABLE.match(rest)) or _is_program(rest, folder)
+            else:
+                is_in_query = operator[0] == "&" and "?" in word[: operator.start()]
+                is_command = (_is_common(rest) and not is_in_query) or _is_script(rest, folder)
+            if is_command:
+                return SecondCommand(operator[0], rest)
         elif following and not following.startswith("-"):
             may_be_data = len(operator[0]) == 1 and (operator.start() > 0 or words[position - 1].startswith("-"))
             if not may_be_data or _is_program(following, folder):  # unlike in ``psql -F | shop``
-                return following
-    return ""
+                return SecondCommand(operator[0], following)
+    return None
 
 
 def _begins_command(words: Sequence[str], position: int, folder: Path, *, is_hanging: bool, is_alone: bool) -> bool:
     """Return whether the first word of a line does. ``is_alone`` says that the line has no other word."""
     word = words[position]
     previous = words[position - 1]
+    following = "" if is_alone else words[position + 1]
+    may_be_value = previous.startswith("-") and "=" not in previous
     if previous in BEFORE_COMMAND and word != words[0]:
         return False
-    if word == words[0] and not is_alone:
-        return True
 
     command = _without_launchers(words[: min(position, MAX_WORDS)], folder)
+    if word == words[0] and following and (command or following == words[1] or not SHELL.fullmatch(word)):
+        return True
+    script = script_of(command, folder)
+    is_ignored = script is not None and script.ignores_arguments
+    if is_ignored and COMMAND_WORD.fullmatch(word) and not may_be_value:
+        return True
+
     has_operand = any(not argument.startswith("-") for argument in command[1:])
     if not command or (INTERPRETER.fullmatch(os.path.basename(command[0])) and not has_operand):
         return False
-    if (_is_common(word) and not is_alone) or (word == words[0] and "/" in word):
+    may_be_subcommand = len(command) == 1 and "/" not in command[0]  # as in ``go test``
+    if may_be_subcommand and word in SUBCOMMANDS and command[0] not in NEED_NO_ARGUMENT:
+        return False
+    if may_be_value and previous.startswith("--") and _is_common(word) and not is_ignored:
+        return following.endswith(SCRIPT_SUFFIXES)  # unlike in ``--driver sqlite3 app.db``
+    if (_is_common(following if word == "!" else word.lstrip("(")) and following) or (word == words[0] and "/" in word):
         return True
     if (COMPOUND_NAME.fullmatch(word) and shutil.which(word)) or _sets_variable(words[position:], folder):
         return True
 
     # What is left may also be an argument, so the layout and the word before it decide.
-    may_be_value = previous.startswith("-") and "=" not in previous
     if "/bin/" in word and _is_common(os.path.basename(word)) and not is_alone and not may_be_value:
         return True
     if _is_script(word, folder):
         return "/" in command[0] or not (is_hanging or may_be_value)
-    may_be_subcommand = len(command) == 1 and "/" not in command[0]  # as in ``go test``
     if is_hanging or may_be_value or may_be_subcommand:
         return False
     return word in NEED_NO_ARGUMENT if is_alone else _is_program(word, folder)
@@ -138,13 +174,19 @@ def _sets_variable(words: Sequence[str], folder: Path) -> bool:
 
 def _without_launchers(words: Sequence[str], folder: Path) -> Sequence[str]:
     """Return the words from the program that does the work, as ``psql -At`` of ``timeout 5 psql -At``."""
-    if not LAUNCHER.fullmatch(os.path.basename(words[0])):
+    script = script_of(words, folder)
+    if script and script.runs_arguments:
+        start = script.length
+    elif LAUNCHER.fullmatch(os.path.basename(words[0])):
+        start = 1
+    else:
         return words
-    for position, word in enumerate(words[1:], 1):
+
+    for position, word in enumerate(words[start:], start):
         if LAUNCHER.fullmatch(os.path.basename(word)):
             continue
         if _is_script(word, folder) or (word.endswith(SCRIPT_SUFFIXES) and not ASSIGNMENT.match(word)):
-            return words[position:]
+            return _without_launchers(words[position:], folder)
 
         # A user, a container or an environment may have the name of a program, as in ``sudo -u mysql``.
         follows_option = words[position - 1].startswith("-") and words[position - 1] != "--"
@@ -153,7 +195,7 @@ def _without_launchers(words: Sequence[str], folder: Path) -> Sequence[str]:
         else:
             is_work = _is_common(word) if follows_option else _is_program(word, folder)
         if is_work:
-            return words[position:]
+            return _without_launchers(words[position:], folder)
     return ()
 
 
@@ -168,9 +210,8 @@ def _is_common(word: str) -> bool:
 def _is_script(word: str, folder: Path) -> bool:
     """Return whether it is the path of a program. Some file systems mark every file as executable."""
     with suppress(OSError, ValueError):
-        name = substitute(shlex.split(word)[0], {"here": str(folder)})
-        path = folder / name
-        if "/" in name and path.is_file() and os.access(path, os.X_OK):
+        path = path_of(word, folder)
+        if "/" in word and path.is_file() and os.access(path, os.X_OK):
             with path.open("rb") as file:
                 return path.suffix == ".sh" or file.read(4).startswith((b"#!", b"\x7fELF"))
     return False

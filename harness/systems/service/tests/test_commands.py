@@ -14,8 +14,9 @@ from harness.run.params import DEFAULT_RATE
 from harness.systems.params import params_for
 from harness.systems.service.adapter import adapter_for
 from harness.systems.service.commands import KEPT_BYTES, Call, Invocation, Output
+from harness.systems.service.load_client import LoadClient
 from harness.systems.service.tests.local_service import Ending, http_response, http_table, local_service
-from harness.systems.system import Site
+from harness.systems.system import Site, UnknownOutcome
 from impl.runtime.config import ConfigError
 
 BOTH = 'load = "true"\ncheck = "true"\n'
@@ -75,8 +76,18 @@ def test_script_with_crlf_gets_a_warning(tmp_path, command, is_broken, ending):
         assert any("CRLF" in warning for warning in warnings) == (is_broken and ending == b"\r\n")
 
 
+FILES = {
+    "a.sh": 'psql -c "$1"',
+    "b.sh": "true",
+    "none.sh": "#!/bin/sh\n# $1 is unused\npsql -At | awk '{print $1}'",
+    "with-env.sh": 'export A=1\nexec "$@"',
+    "check.py": "#!/bin/python",
+    "rows.sql": "SELECT",
+}
+
+
 def with_scripts(folder, key, command):
-    for name, content in {"a.sh": "true", "b.sh": "true", "check.py": "#!/bin/python", "rows.sql": "SELECT"}.items():
+    for name, content in FILES.items():
         (folder / name).write_text(content)
         (folder / name).chmod(0o755)
     commands = {"load": "true", "check": "true", key: command}
@@ -114,6 +125,24 @@ def with_scripts(folder, key, command):
         ("sh a.sh # orders\nsh b.sh", "sh"),
         ("true\ngit-receive-pack", "git-receive-pack"),
         ("sh -c 'true\ntrue'\nsh b.sh", "sh"),
+        ("sh none.sh\nFOO=1 sh rows.sh", "FOO=1"),
+        ("sh none.sh\n./noexec.sh", "./noexec.sh"),
+        ("sh none.sh\nb.sh", "b.sh"),
+        ("sh none.sh\n  diff a b", "diff"),
+        ("sh none.sh\n! grep x log", "!"),
+        ("sh none.sh\n(cd x; make)", "(cd"),
+        ("./none.sh\nexit 1", "exit"),
+        ("timeout 5 bash -e $here/none.sh\nnot-installed", "not-installed"),
+        ("sh none.sh --all\nsqlite3 app.db", "sqlite3"),
+        ("sh a.sh --all\nsh b.sh", "sh"),
+        ("mytool --all\npython check.py", "python"),
+        ("sh a.sh\n! grep x log", "!"),
+        ("sh a.sh &&A=1 mytool", "A=1"),
+        ("sh a.sh&&A=1 mytool", "A=1"),
+        ("sh with-env.sh sh none.sh\nmytool", "mytool"),
+        ("sh with-env.sh psql -At\n  sqlite3 app.db", "sqlite3"),
+        ("sh with-env.sh mytool\nsh with-env.sh other", "sh"),
+        ("pytest\ngrep x log", "grep"),
     ],
 )
 def test_second_command_is_refused(tmp_path, command, second):
@@ -158,11 +187,41 @@ def test_second_command_is_refused(tmp_path, command, second):
         "mytool --interpreter\n  /usr/bin/python3 --all",
         "sh a.sh # orders && users; cat food too",
         "sqlite3 app.db\n'SELECT 1'",
+        "sh with-env.sh\n  sqlite3 $NODE_DIR/app.db 'select 1 where 0'",
+        "env A=1 ./with-env.sh\npsql -At",
+        "sh with-env.sh\nsh b.sh",
+        "sh none.sh\n  --table\n  users\n  $HOST\n  'a b'\n  5",
+        "git\ngrep -n x",
+        "python check.py --driver\nsqlite3 app.db",
+        "curl -sSf http://$HOST/?a=1&cat",
     ],
 )
 def test_one_command_may_be_wrapped_or_have_operators_as_data(tmp_path, command):
     words = with_scripts(tmp_path, "check", command).description.check
     assert words == (command if isinstance(command, list) else shlex.split(command.replace("\\\n", "")))
+
+
+@pytest.mark.parametrize(
+    "code", ["echo ${1:-a}", 'psql "$@"', "for table; do :; done", ". ./lib.sh", "psql <<END\nSELECT '$1'\nEND"]
+)
+def test_script_that_may_read_its_arguments_gets_the_next_line(tmp_path, code):
+    (tmp_path / "own.sh").write_text(code)
+    assert with_scripts(tmp_path, "check", "sh own.sh\norders").description.check == ["sh", "own.sh", "orders"]
+
+
+@pytest.mark.parametrize(
+    ("between", "advice"),
+    [("|", "bash -o pipefail -c 'first | second'"), ("||", "'first || second'"), ("\n", "'first && second'")],
+)
+def test_advice_fits_the_operator(tmp_path, between, advice):
+    with pytest.raises(ConfigError, match=re.escape(advice)):
+        with_scripts(tmp_path, "check", f"sh a.sh {between} grep x")
+
+
+async def test_failed_load_names_what_it_ended_with(tmp_path):
+    client = LoadClient("node1", lambda _: Invocation(["sh", "-c", "echo 404 >&2; exit 22"], tmp_path, os.environ))
+    with pytest.raises(UnknownOutcome, match=r"^exit status 22: 404$"):
+        await client.ask("load", None, 1)
 
 
 async def test_script_keeps_its_own_variables(tmp_path):
