@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from model_checks.conformance.program_logs.logged_step import LoggedStep, json_text
 from model_checks.conformance.program_logs.search import Candidate, Search
-from model_checks.conformance.program_logs.values import class_key, matches, names_other_class, resolve
+from model_checks.conformance.program_logs.values import class_key, matches, names_other_class, record_fields, resolve
 from model_checks.counterexamples.disabled_actions import Enablement, actions_near, explain_action
 from model_checks.counterexamples.notation import (
     NotationError,
@@ -62,7 +62,7 @@ def _differences(logged: Any, value: Any, place: str = "state") -> Iterator[str]
         return
     fields = fields_of(value)
     if fields is None or not isinstance(logged, dict) or _is_of_other_class(logged, value):
-        hint = " (JavaScript writes every Set and Map as {}; log [...value])" if logged == {} else ""
+        hint = _notation_hint(logged, value)
         yield f"{place} is {json_text(logged)} in the log, but {text_of(value)} in the model{hint}"
         return
 
@@ -72,6 +72,16 @@ def _differences(logged: Any, value: Any, place: str = "state") -> Iterator[str]
             yield from _differences(inner, fields[name], f"{place}.{name}")
         elif key != class_key(fields):
             yield f"{place} has no field {key!r} in the model"
+
+
+def _notation_hint(logged: Any, value: Any) -> str:
+    """Say how to log a value that the program has probably meant."""
+    fields = record_fields(value)
+    name = type(value).__name__
+    if fields is not None and isinstance(logged, str) and resolve(logged.partition("(")[0], [name]):
+        rest = ", followed by its fields" if fields else ""
+        return f" (a record is logged as an object: {json_text({class_key(fields): name})}{rest})"
+    return " (JavaScript writes every Set and Map as {}; log [...value])" if logged == {} else ""
 
 
 def _disabled_action(search: Search, step: LoggedStep) -> Diagnosis:

@@ -228,3 +228,10 @@ def test_reason_shows_where_the_class_differs(state, reason):
     result = traced(model_of("Pair(0, Done()), Busy(1)"), {"action": "Pick(0)", "state": state})
     assert result.verdict == "invalid"
     assert result.reason.startswith(f"after Pick(0), {reason}")
+
+
+@pytest.mark.parametrize(("text", "has_hint"), [("Done", True), ("Done()", True), ("done", True), ("Failed", False)])
+def test_class_written_as_a_string_gets_the_notation(text, has_hint):
+    result = traced(model_of("Pair(0, Done()), Busy(1)"), {"action": "Pick(0)", "state": {"right": text}})
+    assert result.verdict == "invalid"
+    assert ('logged as an object: {"@class": "Done"}' in result.reason) == has_hint
