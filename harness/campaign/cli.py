@@ -104,13 +104,15 @@ def progress_display() -> Iterator[Callable[[str], None]]:
         yield show
 
 
-def notice_display() -> Callable[[Notice], None]:
-    """Return a function that prints the first notice of each subject, above the line of ``progress_display``."""
-    subjects: set[str] = set()
+def notice_display(shown: list[Notice]) -> Callable[[Notice], None]:
+    """Return a function that prints the first notice of each subject, above the line of ``progress_display``.
+
+    It also adds them to ``shown``.
+    """
 
     def show(notice: Notice) -> None:
-        if notice.subject not in subjects:
-            subjects.add(notice.subject)
+        if all(notice.subject != earlier.subject for earlier in shown):
+            shown.append(notice)
             ERROR.write_line(f"{ERASE_LINE if sys.stderr.isatty() else ''}{notice.text}")
 
     return show

@@ -25,6 +25,8 @@ from linearizability.verdict import Verdict
 MAX_FAILURES_PER_PROPERTY = 100
 """Further failures are only counted. The bound is per property, so that a common failure cannot hide a rare one."""
 
+FIX_AND_RUN_AGAIN = "fix what is named above, and run again"
+
 MAX_WITHOUT_RESULT = 20
 """A campaign gives up after this many seeds without a result."""
 
@@ -121,7 +123,7 @@ class BaseSummary(msgspec.Struct, kw_only=True):
 
     def remedy(self) -> str:
         """Return the next step after an unknown verdict."""
-        return "run it again" if self.interrupted else "fix what is named above, and run again"
+        return "run it again" if self.interrupted else FIX_AND_RUN_AGAIN
 
     def statement(self) -> str:
         """Return the verdict's reason for the banner of the report."""

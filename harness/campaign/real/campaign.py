@@ -37,7 +37,7 @@ from harness.campaign.real.run_warnings import RunWarning, add_warnings
 from harness.campaign.real.shrink import RunShrinker, faults_of
 from harness.campaign.real.suspects import read_timeline, suspects
 from harness.campaign.real.unknown_seeds import cause_of, without_numbers
-from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
+from harness.campaign.seeds import FIX_AND_RUN_AGAIN, BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.campaign.shrink import INTERRUPTED
 from harness.faults.ledger import OUTCOMES
 from harness.message import Message, as_message, beginning_with, joined
@@ -165,6 +165,7 @@ class CampaignRun:
     folder: RunFolder
     show: Callable[[Summary, str], None] = lambda summary, activity: None
     notify: Callable[[Notice], None] = lambda notice: None
+    notices: Sequence[Notice] = ()  # those shown so far, also of runs that have not ended
     clock: Callable[[], float] = time.monotonic
     _kinds: Counter[str] = field(default_factory=Counter)
     _last_seed: int = 0
@@ -193,6 +194,9 @@ class CampaignRun:
         recorded = campaign.recorded
         results = ((plan, recorded) for plan in self._plans()) if recorded else self._run(self._plans())
         run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going, messages=self._messages)
+        if self._was_stopped_at_errors and not summary.without_result:  # whose reasons are listed
+            errors = "; ".join(notice.text for notice in self.notices)
+            summary.decide(Verdict.UNKNOWN, joined(summary.reason, f"It had reported for {errors}"))
         if summary.verdict is Verdict.VALID and self._not_checked:
             summary.reason += f" (not checked: {'; '.join(self._not_checked)})"
         if summary.verdict is Verdict.VALID and self._left_out:
@@ -216,6 +220,12 @@ class CampaignRun:
         summary.duration_s = self.clock() - started
         return summary
 
+    @property
+    def _was_stopped_at_errors(self) -> bool:
+        """A user who sees an error presses Ctrl-C. If a seed has passed, the error did not last."""
+        summary = self.summary
+        return summary.interrupted and bool(self.notices) and summary.seeds == len(summary.without_result)
+
     def notes(self) -> list[str]:
         """Return the lines that follow the verdict on the terminal: warnings, what was checked, and the next step."""
         summary = self.summary
@@ -238,7 +248,7 @@ class CampaignRun:
     def _next_step(self, command: Command) -> str:
         summary = self.summary
         if summary.verdict is Verdict.UNKNOWN:
-            return summary.remedy()
+            return FIX_AND_RUN_AGAIN if self._was_stopped_at_errors else summary.remedy()
         if summary.verdict is Verdict.INVALID:
             return "read the counterexample below. After a fix, run the command in the row `test a fix`"
         advice = "" if summary.has_crash_images else FaultsNotTried(families=summary.faults_not_tried).advice(command)

@@ -74,7 +74,7 @@ class FakeSystem:
         campaign = Campaign(params_of, lambda seeds: f"run {seeds[0]}..{seeds[-1]}", seeds, **options)
         folder = new_folder(out, "campaign", seeds[0])
         running = CampaignRun(
-            campaign, self.run, Pace(1), folder, self._show, self.notices.append, clock=lambda: self.now_s
+            campaign, self.run, Pace(1), folder, self._show, self.notices.append, self.notices, clock=lambda: self.now_s
         )
         summary = running.run()
         running.remove_other_runs()

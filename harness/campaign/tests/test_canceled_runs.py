@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from harness.campaign.processes import Notice
 from harness.campaign.real.report import detail_lines
 from harness.campaign.tests.fake_system import FakeSystem
 from harness.faults.schedule import draw_schedule
@@ -65,3 +66,17 @@ def test_a_campaign_keeps_the_logs_but_not_the_data_of_an_unfinished_run(is_inte
     summary = FakeSystem(rule).campaign(tmp_path, range(1, 2))
     assert os.listdir(f"{summary.folders[1]}/nodes") == ["1.log"]
     assert f"{summary.folders[1]}/nodes" in "".join(detail_lines(summary, report=False))
+
+
+@pytest.mark.parametrize("passed", [0, 1])
+def test_an_interrupted_campaign_repeats_its_error_unless_a_seed_has_passed(passed, tmp_path):
+    def rule(plan, rng):
+        if plan.params.seed <= passed:
+            return "valid"
+        system.notices.append(Notice("add", "seed 1: no add has succeeded yet: status 404"))
+        raise KeyboardInterrupt
+
+    system = FakeSystem(rule)
+    summary = system.campaign(tmp_path, range(1, 3))
+    assert ("status 404" in summary.headline()[-1]) == (not passed)
+    assert system.notes[-1].startswith("Next: run it again" if passed else "Next: fix")

@@ -174,7 +174,7 @@ def test_error_of_every_update_arrives_before_the_result_and_explains_the_deadli
 
 
 def test_notices_of_one_subject_are_printed_once(capsys):
-    show = notice_display()
+    show = notice_display([])
     for notice in (Notice("add", "seed 1"), Notice("add", "seed 2"), Notice("read", "seed 3")):
         show(notice)
     assert capsys.readouterr().err == "seed 1\nseed 3\n"
