@@ -19,7 +19,7 @@ def check_section(run: RecordedRun) -> str:
         return ""
 
     end = "timed out" if outcome.status is None else f"ended with status {outcome.status}"
-    html = note(f"The last call had node {outcome.node} as its HOST, and {end}.")
+    html = note(f"The call shown here had node {outcome.node} as its HOST, and {end}.")
     for stream, lines in (("stdout", outcome.stdout), ("stderr", outcome.stderr)):
         if lines:
             html += listing(stream, lines)

@@ -314,7 +314,7 @@ class CheckOutcome(Keys):
     failed_ns: int | None = None
     """When the complaint first showed, or null."""
     node: int | None = None
-    """The node that was the ``HOST`` of the last failed call, or null."""
+    """The node that was the ``HOST`` of the failed call on which the verdict rests, or null."""
     status: int | None = None
     """The exit status of that call, or null."""
     stdout: list[str] = []

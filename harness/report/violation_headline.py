@@ -7,7 +7,7 @@ from harness.report.crash_findings import POWER_LOSS_NOT_TRIED, extent
 from harness.report.hints import FilesLost, StartupNamesLost, SyncSuspected
 from harness.report.remarks import Command
 from harness.report.result import Result
-from harness.report.violations import FAILED_RESTART, CrashImage, InvalidHistory, Loss, LostWrites
+from harness.report.violations import FAILED_RESTART, LOST_WRITE, CrashImage, InvalidHistory, Loss, LostWrites
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence
 
 COINCIDENCE = "A fault at that time need not be the cause; `telegraft harness shrink` shows which ones are needed."
@@ -43,7 +43,12 @@ def _context(result: Result, command: Command) -> list[str]:
 def _counts(result: Result) -> str:
     is_counted = isinstance(result.violation, Loss) and len(result.violations) == 1  # by its claim
     is_single = sum(result.violations.values()) == 1  # the title says as much
-    return "" if is_counted or is_single else counts_sentence(result.violations)
+    if is_counted or is_single:
+        return ""
+
+    # The checker may prove fewer losses than the final reads show, and two numbers would seem to contradict each other.
+    has_loss = any(isinstance(violation, Loss) for violation in result.coded_violations)
+    return counts_sentence({name: n for name, n in result.violations.items() if not (has_loss and name == LOST_WRITE)})
 
 
 def _faults(result: Result) -> str:

@@ -155,11 +155,14 @@ class AboutHistory(Suspicion, code="about-history"):
 class CheckWroteErrors(Suspicion, code="check-wrote-errors"):
     """``check`` passed, but wrote this ``line`` to stderr, which was taken for a notice."""
 
-    template = (
-        "`check` passed, but wrote to stderr: {line}. If that is an error, nothing may have been checked. Make it "
-        "exit with another status then, as psql does with -v ON_ERROR_STOP=1"
-    )
     line: str
+
+    def sentence(self, command: Command) -> str:
+        period = "" if self.line.endswith((".", "!", "?")) else "."
+        return (
+            f"`check` passed, but wrote to stderr: {self.line}{period} If that is an error, nothing may have been "
+            "checked. Make it exit with another status then, as psql does with -v ON_ERROR_STOP=1"
+        )
 
 
 class AboutSteps(Suspicion, code="about-steps"):

@@ -108,6 +108,12 @@ def test_no_key_is_named_if_the_operations_have_several() -> None:
     assert screen(result)[0] == "INVALID  Stale read in operations #43 and #61."
 
 
+def test_lost_writes_are_counted_once() -> None:
+    text = " ".join(screen(recorded("tiers-lost-jobs", violations={"lost-write": 9, "stale-read": 2})))
+    assert "11 of 223 acknowledged adds are missing" in text
+    assert "Found at least 2 stale reads." in text
+
+
 def test_a_failed_check_has_its_time_and_no_count() -> None:
     reason = "after the workload, `check` exited with 1"
     check = {"verdict": "invalid", "reason": reason, "failed_ns": 5_200_000_000}

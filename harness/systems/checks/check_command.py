@@ -297,10 +297,10 @@ class CheckCommand(ServiceCheck):
         text = "`check` passed before and after the workload"
         if self._passes_under_load:
             text += f", and {plural(self._passes_under_load, 'time')} during it"
-        if self._failures_under_load:
-            text += f"; {plural(self._failures_under_load, 'call')} failed harmlessly, and client.log has the output"
         if self._last_pass and self._last_pass.stderr:
             text += ", but wrote to stderr"
+        if self._failures_under_load:
+            text += f"; {plural(self._failures_under_load, 'call')} failed harmlessly, and client.log has the output"
         return f"{text} (not checked: {'; '.join(self._gaps)})" if self._gaps else text
 
     @property

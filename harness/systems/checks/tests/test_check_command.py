@@ -8,6 +8,8 @@ import trio
 
 from harness.cluster.restart_policy import RestartPolicy
 from harness.cluster.tests.test_log_errors import UNCAUGHT
+from harness.report.check_section import check_section
+from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import SystemKeys
 from harness.run.backlog import Shortfall
 from harness.run.recorded_calls import Completion, SetUpFailed
@@ -235,6 +237,15 @@ async def test_event_within_a_call_excuses_it(prepared, autojump_clock, event):
     assert "1 call failed harmlessly" in check._reason
 
 
+async def test_notice_and_harmless_failure_are_told_apart(prepared, autojump_clock):
+    check = await prepared("check_always = true")
+    notice = (0, "", "NOTICE: all is well.")
+    await run_under_load(check, lambda at_s, node: RESET if 4.2 < at_s < 5 else PASS, (4.2, 5), afterwards=notice)
+    assert "during it, but wrote to stderr; " in check._reason
+    (warning,) = check.judge(VALID)
+    assert "all is well. If" in warning.sentence(HARNESS_RUN)
+
+
 async def test_usual_empty_line_may_come_from_one_node(prepared, autojump_clock):
     def answer(at_s, node):
         return (0, "\n", "") if node == 3 else PASS
@@ -264,6 +275,8 @@ async def test_failed_calls_are_logged_and_the_first_is_shown(prepared, autojump
     assert (keys.check.stdout, keys.check.status) == (["total 2.5"], 1)
     assert keys.check.passed_ns < keys.check.failed_ns
     assert [record.getMessage().split()[-1] for record in caplog.records] == ["2.5", "3.0"]
+    keys.check.passed_ns = None  # leaves out the chart
+    assert "The call shown here had node" in check_section(SimpleNamespace(verdict=keys))
 
 
 @pytest.mark.parametrize(
