@@ -47,7 +47,14 @@ def with_non_durable_reads(
 
     operations = jsonl.read(history).operations
     taken_back = _taken_back(operations, model, crashes)
-    proving = [(read, update) for read, update in taken_back if read.index in check.core]
+    # A read that shows such a value may be wrong by itself. The proof must also have a call that misses the value.
+    core = [op for op in operations if op.index in check.core]
+    last_seen = {update.index: read.call for read, update in taken_back}
+    proving = [
+        (read, update)
+        for read, update in taken_back
+        if read.index in check.core and any(op.call > last_seen[update.index] for op in core)
+    ]
     if not proving:
         return check
 

@@ -46,6 +46,7 @@ def write_history(path, model, steps):
         ("+1 ?10 =1,10 pause =1", False),
         ("+1 ?10 =1,10 =1 kill =1", False),
         ("+1 ?10 =1,10 kill =1 +100 kill =1", False),
+        ("?1 =1 +10 =1 kill =10", False),
     ],
 )
 async def test_value_that_was_only_read_is_no_lost_write(tmp_path, model, steps, is_non_durable):
