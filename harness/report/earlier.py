@@ -63,7 +63,8 @@ def violations(result: Result) -> list[Violation]:
     found = [*_history_violations(result), *_failed_commands(result)]
     found += [finding.violation for finding in findings[:1]]
     found += map(_failed_restart, result.failed_restarts)
-    is_known = result.reason in (violation.sentence(HARNESS_RUN) for violation in found)
+    failed_commands = [outcome.reason for outcome in (result.check, result.protocol) if outcome]
+    is_known = bool(found) and result.reason in (*failed_commands, *result.failed_restarts)
     if not (is_known or findings or any(isinstance(violation, InvalidHistory) for violation in found)):
         anomaly = result.anomaly or result.violation_class
         kind = ReplicasDiffer if anomaly == NOT_DETERMINISTIC else OtherViolation

@@ -289,6 +289,15 @@ class OtherViolation(Violation, code="violation"):
         is_ours = self.anomaly in (FAILED_CHECK, FAILED_RESTART, IMPOSSIBLE_STEP, NOT_DETERMINISTIC, TWO_LEADERS)
         return self.anomaly if is_ours else ""
 
+    @property
+    def title(self) -> str:
+        """Only the text says which kind of crash a failed restart has followed."""
+        return "a node cannot restart" if self.anomaly == FAILED_RESTART else super().title
+
+    @property
+    def opening(self) -> list[str]:
+        return [self.claim] if self.anomaly == FAILED_RESTART else super().opening
+
 
 class CrashImage(Violation, code="crash-image"):
     """The first finding of ``crash_images`` with this anomaly. Its fields are described there."""

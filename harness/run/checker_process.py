@@ -76,7 +76,7 @@ class HistoryCheck(msgspec.Struct):
     summary: str = ""
     details: str = ""
     outlined_reason: str = ""  # the reason that those two are the parts of. A user's ``Run`` may replace ``reason``
-    since_s: float | None = None  # when the first call of ``core`` began
+    since_s: float | None = None  # when the first call of ``core`` began, if it has several
     at_s: float | None = None  # when the last ended
     key: str = ""  # the key that all operations of ``core`` share, if any
     not_checked: list[str] = []  # what a valid verdict has left out
@@ -246,8 +246,10 @@ def check_history(
     return history_check
 
 
-def _span_s(calls: Sequence[Operation]) -> tuple[float, float]:
-    return min(call.call for call in calls) / 1e9, max(call.ret or call.call for call in calls) / 1e9
+def _span_s(calls: Sequence[Operation]) -> tuple[float | None, float]:
+    """A single call, such as the final read of a counter, does not show when all was last well."""
+    since_s = min(call.call for call in calls) / 1e9 if len(calls) > 1 else None
+    return since_s, max(call.ret or call.call for call in calls) / 1e9
 
 
 def _unreadable(error: HistoryError) -> HistoryCheck:

@@ -7,6 +7,7 @@ from typing import Any
 
 from harness.report.remarks import HARNESS_RUN
 from harness.report.violations import (
+    FAILED_RESTART,
     LOST_WRITE,
     TWO_LEADERS,
     InvalidHistory,
@@ -14,7 +15,7 @@ from harness.report.violations import (
     OtherViolation,
     Violation,
     ViolationText,
-    ranked,
+    violation_of,
 )
 from harness.run.checker_process import HistoryCheck
 from linearizability.report.headline import UNCLASSIFIED
@@ -43,12 +44,28 @@ def loss_of(text: str) -> Violation:
     return text.violation if isinstance(text, ViolationText) else Loss(anomaly=LOST_WRITE, detail=text)
 
 
+def workload_violation(text: str, anomaly: str, check: HistoryCheck) -> Violation:
+    """Return the violation behind a text. If the history has none, its ``check`` may hold the evidence of this one."""
+    violation = violation_of(text, anomaly)
+    if check.verdict == "invalid" or check.anomaly != anomaly:
+        return violation
+    update = {"evidence": check.evidence, "faults": check.active_faults, "fault_context": check.fault_context}
+    return violation.model_copy(update=update)
+
+
+def class_of(proof: Violation, check: HistoryCheck) -> str:
+    if isinstance(proof, InvalidHistory):
+        return check.anomaly or UNCLASSIFIED
+    return proof.anomaly if proof.anomaly == check.anomaly else proof.violation_class
+
+
 def reason_of(violations: Sequence[Violation]) -> str:
     first = violations[0]
     if isinstance(first, Loss):  # it describes the history's violation, whose proof follows it
         return f"{first.sentence(HARNESS_RUN)}: {violations[1].sentence(HARNESS_RUN)}"
     if first.anomaly == TWO_LEADERS:
-        return f"election safety is violated: {first.sentence(HARNESS_RUN)}"
+        terms = [violation.sentence(HARNESS_RUN) for violation in violations if violation.anomaly == TWO_LEADERS]
+        return f"election safety is violated: {'; '.join(terms)}"
     return first.sentence(HARNESS_RUN)
 
 
@@ -74,19 +91,42 @@ def as_edited(violations: list[Violation], keys: Mapping[str, Any], extras: Mapp
     """Return the violations with what a user's ``verdict_extras`` has replaced among our ``keys``."""
     if extras.get("verdict", keys["verdict"]) != "invalid":
         return []
-    edits = {name: text for name, text in extras.items() if isinstance(text, str) and text != keys.get(name)}
-    losses = [violation for violation in violations if isinstance(violation, Loss)]
-    if losses and "lost" in edits:
-        violations = [violation for violation in violations if violation not in losses]
-        if edits["lost"]:
-            violations = ranked([Loss(anomaly=LOST_WRITE, detail=edits["lost"]), *violations])
-    if violations and not edits.keys() & {"reason", "anomaly"}:
-        return violations
 
-    reason = edits.get("reason", keys["reason"])
-    anomaly = edits.get("anomaly", keys["anomaly"])
-    first, *others = [violation for violation in violations if not isinstance(violation, Loss)] or [NO_VIOLATION]
-    if isinstance(first, InvalidHistory):
+    edits = {name: value for name, value in extras.items() if value != keys.get(name)}
+    if isinstance(lost := edits.get("lost"), str):
+        violations = _with_loss(violations, lost)
+    if isinstance(restarts := edits.get("failed_restarts"), list):
+        violations = [
+            violation for violation in violations if violation.sentence(HARNESS_RUN) not in keys["failed_restarts"]
+        ]
+        violations += [violation_of(str(text), FAILED_RESTART) for text in restarts]
+    if isinstance(core := edits.get("core"), list):
+        violations = [
+            violation.model_copy(update={"operations": core}) if isinstance(violation, InvalidHistory) else violation
+            for violation in violations
+        ]
+
+    texts = {name: text for name, text in edits.items() if isinstance(text, str)}
+    if violations and not texts.keys() & {"reason", "anomaly"}:
+        return violations
+    anomaly = texts.get("anomaly", keys["anomaly"]) or texts.get("class", "")
+    return _reworded(violations, anomaly, texts.get("reason", keys["reason"]))
+
+
+def _with_loss(violations: Sequence[Violation], text: str) -> list[Violation]:
+    """Replace, remove or add the description of the lost writes. One that is added does not lead the verdict."""
+    others = [violation for violation in violations if not isinstance(violation, Loss)]
+    if not text:
+        return others
+    loss = Loss(anomaly=LOST_WRITE, detail=text)
+    return [loss, *others] if violations and isinstance(violations[0], Loss) else [*others, loss]
+
+
+def _reworded(violations: Sequence[Violation], anomaly: str, reason: str) -> list[Violation]:
+    """Give the proof another anomaly and reason, and let it lead the verdict."""
+    proof = proof_in(violations)
+    others = [violation for violation in violations if violation is not proof]
+    if isinstance(proof, InvalidHistory):
         update = {"anomaly": anomaly, "reason": reason, "brief": reason, "details": ""}
-        return [first.model_copy(update=update), *others]
+        return [proof.model_copy(update=update), *others]
     return [OtherViolation(anomaly=anomaly, detail=reason), *others]

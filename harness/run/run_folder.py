@@ -74,8 +74,15 @@ class RunFolder:
     def write_json(self, path: Path, value: Any) -> None:
         """Atomically write an indented JSON file."""
         unfinished = path.with_name(path.name + ".unfinished")
-        unfinished.write_bytes(msgspec.json.format(msgspec.json.encode(value), indent=2) + b"\n")
+        unfinished.write_bytes(msgspec.json.format(msgspec.json.encode(value, enc_hook=_plain_text), indent=2) + b"\n")
         unfinished.replace(path)
+
+
+def _plain_text(value: object) -> str:
+    """A user's ``Run`` may save the texts of its findings, and msgspec refuses subclasses of ``str``."""
+    if not isinstance(value, str):
+        raise TypeError(f"an object of type {type(value).__name__} cannot be written as JSON")
+    return str(value)
 
 
 class NotARunFolder(ValueError):

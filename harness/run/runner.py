@@ -693,7 +693,7 @@ class Run(ABC, Generic[C]):
     def _node_changed(self, node: SupervisedNode, state: NodeState) -> None:
         self.recorder.ledger.node_changed(node.node_id, state)
         self.restarts.node_changed(node)
-        if state == "down" and not node.has_exited:
+        if state == "down" and not node.has_exited and self._faults_scope:  # the last stop cannot explain a violation
             self._kills_s.append(self.view.now_s)
 
     def _note_crash(self, crash: Failure) -> None:

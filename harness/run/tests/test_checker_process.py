@@ -33,6 +33,14 @@ def test_the_first_read_must_see_the_initial_value(read, options, verdict, tmp_p
     assert found.operations >= len(calls)
 
 
+def test_a_single_call_does_not_say_since_when_a_violation_may_have_existed(tmp_path):
+    alone = checked(tmp_path, [("write", 1, "ok", None), ("read", None, "ok", 5)])
+    assert (len(alone.core), alone.since_s) == (1, None)
+
+    pair = checked(tmp_path, [("write", 1, "ok", None), ("read", None, "ok", None)])
+    assert pair.since_s < pair.at_s
+
+
 def test_an_unknown_option_is_refused():
     with pytest.raises(ValueError, match="unknown check option 'levle'"):
         load_model("register", "", {"levle": "x"})

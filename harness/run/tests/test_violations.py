@@ -3,12 +3,15 @@
 import io
 import json
 from itertools import combinations
+from types import SimpleNamespace
 
 import pytest
+import trio
 from msgspec.structs import replace
 from rich.console import Console
 
 from harness.campaign.real.campaign import _violation
+from harness.chat.run import ChatRun
 from harness.report import violation_headline, violations
 from harness.report.doubts import KeyIgnored
 from harness.report.hints import JobsNotArrived, ProcessingStopped
@@ -17,7 +20,9 @@ from harness.report.result import Result
 from harness.report.result_keys import CrashFinding
 from harness.report.violations import Violation, ViolationText
 from harness.run.checker_process import HistoryCheck
+from harness.run.run_folder import RunFolder
 from harness.run.summary import headline_text, show
+from harness.run.tests.conclusion import idle_run
 from harness.run.tests.sample_findings import PARAMS, findings
 from harness.run.verdict import PowerLoss, result_of
 from harness.systems.checks.merge import Excuse, merge
@@ -134,6 +139,13 @@ def test_rewording_a_claim_changes_nothing_else(violation, monkeypatch):
     assert run_with("`one` claim") == run_with("`In` key 3. The (not checked: y), during: z. Found at least 1 x")
 
 
+def test_rewording_a_claim_adds_no_violation_to_an_earlier_run(monkeypatch):
+    monkeypatch.setattr(violations.FailedRestart, "claim", "node 1 stays down")
+    text = "node 1 cannot restart after kill -9. Its error: bad page"
+    result = Result.model_validate({"verdict": "invalid", "reason": text, "failed_restarts": [text]})
+    assert [violation.code for violation in result.coded_violations] == ["failed-restart"]
+
+
 def test_run_may_edit_or_remove_the_texts():
     found = with_violations(*OTHERS[-2:], OTHERS[0], LOSSES[1])
     found.lost = "mine"
@@ -164,6 +176,54 @@ def test_run_may_edit_or_remove_the_texts():
 )
 def test_keys_that_a_run_replaces_are_shown(found, extras, first_line):
     assert violation_headline.opening(concluded(found, **extras), HARNESS_RUN)[0] == first_line
+
+
+@pytest.mark.parametrize(
+    ("found", "extras", "shown", "hidden"),
+    [
+        (findings(history_check=HISTORY), {"lost": "mine"}, "Mine.", "Lost write"),
+        (with_violations(LOSSES[1]), {"reason": "mine"}, "2 of 9 acknowledged", "Nobody wrote"),
+        (findings(history_check=HISTORY), {"core": [4, 5]}, "#4 and #5", "#3"),
+        (with_violations(OTHERS[0], OTHERS[-1]), {"failed_restarts": ["stuck"]}, "Stuck.", "kill -9"),
+        (findings(), {"verdict": "invalid", "reason": "mine", "class": "own"}, "Own: mine", "guarantee"),
+        (findings(failed_restarts=["stuck after a kill"]), {}, "INVALID  Stuck after a kill", "power loss"),
+    ],
+)
+def test_screen_follows_the_edits_of_a_run(found, extras, shown, hidden):
+    screen = "\n".join(outputs(concluded(found, **extras))).partition("Next:")[0]
+    assert shown in screen
+    assert hidden not in screen
+
+
+def test_violation_that_a_run_excuses_leaves_the_screen():
+    console = Console(file=io.StringIO())
+    show(concluded(findings(history_check=replace(HISTORY, verdict="valid"))), HARNESS_RUN, console)
+    assert console.file.getvalue().startswith("VALID")
+    assert "contradiction" not in console.file.getvalue()
+
+
+def test_reason_names_every_term_with_two_leaders():
+    assert concluded(findings(split_terms=["one", "two"])).reason.endswith("one; two")
+
+
+def test_run_finds_and_edits_the_evidence_in_the_history_check():
+    found = merge(findings(), [OTHERS[0].model_copy(update={"faults": ["kill"]})])
+    assert (found.history_check.anomaly, found.history_check.evidence) == ("failed-check", [ROW])
+
+    found.workload_violations = {"failed-check": "reworded"}
+    result = concluded(found)
+    assert (result.evidence, result.active_faults) == ([ROW], ["kill"])
+
+    found.workload_violations = {"own": "mine"}
+    found.history_check = replace(found.history_check, anomaly="own", evidence=["row 1"])
+    result = concluded(found)
+    assert (result.violation_class, result.evidence) == ("own", ["row 1"])
+
+
+def test_run_may_save_the_texts(tmp_path):
+    texts = with_violations(OTHERS[-1]).failed_restarts
+    RunFolder(tmp_path, tmp_path).write_json(tmp_path / "own.json", texts)
+    assert json.loads((tmp_path / "own.json").read_text()) == texts
 
 
 def test_new_kind_needs_only_its_class(monkeypatch):
@@ -204,6 +264,16 @@ def test_advice_about_fsync_needs_a_power_loss_as_the_only_crash_at_that_time(lo
     found.power_losses = [PowerLoss(*loss) for loss in losses]
     result = concluded(found, unsynced_writes_lost=3)
     assert ("fsync" in headline_text(result, HARNESS_RUN)) == is_advised
+
+
+async def test_stopping_the_nodes_at_the_end_is_no_crash(tmp_path):
+    run = idle_run(ChatRun, PARAMS, tmp_path)
+    node = SimpleNamespace(node_id=1, state="down", has_exited=False)
+    run._faults_scope = trio.CancelScope()
+    run._node_changed(node, "down")
+    run._faults_scope = None
+    run._node_changed(node, "down")
+    assert len(run.findings(HISTORY).kills_s) == 1
 
 
 @pytest.mark.parametrize("active", [[], ["pause"]])

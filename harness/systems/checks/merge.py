@@ -103,8 +103,16 @@ def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
     for violation in ranked(violation for violation in found if isinstance(violation, Violation)):
         if any(excuse.only and excuse.covers(violation.anomaly, violation.follows_fault) for excuse in excuses):
             remarks.append(violation.undecided())
-        else:
-            violations.setdefault(violation.anomaly, ViolationText.of(violation))
+            continue
+        if not stands and not any(violations.values()):  # a user's ``Run`` finds the leading evidence there
+            history = replace(
+                history,
+                anomaly=violation.anomaly,
+                evidence=violation.evidence,
+                active_faults=violation.faults,
+                fault_context=violation.fault_context,
+            )
+        violations.setdefault(violation.anomaly, ViolationText.of(violation))
 
     problems = dict.fromkeys(DoubtText.of(remark) for remark in remarks if isinstance(remark, Doubt))
     return replace(
