@@ -157,7 +157,8 @@ class Loss(Violation, code="loss"):
 class LostWrites(Loss, code="lost-writes"):
     """Final reads lack ``missing`` of the ``acknowledged`` updates. ``node`` acknowledged ``together`` of them between
     the two times of ``span_s``. ``detail`` says how long the run waited for them, and whether some nodes have them.
-    Any of the ``faults`` may have erased them: they were acknowledged ``during`` some, and ``before`` the others."""
+    Any of the ``faults`` may have erased them: they were acknowledged ``during`` some, and ``before`` the others.
+    ``operations`` has only the first missing update, and the violation that follows has the proof."""
 
     missing: int
     acknowledged: int
@@ -171,7 +172,8 @@ class LostWrites(Loss, code="lost-writes"):
     def claim(self) -> str:
         verb = "is" if self.missing == 1 else "are"
         count = f"{self.missing:,} of {self.acknowledged:,} acknowledged {self.operation}s {verb} missing"
-        return f"{count}{self.detail}; {self._acknowledgment}{self._faults}"
+        detail = f" {self.detail}" if self.detail else ""
+        return f"{count}{detail}; {self._acknowledgment}{self._faults}"
 
     @property
     def _acknowledgment(self) -> str:
@@ -186,7 +188,7 @@ class LostWrites(Loss, code="lost-writes"):
     def _faults(self) -> str:
         if len(self.faults) > headline.MAX_FAULTS_LISTED:
             interval = f"between {self.since_s:.1f} and {self.at_s:.1f} s"
-            return f", and went missing {interval}, a time with {len(self.faults)} faults"
+            return f", and any of {len(self.faults)} faults {interval} may be the cause"
         during = f", during: {'; '.join(self.during)}" if self.during else ""
         before = "before one of" if len(self.before) > 1 else "before"
         return f"{during}, {before}: {'; '.join(self.before)}" if self.before else during

@@ -39,7 +39,7 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
         yield example.shrinking
         if not _is_among_findings(example, summary):
             yield from ("", _heading(example), *(f"  {fault}" for fault in example.faults))
-            yield from (example.detail, *(f"  {call}" for call in example.contradiction))
+            yield from (*_new_detail(example, summary), *(f"  {call}" for call in example.contradiction))
         yield from (*([TIMES] if example.faults else []), "")
         rows = {"shape": format_parts(example.shape), "schedule": example.schedule}
         rows |= {"replay": example.replay, "test a fix": example.retest}
@@ -70,6 +70,12 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
 
 def _covered_calls(summary: Summary) -> list[str]:
     return summary.crash_call_kinds if summary.verdict == "valid" else []
+
+
+def _new_detail(example: Reproduction, summary: Summary) -> list[str]:
+    """The verdict has stated the damage of the first failure. A shrunk run has its own."""
+    is_stated = any(failure.detail == example.detail for failure in summary.failures[:1])
+    return [] if is_stated else [example.detail]
 
 
 def _is_among_findings(example: Reproduction, summary: Summary) -> bool:
@@ -109,7 +115,9 @@ def write_report(folder: Path) -> Path:
         body = f'<p class="reason">{escaped(example.shrinking)}</p>'
         if not _is_among_findings(example, summary):
             body += f"<p>{escaped(_heading(example))}</p>{_list(example.faults)}"
-            body += f'<p class="reason">{escaped(sentence(example.detail))}</p>'
+            body += "".join(
+                f'<p class="reason">{escaped(sentence(text))}</p>' for text in _new_detail(example, summary)
+            )
         body += _list(example.contradiction)
         body += f"<p>Workload shape: {escaped(format_parts(example.shape, ', '))}.</p>" if example.shape else ""
         body += note(TIMES) if example.faults else ""

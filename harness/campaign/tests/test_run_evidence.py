@@ -112,3 +112,9 @@ def test_the_headline_and_the_notice_quote_all_of_an_unknown_seeds_cause(tmp_pat
     for text in (first, system.notices[0].text):
         assert text.endswith("Dr. A. Weber instead of the value that was written")
     assert rest.startswith(f"{doubt.remedy}. Try: ")
+
+
+def test_counterexample_does_not_repeat_the_damage_in_the_verdict(tmp_path):
+    summary = FakeSystem(lambda plan, rng: ("lost-write", 0)).campaign(tmp_path, range(1, 2))
+    assert "the reason" in summary.reason
+    assert "the reason" not in "".join(detail_lines(summary, report=False))

@@ -88,23 +88,23 @@ def lost_writes(history: Path, when: str = "") -> LostWrites | None:
 
     episode = _worst_episode(lost, recorded.operations, nodes)
     recording = HistoryView(recorded)
-    write = _best_witness(episode, recording)
+    write, together = _lost_together(episode, recording)
     window = episode.windows[write.index]
     during = _faults_during(write, window, recording)
     later = _later_faults(write, window, recording)
     return LostWrites(
         anomaly=LOST_WRITE,
         operations=[min(loss.operation.index for loss in lost)],
-        node=episode.writes[0].node,
+        node=together[0].node,
         since_s=(write.call if window.seen == write.ret else window.seen) / 1e9,
         at_s=min(window.missed, recording.origin + recording.end) / 1e9,
         faults=[*during, *(fault.description for fault in later)],
         missing=len(lost),
         acknowledged=len(writes),
         operation=writes[0].input[0],
-        together=len(episode.writes),
-        span_s=[episode.writes[0].at_s, episode.writes[-1].at_s],
-        detail=f"{when}{_divergence(lost)}",
+        together=len(together),
+        span_s=[together[0].at_s, together[-1].at_s],
+        detail=f"{when}{_divergence(lost)}".lstrip(),
         during=during,
         before=[f"{fault.description} at {fault.start / 1e9:.1f} s" for fault in later],
     )
@@ -156,7 +156,11 @@ def _worst_episode(
     episodes = _episodes((loss.operation for loss in lost), nodes)
     earliest = min(episodes, key=lambda episode: episode[0].at_s)
     worst = max((each for each in episodes if each[0].at_s <= earliest[-1].at_s + SAME_EPISODE_S), key=len)
-    return Episode(worst, _windows(lost, operations, nodes))
+
+    # A store that loses everything at each kill goes on acknowledging, so one episode may span several losses.
+    windows = _windows(lost, operations, nodes)
+    first_missed = min(windows[write.operation.index].missed for write in worst)
+    return Episode([write for write in worst if (write.operation.ret or 0) < first_missed], windows)
 
 
 def _windows(
@@ -208,8 +212,11 @@ def _likeliest(suspects: Sequence[Fault], others: Sequence[Sequence[Fault]]) -> 
     return next((kill for kill in suspects if kill.start in certain), most_common)
 
 
-def _best_witness(episode: Episode, recording: HistoryView) -> Operation:
-    """Return a typical lost write, or another one of its episode that only some of its faults can have erased."""
+def _lost_together(episode: Episode, recording: HistoryView) -> tuple[Operation, list[Write]]:
+    """Return the write whose faults are to be named, and all those of its episode that the same faults may have erased.
+
+    It is a typical one, unless only some of that one's faults can have erased another.
+    """
 
     def faults_of(write: Operation) -> set[int]:
         faults = _within(episode.windows[write.index], recording.faults, recording.origin)
@@ -222,7 +229,7 @@ def _best_witness(episode: Episode, recording: HistoryView) -> Operation:
         if fewer and fewer < candidates:
             best = write.operation
             candidates = fewer
-    return best
+    return best, [write for write in episode.writes if candidates <= faults_of(write.operation)]
 
 
 def _faults_during(write: Operation, window: Window, recording: HistoryView) -> list[str]:

@@ -102,11 +102,17 @@ def test_write_is_lost_if_any_node_lacks_it(tmp_path):
     [
         ("K1", "before: K1 at 3.0 s"),
         ("K1 start end", "before one of: K1 at 3.0 s; delay at 5.0 s"),
-        ("K1 K2 K3 K4 K5", "and went missing between 1.0 and 14.0 s, a time with 5 faults"),
+        ("K1 K2 K3 K4 K5", "and any of 5 faults between 1.0 and 14.0 s may be the cause"),
     ],
 )
 def test_all_candidates_are_named_or_else_the_interval(tmp_path, faults, ending):
     assert lost_writes(write_history(tmp_path, f"a+1 {faults} a=")).summary.endswith(ending)
+
+
+def test_only_the_writes_of_the_first_loss_are_tied_to_its_fault(tmp_path, monkeypatch):
+    monkeypatch.setattr("harness.systems.checks.lost_writes.SAME_EPISODE_S", 60)
+    lost = lost_writes(write_history(tmp_path, "a+1 a+2 K1 a+3 a=3 a+4 a+5 a+6 K2 a+7 a=7 K3 a="))
+    assert (lost.missing, lost.together, lost.faults) == (7, 2, ["K1"])
 
 
 def test_old_element_of_a_queue_may_be_lost_in_any_later_kill(tmp_path):
