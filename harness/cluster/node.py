@@ -123,6 +123,7 @@ class SupervisedNode:
         self.exit_code = 0  # of the last exit by itself
         self.refusal_before_exit = ""  # the ``refusal`` of the last start that had one, and then exited by itself
         self.awaits_restart = False  # by its policy, or since a tracer that only aimed kills has withdrawn with it
+        self.is_losing_power = False  # true while a power loss takes it down
         self.restart_policy: RestartPolicy | None = None
         self.on_restart: Callable[[str], None] = lambda exit_summary: None  # called for an exit that the policy covers
         self.failures: list[Failure] = []
@@ -328,7 +329,9 @@ class SupervisedNode:
                         await trio.sleep_forever()
                 if loses_data and self.machine is not None:
                     self.machine.network.cut_power()
+                self.is_losing_power = loses_data
                 await self._kill()
+                self.is_losing_power = False
                 await trio.to_thread.run_sync(disk.power_off if loses_data else disk.end)
                 if loses_data and self.machine is not None:
                     self.machine.root.clear_memory()

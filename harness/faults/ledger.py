@@ -138,6 +138,11 @@ class FaultLedger:
                 self._end_exposure(entry)
                 self._killed_at = self.tick()  # a reply may have arrived after its node went down
 
+    def active_kills(self, node: int) -> list[str]:
+        """Return the families of the faults that have already taken this node down, and have not healed."""
+        active = (entry for entry in self.entries if entry.is_down and entry.healed_at == math.inf)
+        return [entry.family for entry in active if node in entry.kills]
+
     def not_reached(self, node: int, unreached: Unreached, *, is_pause: bool) -> None:
         """Take note that the active pauses, or else kills, of this node have left its server running."""
         for entry in self.entries:

@@ -691,10 +691,16 @@ class Run(ABC, Generic[C]):
         self._note(text, color)
 
     def _node_changed(self, node: SupervisedNode, state: NodeState) -> None:
+        is_killed = state == "down" and not node.has_exited and self._faults_scope  # unlike at the end of the run
+        if is_killed and not self._is_in_power_loss(node):
+            self._kills_s.append(self.view.now_s)
         self.recorder.ledger.node_changed(node.node_id, state)
         self.restarts.node_changed(node)
-        if state == "down" and not node.has_exited and self._faults_scope:  # the last stop cannot explain a violation
-            self._kills_s.append(self.view.now_s)
+
+    def _is_in_power_loss(self, node: SupervisedNode) -> bool:
+        """A fault may put a plain kill between two power losses. The verdict names all that as one power loss."""
+        families = self.recorder.ledger.active_kills(node.node_id)
+        return node.is_losing_power or PowerCut.name in families or (bool(families) and node.loses_unsynced)
 
     def _note_crash(self, crash: Failure) -> None:
         self.crashes.append(DoubtText.of(doubts.NodeCrashed(node=crash.node, detail=crash)))

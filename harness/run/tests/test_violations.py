@@ -251,12 +251,12 @@ def test_violation_of_a_later_release_is_still_one():
 @pytest.mark.parametrize(
     ("losses", "kills_s", "is_advised"),
     [
-        ([(5, True)], [5], True),
-        ([(5, True), (6, False)], [1, 5, 6, 9], True),
-        ([(1, True)], [1, 5], False),
-        ([(1, True)], [1], False),
-        ([(5, True)], [5, 6], False),
-        ([(1, True), (5, False)], [1, 5], False),
+        ([(5, True)], [], True),
+        ([(5, True), (6, False)], [1, 9], True),
+        ([(1, True)], [5], False),
+        ([(1, True)], [], False),
+        ([(5, True)], [6], False),
+        ([(1, True), (5, False)], [], False),
     ],
 )
 def test_advice_about_fsync_needs_a_power_loss_as_the_only_crash_at_that_time(losses, kills_s, is_advised):
@@ -266,14 +266,30 @@ def test_advice_about_fsync_needs_a_power_loss_as_the_only_crash_at_that_time(lo
     assert ("fsync" in headline_text(result, HARNESS_RUN)) == is_advised
 
 
-async def test_stopping_the_nodes_at_the_end_is_no_crash(tmp_path):
+@pytest.mark.parametrize(
+    ("family", "loses_unsynced", "cuts_power", "kills"),
+    [
+        ("kill", False, [False, False], 2),
+        ("power-loss", False, [True, False, True], 0),
+        ("kill", True, [True, False, True], 0),
+        ("rolling-restart", True, [False], 1),
+    ],
+)
+async def test_only_crashes_outside_a_power_loss_are_other_causes(tmp_path, family, loses_unsynced, cuts_power, kills):
     run = idle_run(ChatRun, PARAMS, tmp_path)
-    node = SimpleNamespace(node_id=1, state="down", has_exited=False)
+    node = SimpleNamespace(node_id=1, state="down", has_exited=False, loses_unsynced=loses_unsynced)
     run._faults_scope = trio.CancelScope()
-    run._node_changed(node, "down")
+    entry = run.recorder.ledger.start(family, family, kills=(1,))
+    for is_losing_power in cuts_power:
+        node.is_losing_power = is_losing_power
+        run._node_changed(node, "down")
+        run._node_changed(node, "up")
+    run.recorder.ledger.healed(entry)
+
     run._faults_scope = None
-    run._node_changed(node, "down")
-    assert len(run.findings(HISTORY).kills_s) == 1
+    node.is_losing_power = False
+    run._node_changed(node, "down")  # the end of the run
+    assert len(run.findings(HISTORY).kills_s) == kills
 
 
 @pytest.mark.parametrize("active", [[], ["pause"]])
