@@ -172,7 +172,7 @@ def faults_during(faults: Sequence[Fault], spans: Sequence[tuple[int, int]]) -> 
     between = [_describe(fault) for fault in started if not was_active(fault) and fault.start > first]
     others = f" Between its operations: {listed_faults(between)}." if between else ""
     if active:
-        return FaultContext(active, f"The violation occurred during: {listed_faults(active)}.{others}")
+        return FaultContext(active, during(active) + others)
     if len(between) > 1:
         return FaultContext([], f"No fault was active at the violation.{others}")
 
@@ -180,6 +180,11 @@ def faults_during(faults: Sequence[Fault], spans: Sequence[tuple[int, int]]) -> 
     if any(fault.start == fault.end for fault in started):  # recorded without an end, so it may still have been active
         return FaultContext([], f"Last fault event before the violation: {shorten(latest.label)}.")
     return FaultContext([], f"No fault was active at the violation. Last healed: {shorten(_describe(latest))}.")
+
+
+def during(faults: Sequence[str]) -> str:
+    """Say that these faults overlap a violation, which does not make them its cause."""
+    return f"The violation occurred during: {listed_faults(faults)}."
 
 
 def listed_faults(faults: Sequence[str]) -> str:

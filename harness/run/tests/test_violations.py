@@ -234,10 +234,11 @@ def test_new_kind_needs_only_its_class(monkeypatch):
         template = "{name} is still held"
         name: str
 
-    violation = LeakedLock(name=ROW, at_s=3.0, evidence=["held by 7"])
+    violation = LeakedLock(name=ROW, at_s=3.0, evidence=["held by 7"], faults=["pause"])
     result = concluded(merge(findings(), [violation]))
     assert (result.violation, result.violation_class, result.evidence) == (violation, "leaked-lock", ["held by 7"])
     assert outputs(result)[0] == f"INVALID  Leaked lock: {ROW} is still held."
+    assert outputs(result)[1] == "The violation occurred during: pause."
 
     excused = concluded(merge(findings(), [violation, Excuse(KeyIgnored(), only=["leaked-lock"])]))
     assert (excused.verdict, ROW in excused.reason) == ("unknown", True)
