@@ -67,7 +67,7 @@ class CrashImages:
         self._power = power
         self._outside = outside
         self._files = LiveFiles(settings.directory, power.synced)
-        self._is_taking = True
+        self._is_taking = settings.takes_places
         outside.follow_names()
 
         self._calls: deque[tuple[str, int]] = deque(maxlen=CALLS_KEPT)  # each with its repetitions
@@ -79,6 +79,7 @@ class CrashImages:
         self._limit = ""
 
         self._images: list[Image] = []
+        self._after_starts: dict[Hashable, int] = {}
         self._reads = Inotify()
         self._watched: dict[int, str] = {}
 
@@ -99,7 +100,8 @@ class CrashImages:
 
     def end_workload(self) -> None:
         """A node that only stores into mapped files has no other place."""
-        self._visit(END_OF_WORKLOAD, "")
+        if self._is_taking:
+            self._visit(END_OF_WORKLOAD, "")
         self._is_taking = False
 
     def _visit(self, place: tuple[str, str], next_call: str) -> None:
@@ -197,7 +199,24 @@ class CrashImages:
             self._files.restore(self._watcher.names.tree(top, self._watcher.root), image, is_fresh=request.is_fresh)
         if request.since is None:
             return []
+        if request.is_after_start:
+            return list(lost_files.describe_start(top, self._images[request.since], image))
         return list(lost_files.describe(top, self._images[request.since], image, image, set()))
+
+    def take_directory(self) -> int:
+        """Add an image of what a recovery has left. It shares its number with those of the same names and bytes."""
+        self._power.wait_for_writers()
+        self._watcher.take_differences()
+        tree = self._watcher.names.tree(self._settings.directory, self._watcher.root)
+        image = Image(tree, self._files.read_unused(tree))
+
+        contents = ((path, image.contents.get(entry.file)) for path, entry in tree.items())
+        files = frozenset((path, one.size, *sorted(one.blocks.items())) for path, one in contents if one is not None)
+        names = frozenset((path, entry.mode, entry.link_target) for path, entry in tree.items())
+        number = self._after_starts.setdefault((names, files), len(self._images))
+        if number == len(self._images):
+            self._images.append(image)
+        return number
 
     def note_outside_reads(self) -> None:
         for watch, _ in self._reads.take_events():

@@ -53,10 +53,13 @@ class LiveFiles:
                     content.blocks[at] = earlier[at] if block == earlier.get(at) else block
         return content
 
+    def read_unused(self, tree: Tree) -> dict[FileId, Content]:
+        """A new mapping changes the file's time at its first store, except in memory."""
+        return self.read(regular_files(tree), lambda file: not self._has_exact_times)
+
     def restore(self, current: Tree, image: Image, *, is_fresh: bool = False) -> None:
         """Turn the tree ``current``, which nothing is using, into the image. ``is_fresh`` keeps none of its files."""
-        # A new mapping changes the file's time at its first store, except in memory.
-        contents = self.read(regular_files(current), lambda file: not self._has_exact_times)
+        contents = self.read_unused(current)
         kept = {} if is_fresh else _same_paths(image, Image(current, contents))
 
         def new_id(file: FileId) -> FileId:

@@ -1,4 +1,4 @@
-"""Describes what a power loss has changed in a node's directory."""
+"""Describes what a power loss or a start has changed in a node's directory."""
 
 from __future__ import annotations
 
@@ -36,6 +36,21 @@ class Image(NamedTuple):
         if mine is None or theirs is None:
             return mine is theirs
         return self.tree[path] == other.tree[path] and mine.size == theirs.size and not mine.pages_unlike(theirs)
+
+
+def describe_start(top: Path, before: Image, after: Image) -> Iterator[LostFile]:
+    """Yield what a start has changed. It ran on a copy of ``before``, so only paths and bytes can be compared."""
+    for path in sorted(before.tree | after.tree):
+        old = before.content(path)
+        new = after.content(path)
+        if old is None or new is None:
+            what = "was created" if old is None else "was removed"
+        elif old.size != new.size or old.pages_unlike(new):
+            what = "was changed"
+        else:
+            continue
+        if path.parent in before.tree and path.parent in after.tree:
+            yield LostFile(str(path.relative_to(top)), before.size(path), after.size(path), what, ext4_keeps=False)
 
 
 def describe(top: Path, before: Image, after: Image, on_ext4: Image, dropped: set[FileId]) -> Iterator[LostFile]:

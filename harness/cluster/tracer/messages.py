@@ -71,6 +71,26 @@ class Takes(NamedTuple):
     limit: str  # describes the limit that left places without an image, if any
 
 
+KILL = 0
+"""In place of an error number: the node is killed before the call."""
+
+
+class StartFault(NamedTuple):
+    """What happens to the first file call of one kind in a start."""
+
+    kind: str  # the call, without the varying parts of its paths
+    error: int
+    is_rare: bool = False  # the call only looks up a name
+
+
+class StartTrace(NamedTuple):
+    """What a node did in one start, until a fault hit it or it was healthy."""
+
+    possible: tuple[StartFault, ...]  # in the order of the calls
+    changes: tuple[str, ...]  # the last few calls that changed its directory
+    hit: str  # the call that the fault has hit, if any
+
+
 @dataclass(frozen=True)
 class TracerSettings:
     """The first message to a tracer."""
@@ -89,6 +109,8 @@ class TracerSettings:
     stops_at_syncs: bool = True  # False if the node is traced only for its clock or its files
     watches_files: bool = False  # the paths that the node writes are noted; see ``TakeWritten``
     crash_states: tuple[CrashState, ...] = ()  # those of which the workload takes images
+    takes_places: bool = True  # False if only the image of the real kill is needed
+    disturbs_starts: bool = False  # the tracer does nothing else; see ``WatchStart``
 
 
 @dataclass(frozen=True)
@@ -156,10 +178,41 @@ class Restore:
     copy: Path | None = None
     is_fresh: bool = False  # create every file anew
     since: int | None = None  # set ``TracerStatus.lost`` to what the image lacks of this one
+    is_after_start: bool = False  # a start has made that difference, rather than a power loss
+
+
+@dataclass(frozen=True)
+class TakeDirectory:
+    """A recovery has been killed. Make its files an image, and set ``TracerStatus.image`` to its number."""
+
+
+@dataclass(frozen=True)
+class WatchStart:
+    """Follow the file calls of the coming start, and inject this fault."""
+
+    fault: StartFault | None
+
+
+@dataclass(frozen=True)
+class EndStart:
+    """Inject nothing from now on. Set ``TracerStatus.start`` in the reply."""
 
 
 Request = (
-    Begin | Attach | BeginWorkload | Aim | End | PowerOff | Query | TakeWritten | EndWorkload | ListTakes | Restore
+    Begin
+    | Attach
+    | BeginWorkload
+    | Aim
+    | End
+    | PowerOff
+    | Query
+    | TakeWritten
+    | EndWorkload
+    | ListTakes
+    | Restore
+    | TakeDirectory
+    | WatchStart
+    | EndStart
 )
 
 
@@ -187,5 +240,7 @@ class TracerStatus:
     bytes_read: int = 0
     taking_s: float = 0.0  # how long the node has waited for crash images
     takes: Takes | None = None
+    image: int | None = None
+    start: StartTrace | None = None
     lost: list[LostFile] = field(default_factory=list)
     outside_data: set[str] = field(default_factory=set)  # the paths of ``Take.outside`` that a recovery has read

@@ -54,13 +54,13 @@ def describe(call: Call, directory: Path) -> str:
     paths = []
     if call.name in WRITTEN_DESCRIPTOR:
         descriptor = call.arguments[WRITTEN_DESCRIPTOR[call.name]]
-        paths.append(_relative(sync_calls.stored_file(call.thread, descriptor), directory))
+        paths.append(path_of(sync_calls.stored_file(call.thread, descriptor), directory))
     elif call.name in aimed_calls.SYNCS:
-        paths.append(_relative(sync_calls.any_file(call, 0), directory))
+        paths.append(path_of(sync_calls.any_file(call, 0), directory))
     elif call.name in NAME_CALLS:
-        paths += [_of_name(sync_calls.name_of(call, path), directory) for path in reversed(NAME_CALLS[call.name])]
+        paths += [path_of_name(sync_calls.name_of(call, path), directory) for path in reversed(NAME_CALLS[call.name])]
     elif call.name == "truncate":
-        paths.append(_relative(sync_calls.named_file(call), directory))
+        paths.append(path_of(sync_calls.named_file(call), directory))
     elif call.name in OPENS:
         paths.append(_created_or_emptied(call, directory))
     return f"{call.name} {' to '.join(filter(None, paths))}" if any(paths) else ""
@@ -69,16 +69,16 @@ def describe(call: Call, directory: Path) -> str:
 def _created_or_emptied(call: Call, directory: Path) -> str:
     flags = sync_calls.open_flags(call)
     if file := sync_calls.named_file(call):
-        path = _relative(file, directory) if flags & O_TRUNC else ""
+        path = path_of(file, directory) if flags & O_TRUNC else ""
         return path and f"{path} (O_TRUNC)"
-    return _of_name(sync_calls.name_of(call, sync_calls.only_path(call)), directory) if flags & O_CREAT else ""
+    return path_of_name(sync_calls.name_of(call, sync_calls.only_path(call)), directory) if flags & O_CREAT else ""
 
 
-def _relative(file: OpenFile | None, directory: Path) -> str:
+def path_of(file: OpenFile | None, directory: Path) -> str:
     path = file.path_below(directory) if file else None
     return os.path.relpath(path, directory) if path else ""
 
 
-def _of_name(name: Name | None, directory: Path) -> str:
-    parent = _relative(name.directory, directory) if name else ""
+def path_of_name(name: Name | None, directory: Path) -> str:
+    parent = path_of(name.directory, directory) if name else ""
     return os.path.normpath(f"{parent}/{name.name}") if name and parent else ""

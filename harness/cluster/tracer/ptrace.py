@@ -19,7 +19,7 @@ from contextlib import suppress
 from functools import cache
 from typing import NamedTuple
 
-from harness.cluster.tracer.seccomp import ARCHITECTURES, FOREIGN_CALL, NUMBERS, X32_BIT
+from harness.cluster.tracer.seccomp import ALL_NUMBERS, ARCHITECTURES, FOREIGN_CALL, X32_BIT
 
 # Requests
 TRACEME = 0
@@ -117,7 +117,7 @@ class Tracer:
     def __init__(self) -> None:
         self._machine = platform.machine()
         column, self._architecture = ARCHITECTURES[self._machine]
-        self._names = {numbers[column]: name for name, numbers in NUMBERS.items()}
+        self._names = {numbers[column]: name for name, numbers in ALL_NUMBERS.items()}
         self._threads: set[int] = set()
         self._info = ctypes.create_string_buffer(SYSCALL_INFO_BYTES)
         self._registers = (ctypes.c_int64 * MAX_REGISTERS)()

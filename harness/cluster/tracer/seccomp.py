@@ -63,6 +63,24 @@ NUMBERS: Mapping[str, tuple[int, int | None]] = {
     "ptrace": (101, 117),
 }
 
+READING_NUMBERS: Mapping[str, tuple[int, int | None]] = {
+    "read": (0, 63),
+    "readv": (19, 65),
+    "pread64": (17, 67),
+    "preadv": (295, 69),
+    "preadv2": (327, 286),
+    "stat": (4, None),
+    "lstat": (6, None),
+    "newfstatat": (262, 79),
+    "statx": (332, 291),
+    "access": (21, None),
+    "faccessat": (269, 48),
+    "faccessat2": (439, 439),
+}
+"""These are frequent and change nothing, so they are traced only in a start that may get a fault."""
+
+ALL_NUMBERS = {**NUMBERS, **READING_NUMBERS}
+
 FOREIGN_CALL = "foreign"
 """The name of every call of a 32-bit program, whose numbers differ."""
 
@@ -114,7 +132,7 @@ def filter_program(rules: Rules, machine: str) -> bytes:
             body += [(RETURN, 0, 0, rule.if_set), (RETURN, 0, 0, rule.if_clear)]
         else:
             body = [(RETURN, 0, 0, rule)]
-        if name != FOREIGN_CALL and (number := NUMBERS[name][column]) is not None:
+        if name != FOREIGN_CALL and (number := ALL_NUMBERS[name][column]) is not None:
             program += [(IF_EQUAL, 0, len(body), number), *body]
     return b"".join(struct.pack("=HBBI", *instruction) for instruction in [*program, (RETURN, 0, 0, ALLOW)])
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.tracer import aimed_calls, ptrace, seccomp, sync_calls
+from harness.cluster.tracer import aimed_calls, ptrace, seccomp, start_calls, sync_calls
 from harness.cluster.tracer.crash_points import CrashPoint
 from harness.cluster.tracer.messages import (
     Aim,
@@ -25,6 +25,7 @@ from harness.cluster.tracer.messages import (
     Begin,
     BeginWorkload,
     End,
+    EndStart,
     EndWorkload,
     ListTakes,
     LostFile,
@@ -32,12 +33,16 @@ from harness.cluster.tracer.messages import (
     Query,
     Request,
     Restore,
+    StartFault,
+    StartTrace,
     SyncFault,
+    TakeDirectory,
     Takes,
     TakeWritten,
     TracerSettings,
     TracerStatus,
     UnjudgedFile,
+    WatchStart,
 )
 
 T = TypeVar("T")
@@ -79,6 +84,10 @@ class TracedDisk:
 
     @property
     def feature(self) -> str:
+        if self.settings.disturbs_starts:
+            return "a fault during a start"
+        if not self.settings.takes_places:
+            return "--faults start-errors"
         if self.settings.crash_states:
             return "--faults crash-images"
         if self.kills_cut_power:
@@ -159,6 +168,8 @@ class TracedDisk:
         rules = aimed_calls.RULES if self.settings.only_aims else sync_calls.RULES
         if not self.settings.stops_at_syncs:
             rules = aimed_calls.MINIMAL_RULES
+        if self.settings.disturbs_starts:
+            rules = start_calls.RULES
         seccomp.install_filter({**rules, **sync_calls.WATCHING_RULES} if self.settings.watches_files else rules)
 
     def begin_workload(self) -> None:
@@ -177,6 +188,32 @@ class TracedDisk:
     def restore(self, request: Restore) -> list[LostFile]:
         """Raises ``FaultUnsupported``."""
         return self._require(request).lost
+
+    def take_directory(self) -> int:
+        """Return the number of an image of what a recovery has left. Raises ``FaultUnsupported``."""
+        image = self._require(TakeDirectory()).image
+        assert image is not None
+        return image
+
+    def for_starts(self) -> TracedDisk:
+        """Return a tracer for the starts on this disk's images, which leaves this one's record of the files alone."""
+        settings = self.settings
+        return TracedDisk(
+            TracerSettings(settings.directory, settings.control_file, loses_unsynced=False, disturbs_starts=True)
+        )
+
+    def watch_start(self, fault: StartFault | None) -> None:
+        """Raises ``FaultUnsupported``."""
+        with self._lock:
+            if self.process is None:
+                self._start_tracer()
+            self._require(WatchStart(fault))
+
+    def end_start(self) -> StartTrace:
+        """Raises ``FaultUnsupported``."""
+        trace = self._require(EndStart()).start
+        assert trace is not None
+        return trace
 
     def _require(self, request: Request) -> TracerStatus:
         status = self._ask(request)

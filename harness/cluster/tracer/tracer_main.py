@@ -31,26 +31,31 @@ from harness.cluster.tracer.downtime import Downtime
 from harness.cluster.tracer.failing_syncs import FailingSyncs
 from harness.cluster.tracer.file_calls import FileCalls, Watched
 from harness.cluster.tracer.messages import (
+    KILL,
     Aim,
     Attach,
     Begin,
     BeginWorkload,
     End,
+    EndStart,
     EndWorkload,
     ListTakes,
     PowerOff,
     Query,
     Request,
     Restore,
+    TakeDirectory,
     TakeWritten,
     TracerSettings,
     TracerStatus,
     UnjudgedFile,
+    WatchStart,
 )
 from harness.cluster.tracer.outside_files import OutsideFiles
 from harness.cluster.tracer.power_loss import PowerLoss, Sync
 from harness.cluster.tracer.ptrace import Call, Event, Exec, Exit, Return, Tracer
 from harness.cluster.tracer.seccomp import FOREIGN_CALL
+from harness.cluster.tracer.start_calls import StartCalls
 from harness.cluster.tracer.sync_calls import FOREIGN_PROGRAM, RENAMES, written_path
 
 POLL_S = 0.005
@@ -84,6 +89,7 @@ class NodeTracer:
         self._unjudged: dict[str, UnjudgedFile] = {}  # in the directory
         self._power: PowerLoss | None = None
         self._images: CrashImages | None = None
+        self._start_calls = StartCalls(settings.directory)
         self._calls = FileCalls()
         self._watched: dict[int, tuple[Call, Watched]] = {}  # by thread
         self._held: dict[int, HeldSync] = {}  # by thread
@@ -139,7 +145,7 @@ class NodeTracer:
         status = self._status
         unjudged = []
         written: set[str] = set()
-        takes = None
+        takes = image = start = None
         lost = []
         with self._noting_errors():
             match request:
@@ -168,6 +174,12 @@ class NodeTracer:
                     takes = self._images.finish()
                 case Restore() if self._images:
                     lost = self._images.restore(request)
+                case TakeDirectory() if self._images:
+                    image = self._images.take_directory()
+                case WatchStart(fault):
+                    self._start_calls.begin(fault)
+                case EndStart():
+                    start = self._start_calls.end()
                 case Query() if self._images:
                     self._images.note_outside_reads()
         has_groups = bool(self._counts.total)
@@ -178,6 +190,8 @@ class NodeTracer:
             unjudged=unjudged,
             written=written,
             takes=takes,
+            image=image,
+            start=start,
             lost=lost,
         )
 
@@ -271,6 +285,8 @@ class NodeTracer:
         match event:
             case Call() if not self._settings.only_aims and refused_calls.is_refused(event):
                 self._refuse(event)
+            case Call() if self._settings.disturbs_starts:
+                self._disturb(event)
             case Call():
                 self._before_call(event)
             case Return(thread, result):
@@ -320,6 +336,18 @@ class NodeTracer:
         self._status.refused_calls.add(call.name)
         if call.name in refused_calls.NOT_IMPLEMENTED:
             self._tracer.refuse(call.thread, errno.ENOSYS)
+        self._tracer.resume(call.thread)
+
+    def _disturb(self, call: Call) -> None:
+        fault = None
+        with self._noting_errors(call.thread), suppress(FileNotFoundError):  # another thread has moved the file
+            fault = self._start_calls.before(call)
+        if fault is not None and fault.error == KILL:
+            self._tracer.kill_all()
+            return
+
+        if fault is not None:
+            self._tracer.refuse(call.thread, fault.error)
         self._tracer.resume(call.thread)
 
     def _before_call(self, call: Call) -> None:

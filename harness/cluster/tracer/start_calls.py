@@ -1,0 +1,142 @@
+"""Lists the kinds of file calls that a node makes while it starts, and picks the call that a fault hits.
+
+Only calls on the node's directory count, since an interpreter makes hundreds elsewhere. A fault hits the first call of
+its kind. Its error admits a failure: ENOENT would be a lie, after which a store may rightly start empty.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from errno import EIO, EMFILE, ENOMEM, ENOSPC
+from pathlib import Path
+from typing import NamedTuple
+
+from harness.cluster.tracer import places, sync_calls
+from harness.cluster.tracer.messages import KILL, StartFault, StartTrace
+from harness.cluster.tracer.ptrace import Call
+from harness.cluster.tracer.seccomp import READING_NUMBERS, TRACE, Rules
+from harness.cluster.tracer.sync_calls import NAME_CALLS, O_CREAT, OPENS, RENAMES, WRITTEN_DESCRIPTOR, PathArgument
+
+RULES: Rules = {**sync_calls.RULES, **dict.fromkeys((*OPENS, *READING_NUMBERS), TRACE)}
+
+LOOKUPS = {
+    **dict.fromkeys(("stat", "lstat", "access"), PathArgument(0)),
+    **dict.fromkeys(("newfstatat", "statx", "faccessat", "faccessat2"), PathArgument(1, 0)),
+}
+"""On a local disk, these fail only if the inode is not cached. ``fstat`` and ``lseek`` never reach the disk."""
+
+READS = ("read", "readv", "pread64", "preadv", "preadv2")
+
+MAPPED_DESCRIPTOR = 4
+
+SHELLS = frozenset({"sh", "ash", "bash", "busybox", "dash", "ksh", "ksh93", "mksh", "zsh", "test", "["})
+"""Their ``test`` cannot report an error, so any launcher would take a failed call for a missing file."""
+
+CALLS_KEPT = 8
+
+
+class _Option(NamedTuple):
+    """A way to disturb one call."""
+
+    text: str
+    error: int
+    is_rare: bool = False
+
+
+class StartCalls:
+    """Follows the starts of one node. Methods raise ``OSError``."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._kinds = places.Kinds()
+        self._is_watching = False
+        self._fault: StartFault | None = None
+        self._possible: dict[StartFault, None] = {}
+        self._changes: deque[str] = deque(maxlen=CALLS_KEPT)
+        self._hit = ""
+
+    def begin(self, fault: StartFault | None) -> None:
+        self._is_watching = True
+        self._fault = fault
+        self._possible = {}
+        self._changes.clear()
+        self._hit = ""
+
+    def end(self) -> StartTrace:
+        self._is_watching = False
+        return StartTrace(tuple(self._possible), tuple(self._changes), self._hit)
+
+    def before(self, call: Call) -> StartFault | None:
+        """Return the fault if this call is to suffer it."""
+        if not self._is_watching:
+            return None
+
+        change = places.describe(call, self._directory)
+        options = [_Option(change, KILL)] if change else []
+        failure = _change_failure(call, change) if change else _read_failure(call, self._directory)
+        if failure and not _is_shell(call.thread):
+            options.append(failure)
+
+        for option in options:
+            fault = StartFault(self._kinds.of(option.text), option.error, option.is_rare)
+            self._possible[fault] = None
+            if fault == self._fault:
+                self._is_watching = False
+                self._hit = option.text
+                return fault
+        if change:
+            self._changes.append(change)
+        return None
+
+
+def _change_failure(call: Call, text: str) -> _Option | None:
+    if call.name == "sync":  # it returns nothing
+        return None
+    if call.name in OPENS:
+        return _Option(text, EMFILE if sync_calls.named_file(call) else ENOSPC)
+    if call.name in NAME_CALLS:
+        return _name_failure(call, text)
+    needs_space = call.name in WRITTEN_DESCRIPTOR and call.name != "ftruncate"
+    return _Option(text, ENOSPC if needs_space else EIO)
+
+
+def _name_failure(call: Call, text: str) -> _Option:
+    """A call that creates an existing name, or removes a missing one, ends after the lookup, and needs no space."""
+    created, removed = (sync_calls.name_of(call, argument) for argument in NAME_CALLS[call.name])
+    has_source = removed is not None and os.path.lexists(removed.link)
+    is_new = created is not None and not os.path.lexists(created.link)
+    has_effect = has_source if removed or call.name in RENAMES else is_new
+    return _Option(text, ENOSPC if has_effect and is_new else EIO, is_rare=not has_effect)
+
+
+def _read_failure(call: Call, directory: Path) -> _Option | None:
+    if call.name in LOOKUPS:
+        # With an empty path, the call is an fstat. The working directory is always cached.
+        name = sync_calls.name_of(call, LOOKUPS[call.name])
+        path = places.path_of_name(name, directory) if name and name.name not in ("", ".") else ""
+        return _Option(f"{call.name} {path}", EIO, is_rare=True) if path else None
+
+    if call.name in OPENS:
+        file = sync_calls.named_file(call)
+        if file or sync_calls.open_flags(call) & O_CREAT:
+            path = places.path_of(file, directory)
+        else:
+            path = places.path_of_name(sync_calls.name_of(call, sync_calls.only_path(call)), directory)
+        error = EMFILE
+    elif call.name == "getdents64":
+        path = places.path_of(sync_calls.any_file(call, 0), directory)
+        error = EIO
+    elif call.name in READS:
+        path = places.path_of(sync_calls.stored_file(call.thread, call.arguments[0]), directory)
+        error = EIO
+    elif call.name == "mmap":
+        path = places.path_of(sync_calls.stored_file(call.thread, call.arguments[MAPPED_DESCRIPTOR]), directory)
+        error = ENOMEM
+    else:
+        return None
+    return _Option(f"{call.name} {path}", error) if path else None
+
+
+def _is_shell(thread: int) -> bool:
+    return os.path.basename(os.readlink(f"/proc/{thread}/exe")) in SHELLS

@@ -1,0 +1,104 @@
+"""Real programs under the tracer that lists and disturbs the file calls of a start."""
+
+import subprocess
+import sys
+from errno import EIO, EMFILE, ENOMEM, ENOSPC
+
+import pytest
+
+from harness.cluster.tracer.messages import KILL, TracerSettings
+from harness.cluster.tracer.traced_disk import TracedDisk
+
+pytestmark = pytest.mark.long
+
+EVERY_CALL = """
+import mmap, os
+os.stat("."), os.stat("../outside"), open("../outside").read()
+os.stat("log")
+log = os.open("log", os.O_RDWR)
+os.fstat(log), os.lseek(log, 0, 0), os.read(log, 1), mmap.mmap(log, 1)
+os.listdir(".")
+os.write(os.open("new.1", os.O_CREAT | os.O_WRONLY), b"x")
+os.write(os.open("new.2", os.O_CREAT | os.O_WRONLY), b"x")
+os.fsync(log)
+try:
+    os.mkdir("log")
+except FileExistsError:
+    pass
+"""
+
+TWO_READS = """
+log = open("log", "rb", buffering=0)
+for _ in range(2):
+    try:
+        print(log.read(1))
+    except OSError as error:
+        print(error.errno)
+"""
+
+
+@pytest.fixture
+def start(tmp_path):
+    """Runs a command in a directory that has the file ``log``, and returns the trace and the output."""
+    directory = tmp_path.resolve() / "node"
+    directory.mkdir()
+    (directory / "log").write_text("ab")
+    (tmp_path / "outside").write_text("c")
+    disk = TracedDisk(TracerSettings(directory, tmp_path / "control")).for_starts()
+
+    def start(command, fault=None, *, is_over=False):
+        def spawn(before_exec):
+            return subprocess.Popen(command, cwd=directory, preexec_fn=before_exec, stdout=subprocess.PIPE, text=True)
+
+        disk.watch_start(fault)
+        if is_over:
+            disk.end_start()
+        disk.begin()
+        output, _ = disk.spawn(spawn).communicate()
+        return disk.end_start(), output.split()
+
+    yield start
+    disk.close()
+
+
+def python(code):
+    return [sys.executable, "-I", "-S", "-c", code]
+
+
+def test_each_kind_of_call_inside_is_listed_once_with_an_error_that_it_can_return(start):
+    trace, _ = start(python(EVERY_CALL))
+    errors = [(fault.kind.split()[1], fault.error, fault.is_rare) for fault in trace.possible if fault.error != KILL]
+    assert errors == [
+        ("log", EIO, True),
+        ("log", EMFILE, False),
+        ("log", EIO, False),
+        ("log", ENOMEM, False),
+        (".", EMFILE, False),
+        (".", EIO, False),
+        ("new.#", ENOSPC, False),
+        ("new.#", ENOSPC, False),
+        ("log", EIO, False),
+        ("log", EIO, True),
+    ]
+    assert not trace.hit
+
+
+def test_only_the_first_call_of_a_kind_fails_and_only_during_the_start(start):
+    trace, _ = start(python(TWO_READS))
+    read = next(fault for fault in trace.possible if fault.kind == "read log")
+
+    trace, output = start(python(TWO_READS), read)
+    assert (trace.hit, output) == ("read log", [str(EIO), "b'a'"])
+    trace, output = start(python(TWO_READS), read, is_over=True)
+    assert (trace.hit, output) == ("", ["b'a'", "b'b'"])
+
+
+def test_shell_gets_no_error_but_is_killed_with_its_children_before_its_change(start, tmp_path):
+    command = ["sh", "-c", "[ -s log ] && echo new > log; exit"]
+    trace, _ = start(command)
+    assert {fault.error for fault in trace.possible} == {KILL}
+
+    command[-1] = f"setsid sleep 1000 & {command[-1]}"  # which would keep the pipe open
+    trace, _ = start(command, trace.possible[-1])
+    assert trace.hit == "write log"
+    assert (tmp_path / "node/log").read_text() == ""
