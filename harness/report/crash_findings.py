@@ -163,6 +163,8 @@ def extent(outcome: CrashOutcome) -> str:
     """Say how far the search of an invalid run got."""
     found = plural(len(outcome.findings), "distinct finding")
     text = f"Crash images of {plural(outcome.checked, 'place')} in the node's file calls gave {found}."
+    if outcome.visits:
+        text += f" The search tried {plural(outcome.visits, 'visit')} of those places."
     if left := outcome.places - outcome.checked:
         text += f" {plural(left, 'place was', 'places were')} left unchecked, so there may be more."
     return text
@@ -184,6 +186,8 @@ def coverage(outcome: CrashOutcome) -> str:
     losses = len(outcome.states) - 1
     crashes = f"a kill and from {losses} states of a power loss" if losses else "a kill"
     text = f"the node recovered from {crashes} at each of {plural(outcome.checked, 'place')} in its file calls"
+    if outcome.visits:
+        text += f", with {plural(outcome.visits, 'visit')} tried in all"
     if outcome.unsteady:
         text += f" ({outcome.unsteady:,} more gave no steady image)"
     return text if losses else f"{text}; power loss was not tried, and needs --lose-unsynced"

@@ -331,11 +331,11 @@ class CrashFinding(Keys):
     state: str = ""
     """The mildest state that shows it: ``kill``, ``ext4``, ``ext4-later`` or ``posix``."""
     calls: list[str] = []
-    """The last file calls before the crash, with paths relative to the node's directory."""
+    """The last file calls of the thread that led to it, and of others on its files. Paths are relative."""
     last_call: str = ""
     """The last of them, without its number of repetitions."""
     next_call: str = ""
-    """The call that was about to begin, or empty."""
+    """The next call of that thread or on that file, or empty."""
     places: int = 0
     """The number of places at which it was seen."""
     lost: str = ""
@@ -376,17 +376,19 @@ class CrashFinding(Keys):
 
 class CrashOutcome(Keys):
     states: list[str] = []
-    """The states that were taken at each place."""
+    """The states that the search tries at each place."""
     places: int = 0
     """The number of distinct places in the node's file calls."""
     unsteady: int = 0
     """Those that gave no image, because the files kept changing."""
     checked: int = 0
     """Those that passed in every state, or failed in one."""
+    visits: int = 0
+    """How many visits of those places were tried, in at least one state."""
     starts: int = 0
     """How often the node was started on an image."""
     call_kinds: list[str] = []
-    """The distinct file calls before which an image was taken, rarest first. ``#`` is the varying part of a name."""
+    """The distinct file calls after which an image was taken, rarest first. ``#`` is the varying part of a name."""
     findings: list[CrashFinding] = []
     """The distinct findings, those of a kill first."""
 

@@ -1,17 +1,21 @@
 """Keeps what a crash would leave at each place in a node's file calls, and later writes it into the node's directory.
 
-The images stay in the tracer's memory, where they share their blocks. A place is taken at its visits 1, 2, 4, 8 and so
-on, since nobody knows which visit is the last. Meanwhile no traced call begins, and no sync returns. But other threads
-may store into a mapping or finish a write, so the files are read twice. If both agree, the image is *steady*: it is the
-state at a moment between the two reads. If a node with mapped files gives none, all its threads are stopped.
+``places`` defines the terms. The images stay in the tracer's memory, where they share their blocks. Nobody knows which
+visit of a place is the last, so its *regular* takes are at the visits 1, 2, 4, 8 and so on. *Further* takes are at the
+visits 1, 8, 64 and so on of each effect, and at the earliest visits.
+
+During a take no traced call begins, and no sync returns. But other threads may store into a mapping or finish a write,
+so the files are read twice. If both agree, the image is *steady*: it is the state at a moment between the two reads.
+If a node with mapped files gives none, all its threads are stopped.
 """
 
 from __future__ import annotations
 
 import time
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Container, Hashable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
@@ -19,10 +23,21 @@ from harness.cluster.tracer import lost_files, places
 from harness.cluster.tracer.file_tree import EVENTS_DROPPED, Inotify
 from harness.cluster.tracer.live_files import LiveFiles, write_copy
 from harness.cluster.tracer.lost_files import Image
-from harness.cluster.tracer.messages import CrashState, LostFile, Restore, Take, Takes, TracerSettings, TracerStatus
+from harness.cluster.tracer.messages import (
+    CrashState,
+    Effect,
+    LostFile,
+    Place,
+    Restore,
+    Take,
+    Takes,
+    TracerSettings,
+    TracerStatus,
+)
 from harness.cluster.tracer.outside_files import OutsideFiles
 from harness.cluster.tracer.power_loss import PowerLoss
 from harness.cluster.tracer.ptrace import Call
+from harness.cluster.tracer.thread_steps import Step, ThreadSteps
 from harness.cluster.tracer.tree_watcher import TreeWatcher
 
 BETWEEN_READS_S = 0.005
@@ -32,22 +47,53 @@ ATTEMPTS = 4
 GENTLE_ATTEMPTS = 2
 """These stop no thread, since a stop also holds up replies, and can cut a blocking call short."""
 
-VISITS_KEPT = 3
-CALLS_KEPT = 8
 MAX_PLACES = 2000
+REGULAR_KEPT = 3
+
+MAX_EFFECTS = 8
+"""For each place, apart from those that cut a file."""
+
+EFFECT_VISITS = tuple(8**power for power in range(8))
+
+EARLY_VISITS = 30
+EARLY_TAKES_S = 2.0
+"""This many visits of each place are all taken, until that has held the node up for so long."""
 
 TAKES_PER_SIZE_CHECK = 16
 
 READ_EVENTS = 0x11
 """IN_ACCESS and IN_CLOSE_NOWRITE. The second also shows a file that was mapped, or was empty."""
 
-END_OF_WORKLOAD = ("the end of the workload", "")
-REAL_KILL = ("the end of the run", "")
+FIRST_CALL = Place("the beginning of the workload")
+END_OF_WORKLOAD = Place("the end of the workload")
+REAL_KILL = Place("the end of the run")
+WITHOUT_CALL = (FIRST_CALL, END_OF_WORKLOAD, REAL_KILL)
 
 
 class _Taken(NamedTuple):
     take: Take
     images: dict[CrashState, Image]
+    step: Step | None = None  # which later learns its next call
+
+
+@dataclass
+class _Visits:
+    """Those of one place, and the takes that are kept of them."""
+
+    count: int = 0
+    effects: Counter[Effect] = field(default_factory=Counter)
+    regular: deque[_Taken] = field(default_factory=lambda: deque(maxlen=REGULAR_KEPT))
+    by_effect: dict[Effect, _Taken] = field(default_factory=dict)
+    early: list[_Taken] = field(default_factory=list)
+
+    def kept(self) -> list[_Taken]:
+        return list({id(one): one for one in (*self.early, *self.by_effect.values(), *self.regular)}.values())
+
+    def keep_only_one(self) -> None:
+        while len(self.regular) > 1:
+            self.regular.popleft()
+        self.by_effect.clear()
+        self.early.clear()
 
 
 class CrashImages:
@@ -70,11 +116,10 @@ class CrashImages:
         self._is_taking = settings.takes_places
         outside.follow_names()
 
-        self._calls: deque[tuple[str, int]] = deque(maxlen=CALLS_KEPT)  # each with its repetitions
-        self._kinds = places.Kinds()
-        self._previous = ""
-        self._visits: Counter[tuple[str, str]] = Counter()
-        self._taken: defaultdict[tuple[str, str], deque[_Taken]] = defaultdict(lambda: deque(maxlen=VISITS_KEPT))
+        self._steps = ThreadSteps(settings.directory)
+        self._places: defaultdict[Place, _Visits] = defaultdict(_Visits)
+        self._moment: _Taken | None = None  # shared by the visits during one stop
+        self._early_s = 0.0
         self._takes = 0
         self._limit = ""
 
@@ -85,42 +130,87 @@ class CrashImages:
 
     # --- during the workload ---
 
-    def before(self, call: Call) -> None:
-        if not (text := places.describe(call, self._settings.directory)):
+    def before(self, call: Call, busy: Container[int]) -> None:
+        """The calls of the threads in ``busy`` have not yet returned."""
+        if not (file_call := places.decode(call, self._settings.directory)):
             return
-        kind = self._kinds.of(text)
-        if self._is_taking:
-            self._visit((self._previous, kind), text)
+        coming = self._steps.new_step(call.thread, file_call)
+        if not self._places:
+            self._visit(FIRST_CALL, None, coming)
+        self._visit_steps(coming, busy)
+        self._steps.begin(coming, busy)
 
-        self._previous = kind
-        repetitions = 0
-        if self._calls and self._calls[-1][0] == text:
-            _, repetitions = self._calls.pop()
-        self._calls.append((text, repetitions + 1))
+    def after_rename(self, thread: int) -> None:
+        """The program may go on through a mapping, with no call at which to stop."""
+        step = self._steps.open.get(thread)
+        if step and step.call.changes_names and not step.is_visited:
+            self._moment = None
+            self._visit(step.place._replace(is_return=True), step)
 
     def end_workload(self) -> None:
-        """A node that only stores into mapped files has no other place."""
-        if self._is_taking:
-            self._visit(END_OF_WORKLOAD, "")
+        self._visit_steps(None, ())
+        self._visit(END_OF_WORKLOAD)
         self._is_taking = False
 
-    def _visit(self, place: tuple[str, str], next_call: str) -> None:
-        if place not in self._visits and len(self._visits) >= MAX_PLACES:
+    def _visit_steps(self, coming: Step | None, busy: Container[int]) -> None:
+        self._moment = None
+        for step in self._steps.complete(busy):
+            # If another thread's call came first, the step's own next call may still show a new effect.
+            if not step.is_visited or (coming and coming.thread == step.thread):
+                self._visit(step.place, step, coming)
+                step.is_visited = True
+
+    def _visit(self, place: Place, step: Step | None = None, coming: Step | None = None) -> None:
+        if self._is_taking and place not in self._places and len(self._places) >= MAX_PLACES:
             self._limit = f"the node has more than {MAX_PLACES:,} places, perhaps because its files have random names"
-        if self._limit:
+        if self._limit or not self._is_taking:
             return
 
-        self._visits[place] += 1
-        if self._visits[place].bit_count() == 1:
-            began_s = time.monotonic()
-            self._take(place, next_call)
-            self._check_memory()
-            self._status.taking_s += time.monotonic() - began_s
+        visits = self._places[place]
+        is_new = not (step and step.is_visited)
+        if is_new:
+            visits.count += 1
+        effect = self._steps.effect(step, coming) if step else Effect()
+        if effect in visits.effects or effect.cuts_file or len(visits.effects) < MAX_EFFECTS:
+            visits.effects[effect] += 1
 
-    def _take(self, place: tuple[str, str], next_call: str) -> None:
-        calls = tuple(text if times == 1 else f"{text} ({times:,} times)" for text, times in self._calls)
-        last_call = self._calls[-1][0] if self._calls else ""
-        recent = tuple(self._kinds.of(text) for text, _ in self._calls)
+        is_regular = is_new and visits.count.bit_count() == 1
+        shows_effect = visits.effects[effect] in EFFECT_VISITS
+        is_early = is_new and visits.count <= EARLY_VISITS and self._early_s < EARLY_TAKES_S
+        if not (is_regular or shows_effect or is_early):
+            return
+
+        began_s = time.monotonic()
+        if taken := self._take(place, step, coming):
+            taken = taken._replace(take=taken.take._replace(effect=effect, is_regular=is_regular))
+            if is_regular:
+                visits.regular.append(taken)
+            if shows_effect:
+                visits.by_effect[effect] = taken
+            if is_early:
+                visits.early.append(taken)
+        self._check_memory()
+        taking_s = time.monotonic() - began_s
+        self._status.taking_s += taking_s
+        if not (is_regular or shows_effect):
+            self._early_s += taking_s
+
+    def _take(self, place: Place, step: Step | None = None, coming: Step | None = None) -> _Taken | None:
+        self._moment = self._moment or self._steady_images()
+        if self._moment is None:
+            return None
+        steps = self._steps.leading_to(step)
+        take = self._moment.take._replace(
+            place=place,
+            calls=tuple(one.text for one in steps),
+            recent=tuple(one.place.call for one in steps),
+            last_call=steps[-1].call.text if steps else "",
+            next_call=coming.call.text if coming else "",
+            other_places=frozenset(one.place for one in self._steps.open.values() if one is not step),
+        )
+        return _Taken(take, self._moment.images, step)
+
+    def _steady_images(self) -> _Taken | None:
         for attempt in range(ATTEMPTS):
             if attempt == GENTLE_ATTEMPTS and any(map(self._power.is_mapped, self._power.current_names().files)):
                 self._stop_threads()
@@ -132,10 +222,8 @@ class CrashImages:
                 at_ns = time.monotonic_ns()
                 again = self._live_image()
                 if again.tree is live.tree and again.contents == live.contents:
-                    outside = self._outside.visible_state(live.contents)
-                    take = Take(place, recent, at_ns, calls, next_call, {}, outside, last_call)
-                    self._taken[place].append(_Taken(take, images))
-                    return
+                    return _Taken(Take(Place(""), at_ns, {}, self._outside.visible_state(live.contents)), images)
+        return None
 
     def _live_image(self) -> Image:
         tree, files = self._power.current_names()
@@ -148,14 +236,16 @@ class CrashImages:
         limit = 2 * self._settings.max_data_bytes
         if self._takes % TAKES_PER_SIZE_CHECK or self._held_bytes() <= limit:
             return
-        for taken in self._taken.values():
-            while len(taken) > 1:
-                taken.popleft()
+        for visits in self._places.values():
+            visits.keep_only_one()
         if self._held_bytes() > limit:
             self._limit = f"the images hold more than {limit:,} bytes"
 
+    def _kept(self) -> Iterator[_Taken]:
+        return (taken for visits in self._places.values() for taken in visits.kept())
+
     def _held_bytes(self) -> int:
-        images = (image for visits in self._taken.values() for taken in visits for image in taken.images.values())
+        images = (image for taken in self._kept() for image in taken.images.values())
         contents = {id(content): content for image in images for content in image.contents.values()}
         return sum({id(block): len(block) for one in contents.values() for block in one.blocks.values()}.values())
 
@@ -164,10 +254,10 @@ class CrashImages:
     def finish(self) -> Takes:
         """Take the directory of the killed node, and number the distinct images."""
         self._power.wait_for_writers()
-        self._visits[REAL_KILL] = 1
-        self._take(REAL_KILL, "")
-        if not self._taken[REAL_KILL]:
+        self._moment = None
+        if not (real_kill := self._take(REAL_KILL)):
             raise OSError("its files still change after it was killed")
+        self._places[REAL_KILL] = _Visits(count=1, regular=deque([real_kill]))
 
         for path, file in self._outside.written_by_workload(self._power.current_names().files).items():
             self._watched[self._reads.watch(file.link, READ_EVENTS)] = path
@@ -175,13 +265,17 @@ class CrashImages:
                 self._status.outside_data.add(path)
 
         numbers: dict[Hashable, int] = {}
-        all_taken = sorted((one for visits in self._taken.values() for one in visits), key=lambda one: one.take.at_ns)
-        for take, images in all_taken:
+        takes = []
+        for take, images, step in sorted(self._kept(), key=lambda one: one.take.at_ns):
+            numbered = {}
             for state, image in images.items():
-                take.images[state] = numbers.setdefault(_identity(image), len(numbers))
+                numbered[state] = numbers.setdefault(_identity(image), len(numbers))
                 if len(numbers) > len(self._images):
                     self._images.append(image)
-        return Takes([taken.take for taken in all_taken], self._visits, self._limit)
+            if step and step.next_call:
+                take = take._replace(next_call=step.next_call, next_kind=step.next_kind)
+            takes.append(take._replace(images=numbered))
+        return Takes(takes, Counter({place: visits.count for place, visits in self._places.items()}), self._limit)
 
     @cached_property
     def _watcher(self) -> TreeWatcher:

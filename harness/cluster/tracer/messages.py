@@ -50,24 +50,45 @@ class Loss(NamedTuple):
     was_at_copy: bool = False  # see ``PowerLoss.relies_on_unsynced_copy``
 
 
-class Take(NamedTuple):
-    """The crash images of one moment, at which the node was about to make a file call."""
+class Place(NamedTuple):
+    """What a thread has just done. ``harness.cluster.tracer.places`` defines this and the following terms."""
 
-    place: tuple[str, str]  # the previous call and the coming one, without the varying parts of their paths
-    recent: tuple[str, ...]  # ``calls`` in that form
+    call: str  # its kind
+    after: str = ""  # the kind of a recent change of names, or of the same call if this repeats it
+    distance: int = 0  # from that call
+    is_return: bool = False  # the call is a rename that has not yet returned to the program
+
+
+class Effect(NamedTuple):
+    """What tells the visits of a place apart."""
+
+    growth: int = 0  # 1 if the call has made its file longer, and -1 if shorter
+    coming: str = ""  # the kind of the thread's next call, if that is about to begin
+    cuts_file: bool = False  # that call is a truncation which discards something
+
+
+class Take(NamedTuple):
+    """The crash images of one visit."""
+
+    place: Place
     at_ns: int  # of ``time.monotonic_ns``
-    calls: tuple[str, ...]  # the last few
-    next_call: str  # empty if none was about to begin
     images: dict[CrashState, int]  # equal images have the same number
     outside: frozenset[tuple[str, str]]  # see ``OutsideFiles.visible_state``
+    calls: tuple[str, ...] = ()  # the last few of its thread, and those of other threads on the same files
+    recent: tuple[str, ...] = ()  # their kinds
     last_call: str = ""  # the last of ``calls``, without its number of repetitions
+    next_call: str = ""  # the next of its thread or on its file; empty at the end of the workload
+    next_kind: str = ""
+    effect: Effect = Effect()
+    is_regular: bool = True  # the number of its visit is a power of two
+    other_places: frozenset[Place] = frozenset()  # where the other threads were
 
 
 class Takes(NamedTuple):
     """The outcome of taking crash images."""
 
     takes: list[Take]  # oldest first; the last is of the directory after a real kill
-    visits: Counter[tuple[str, str]]  # by place, also if it gave no steady image
+    visits: Counter[Place]  # also if it gave no steady image
     limit: str  # describes the limit that left places without an image, if any
 
 

@@ -1,6 +1,13 @@
-"""Names the calls with which a node changes its directory. A *place* is a pair of such calls in a row.
+"""Defines the terms of crash images, and names the calls with which a node changes its directory.
 
-For example, ``openat manifest.2`` and then ``write manifest.2`` is the same place as with ``manifest.3``.
+- A call's *kind* is its name and paths without their varying parts: ``write manifest.2`` is a ``write manifest.#``.
+- A *place* is what a thread has just done, which is the kind of its last call. What comes next is no part of it, and
+  neither is what other threads do, so threads add no places. A call is a place of its own if it repeats the last one,
+  or is among the first few after a change of names. So is the moment at which a rename returns.
+- A *visit* is one occasion on which the node is at a place: the call is complete, and another is about to begin.
+- A visit's *effect* tells it from others, for example because its file is about to shrink.
+- A *state* is what one sort of crash leaves, such as a kill or a power loss on ext4.
+- An *image* is the node's directory in one state, and a *take* has the images of one visit.
 """
 
 from __future__ import annotations
@@ -9,6 +16,7 @@ import os
 import re
 from collections import defaultdict
 from pathlib import Path
+from typing import NamedTuple
 
 from harness.cluster.tracer import aimed_calls, sync_calls
 from harness.cluster.tracer.open_file import OpenFile
@@ -30,8 +38,15 @@ MAX_LOOKALIKES = 8
 """A random name may look like a word. After this many kinds of one call, depth and length, the rest count as one."""
 
 
+class FileCall(NamedTuple):
+    text: str  # such as ``rename log.tmp to log``
+    paths: tuple[str, ...] = ()  # relative to the node's directory
+    changes_names: bool = False  # emptying a file by opening it counts too
+    length: int | None = None  # that which a truncation sets
+
+
 class Kinds:
-    """Removes the serial numbers and random names from the results of ``describe``."""
+    """Removes the serial numbers and random names from the text of a call."""
 
     def __init__(self) -> None:
         self._lookalikes: defaultdict[str, set[str]] = defaultdict(set)
@@ -46,11 +61,12 @@ class Kinds:
         return kind if kind in known else outline
 
 
-def describe(call: Call, directory: Path) -> str:
-    """Return a text such as ``rename log.tmp to log``, or "" if the call changes nothing below ``directory``."""
+def decode(call: Call, directory: Path) -> FileCall | None:
+    """Return None if the call changes nothing below ``directory``."""
     if call.name in ("msync", "sync", "syncfs"):
-        return call.name
+        return FileCall(call.name)
 
+    note = ""
     paths = []
     if call.name in WRITTEN_DESCRIPTOR:
         descriptor = call.arguments[WRITTEN_DESCRIPTOR[call.name]]
@@ -62,16 +78,18 @@ def describe(call: Call, directory: Path) -> str:
     elif call.name == "truncate":
         paths.append(path_of(sync_calls.named_file(call), directory))
     elif call.name in OPENS:
-        paths.append(_created_or_emptied(call, directory))
-    return f"{call.name} {' to '.join(filter(None, paths))}" if any(paths) else ""
+        flags = sync_calls.open_flags(call)
+        if file := sync_calls.named_file(call):
+            paths.append(path_of(file, directory) if flags & O_TRUNC else "")
+            note = " (O_TRUNC)"
+        elif flags & O_CREAT:
+            paths.append(path_of_name(sync_calls.name_of(call, sync_calls.only_path(call)), directory))
 
-
-def _created_or_emptied(call: Call, directory: Path) -> str:
-    flags = sync_calls.open_flags(call)
-    if file := sync_calls.named_file(call):
-        path = path_of(file, directory) if flags & O_TRUNC else ""
-        return path and f"{path} (O_TRUNC)"
-    return path_of_name(sync_calls.name_of(call, sync_calls.only_path(call)), directory) if flags & O_CREAT else ""
+    if not (inside := tuple(filter(None, paths))):
+        return None
+    changes_names = call.name in NAME_CALLS or call.name in OPENS
+    length = call.arguments[1] if call.name in ("truncate", "ftruncate") else None
+    return FileCall(f"{call.name} {' to '.join(inside)}{note}", inside, changes_names, length)
 
 
 def path_of(file: OpenFile | None, directory: Path) -> str:

@@ -72,7 +72,8 @@ class StartCalls:
         if not self._is_watching:
             return None
 
-        change = places.describe(call, self._directory)
+        file_call = places.decode(call, self._directory)
+        change = file_call.text if file_call else ""
         options = [_Option(change, KILL)] if change else []
         failure = _change_failure(call, change) if change else _read_failure(call, self._directory)
         if failure and not _is_shell(call.thread):

@@ -386,7 +386,7 @@ class NodeTracer:
             self._give_up(FOREIGN_PROGRAM)
         with self._noting_errors(call.thread):
             if self._images and not self._status.problem:
-                self._images.before(call)
+                self._images.before(call, busy=self._watched.keys() | self._held.keys())
             return self._calls.before(call)
         return None
 
@@ -431,6 +431,9 @@ class NodeTracer:
         elif watched.on_success is not None and not self._status.problem:
             with self._noting_errors(thread):
                 sync = watched.on_success(result)
+        if has_effect and call.name in RENAMES and self._images and not self._status.problem:
+            with self._noting_errors(thread):
+                self._images.after_rename(thread)
         if not has_effect or not watched.is_sync:
             self._return_from(thread, disk_call if has_effect else None)
             return

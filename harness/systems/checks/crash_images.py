@@ -10,12 +10,13 @@ from dataclasses import replace
 
 import trio
 
+from harness.cluster.tracer.crash_images import WITHOUT_CALL
 from harness.cluster.tracer.messages import Restore, Takes
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.crash_images import CrashImages as Family
 from harness.faults.ledger import Entry
-from harness.message import as_message
-from harness.report.crash_findings import coverage
+from harness.message import as_message, joined
+from harness.report.crash_findings import FOLDER, coverage
 from harness.report.doubts import ImagesLeft, ImagesUndecided
 from harness.report.result_keys import CrashOutcome, SystemKeys
 from harness.run.checker_process import HistoryCheck
@@ -24,9 +25,10 @@ from harness.run.verdict import MIN_SUCCEEDED, Findings
 from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.check_command import CheckCommand
 from harness.systems.cluster import SystemCluster
-from harness.systems.crashes.findings import save
+from harness.systems.crashes.findings import save, save_image
 from harness.systems.crashes.grouping import group
-from harness.systems.crashes.search import Search, Undecided
+from harness.systems.crashes.search import Search
+from harness.systems.crashes.trials import Trials, Undecided
 from harness.systems.recovery import Recovery
 from harness.systems.service.adapter import DescribedService
 from linearizability.report.formatting import plural
@@ -35,13 +37,16 @@ SEARCH_PATIENCES = 10
 """The time limit of the search, as a multiple of ``patience_s``."""
 
 SPARE_S = 15.0
-"""A search that has taken less than this spends the rest on second starts, and on earlier visits of its places."""
+"""A search that has taken less than this spends the rest on second starts."""
 
 MAX_EXTENSION_S = 60.0
 """How much longer the workload may run, to make up for the time that the images have taken."""
 
 CLOSING_S = 10.0
 """What a campaign's time limit must leave for saving the findings and writing the verdict."""
+
+UNDECIDED_FOLDER = "undecided"
+"""Beside the folders of the findings, it has the image of a recovery that did not end."""
 
 PROGRESS_INTERVAL_S = 5.0
 POLL_S = 0.1
@@ -54,7 +59,6 @@ class CrashImages(Check):
         self._entry: Entry | None = None
         self._outcome: CrashOutcome | None = None
         self._doubts: list[ImagesUndecided | ImagesLeft] = []
-        self._shown_s = -math.inf
         has_check = isinstance(self.system, DescribedService) and self.system.description.check
         self._check = context.need(CheckCommand) if has_check else None
 
@@ -105,82 +109,114 @@ class CrashImages(Check):
             node.step_log.seal()
         takes = await trio.to_thread.run_sync(self._disk.list_takes)
         recovery = Recovery(self.context, self.cluster, 1, self._check)
-        search = Search(self.context, recovery, self._disk, takes)
-        if (await search.histories.check(takes.takes[-1], b"")).verdict == "invalid":
+        trials = Trials(self.context, recovery, self._disk, takes)
+        if (await trials.histories.check(trials.real_kill, b"")).verdict == "invalid":
             return  # it needed no crash, and would show in the images too
 
         self._entry.took_effect = True
+        limit_s, advice = self._time_limit()
+        search = Search(trials, takes, self.params.crash_states, trio.current_time() + limit_s)
         try:
-            await self._search(search)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._show_progress, search)
+                await self._search(search, limit_s, advice)
+                nursery.cancel_scope.cancel()
         finally:
             with trio.CancelScope(shield=True):  # an interrupted run keeps what it has found
                 await trio.to_thread.run_sync(self._conclude, search, takes, recovery.node.starts - node.starts)
-                await trio.to_thread.run_sync(self._disk.restore, Restore(takes.takes[-1].images["kill"]))
+                await trio.to_thread.run_sync(self._disk.restore, Restore(trials.real_kill.images["kill"]))
 
-    async def _search(self, search: Search) -> None:
+    def _time_limit(self) -> tuple[float, str]:
+        """Return the time for the search, and how to get more."""
         limit_s = SEARCH_PATIENCES * self.system.patience_s
-        advice = f"that time is {SEARCH_PATIENCES} times {self.words.of('patience_s')}, so raise that"
         left_s = self.run.deadline - time.time() - CLOSING_S
         if left_s < limit_s:
-            limit_s = max(left_s, 0)
-            advice = "give the campaign more time"
-        elif left_s == math.inf:
+            return max(left_s, 0), "give the campaign more time"
+        if left_s == math.inf:
             self.run.display.expect_delay(limit_s)
+        return limit_s, f"that time is {SEARCH_PATIENCES} times {self.words.of('patience_s')}, so raise that"
 
-        self._show(search)
+    async def _search(self, search: Search, limit_s: float, advice: str) -> None:
+        trials = search.trials
         began_s = trio.current_time()
+        has_first_round = False
         try:
-            with trio.move_on_after(limit_s) as limit:
-                await search.check_places(lambda: self._show(search))
-                if not search.failures and not search.problems:
-                    until_s = began_s + min(SPARE_S, limit_s / 2)
-                    await search.check_second_starts(until_s)
-                    await search.check_earlier_visits(until_s)
+            with trio.move_on_after(limit_s):
+                await search.check_first_round()
+                has_first_round = True
+                if trials.hang:
+                    return
+                if not trials.failures and not trials.undecided:
+                    await search.check_second_starts(began_s + min(SPARE_S, limit_s / 2))
+                await search.check_extra_states()
+                await search.check_further_visits()
         except Undecided as reason:
             self._doubt(as_message(reason))
-        if limit.cancelled_caught:
-            if search.slow_recovery:  # which may be what has used up the time
-                self._doubt(search.slow_recovery)
-            advice = f"{search.started:,} of about {search.images:,} images were started; {advice}"
-            self._doubts.append(ImagesLeft(checked=search.checked, places=len(search.takes), detail=advice))
+            return
+        if not has_first_round:
+            advice = f"{trials.started:,} of about {search.images:,} images were started; {advice}"
+            self._doubts.append(ImagesLeft(checked=search.checked, places=len(search.rounds.first), detail=advice))
 
-    def _show(self, search: Search) -> None:
-        if trio.current_time() - self._shown_s >= PROGRESS_INTERVAL_S:
-            self._shown_s = trio.current_time()
-            images = f"{search.started:,} of at most {search.images:,} crash images"
-            found = plural(len(group(search.failures)), "finding")
-            self.run.enter(f"checked {images} from {plural(len(search.takes), 'place')}; {found}")
+    async def _show_progress(self, search: Search) -> None:
+        trials = search.trials
+        while True:
+            images = plural(trials.started, "crash image")
+            places = f"{search.checked:,} of {plural(len(search.rounds.first), 'place')}"
+            found = plural(len(group(trials.failures, trials.passes)), "finding")
+            text = f"checked {images} and {places}; {found}"
+            if trials.evidence.is_waiting:
+                text += f"; waiting up to {trials.patience_s:g} s to see whether an error lasts"
+            self.run.enter(text)
+            await trio.sleep(PROGRESS_INTERVAL_S)
 
     def _conclude(self, search: Search, takes: Takes, starts: int) -> None:
+        trials = search.trials
+        groups = group(trials.failures, trials.passes)
+        self._doubt_open_trials(trials)
+
         places = len(takes.visits)
-        unsteady = places - len(search.takes)
+        unsteady = places - len(search.rounds.first)
         if takes.limit:
             self._doubt(f"{takes.limit}, so later ones gave no image; use a shorter --duration")
         if unsteady > places / 2:
             self._doubt(f"{unsteady:,} of {places:,} places gave no steady image, since the node's files kept changing")
-        for problem in search.problems[:1]:
-            self._doubt(problem)
+
+        visits: Counter[str] = Counter()
+        for take in search.rounds.first:
+            if take.place not in WITHOUT_CALL:
+                visits[printable(take.place.call)] += takes.visits[take.place]
+        if not visits and not groups and not self._doubts:
+            self._doubt(
+                "no image was taken between the node's writes, since the workload caused no file call in its "
+                "directory; a store that writes only through a mapping must call `msync` to be tested"
+            )
 
         # A valid verdict says that every image has passed, which the mere absence of findings and doubts does not show.
-        groups = group(search.failures)
-        left = len(search.takes) - len(search.passed)
+        left = len(search.rounds.first) - len(search.passed)
         if left and not groups and not self._doubts:
             self._doubt(f"the crash images of {left:,} of {plural(places, 'place')} have no verdict")
 
-        visits: Counter[str] = Counter()
-        for previous, kind in search.takes:
-            if kind:  # no call follows the end of the workload
-                visits[printable(kind)] += takes.visits[previous, kind]
-
         self._outcome = CrashOutcome(
-            states=list(self.params.crash_states),
+            states=list(search.covered_states),
             places=places,
             unsteady=unsteady,
             checked=search.checked,
+            visits=search.visits,
             starts=starts,
             call_kinds=sorted(visits, key=lambda kind: (visits[kind], kind)),
-            findings=[save(number, bug, self.context, search.histories) for number, bug in enumerate(groups, 1)],
+            findings=[save(number, bug, self.context, trials.histories) for number, bug in enumerate(groups, 1)],
         )
+
+    def _doubt_open_trials(self, trials: Trials) -> None:
+        """Name one trial that has no verdict. If its recovery did not end, keep its image."""
+        open_trials = [*trials.undecided, *((trial, trials.describe_delay(trial)) for trial in trials.put_off)]
+        if not open_trials:
+            return
+        trial, reason = max(open_trials, key=lambda one: one[0].outcome.is_slow)
+        if trial.outcome.is_slow or trial.outcome.is_unproven:
+            save_image(UNDECIDED_FOLDER, trial, self.context, trials.histories)
+            reason = joined(reason, f"The run's folder has that image in {FOLDER}/{UNDECIDED_FOLDER}")
+        self._doubts.insert(0, ImagesUndecided(detail=reason))
 
     def _doubt(self, detail: str) -> None:
         self._doubts.append(ImagesUndecided(detail=detail))

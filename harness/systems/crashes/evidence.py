@@ -18,6 +18,9 @@ CONFIRMATIONS = 2
 """Once a symptom has recurred at a second start of this many images of a power loss, further ones are started only
 once. After a kill, the same symptom at another place may be another bug."""
 
+WAITING_S = 15.0
+"""Once errors have lasted for this long in all, and so for at least one patience, no others are waited for."""
+
 POLL_S = 0.25
 
 
@@ -30,25 +33,33 @@ class Outcome(NamedTuple):
     is_confirmed: bool = True
     doubt: str = ""  # describes a failure that proves nothing against the image
     follows_kill: bool = False  # the node had recovered, made an update, and been killed
+    is_unproven: bool = False  # the symptom is an error that was not given the time to end
+
+    @property
+    def is_slow(self) -> bool:
+        return self.symptom is not None and not self.symptom.is_certain
 
     @property
     def failure(self) -> Symptom | None:
         """The symptom, unless the node may only need more time."""
-        return self.symptom if self.symptom and self.symptom.is_certain else None
+        return None if self.is_slow or self.is_unproven else self.symptom
 
 
 class Evidence:
     def __init__(self, recovery: Recovery, histories: Histories, patience_s: float) -> None:
+        self.is_waiting = False
+        """Whether it is finding out if an error lasts."""
         self._recovery = recovery
         self._histories = histories
         self._patience_s = patience_s
         self._lasting: set[str] = set()  # the errors that have lasted for all of the patience
+        self._passing: set[str] = set()  # those that have ended by themselves
         self._confirmed: Counter[tuple[str, CrashState]] = Counter()
 
-    async def gather(self, take: Take, state: CrashState, slow_s: float, *, goes_on: bool = False) -> Outcome:
-        """Start the node, and once more if it fails. A step may stall for ``slow_s``.
+    async def gather(self, take: Take, state: CrashState, slow_s: float | None, *, goes_on: bool = False) -> Outcome:
+        """Start the node, and once more if it fails. ``goes_on`` continues the history of the last start.
 
-        ``goes_on`` continues the history of the last start.
+        A step may stall for ``slow_s``, and new errors remain unproven. With None, both get all of the patience.
         """
         if not goes_on:
             self._recovery.forget_calls()
@@ -60,34 +71,61 @@ class Evidence:
         failed = f"the node could not {failure.verb} ({failure.error})"
         if failure.verb == "restart" and self._recovery.has_taken_port():
             return first._replace(symptom=None, doubt=f"{failed} while another program had one of its ports")
-        kind = (signature(failure), state)
-        if state != "kill" and self._confirmed[kind] >= CONFIRMATIONS:
+        if self._is_well_known(failure, state):
             return first._replace(is_confirmed=False)
 
         second = await self._run(take, slow_s)
         if not second.failure:
             return second._replace(doubt=f"{failed} until it was started once more")
-        self._confirmed[kind] += 1
+        self._confirmed[signature(failure), state] += 1
         return first  # that start may have done further damage
 
-    async def _run(self, take: Take, slow_s: float) -> Outcome:
+    def without_start(self, earlier: Outcome, state: CrashState) -> Outcome | None:
+        """Return what a patient start would add to an earlier outcome, if that is known."""
+        if not (earlier.symptom and earlier.is_unproven):
+            return None
+        if signature(earlier.symptom) not in self._lasting:
+            return None if self._may_wait(earlier.symptom, is_patient=True) else earlier
+        if self._is_well_known(earlier.symptom, state):
+            return earlier._replace(is_unproven=False, is_confirmed=False)
+        return None
+
+    def _is_well_known(self, symptom: Symptom, state: CrashState) -> bool:
+        return state != "kill" and self._confirmed[signature(symptom), state] >= CONFIRMATIONS
+
+    def _may_wait(self, symptom: Symptom, *, is_patient: bool) -> bool:
+        has_time = len(self._lasting) * self._patience_s < WAITING_S
+        return signature(symptom) in self._passing or (is_patient and has_time)
+
+    async def _run(self, take: Take, slow_s: float | None) -> Outcome:
         recovery = self._recovery
+        is_patient = slow_s is None
+        slow_s = slow_s or self._patience_s
+        is_unproven = False
         try:
             symptom = await recovery.attempt(self._histories.keys_at(take), slow_s=slow_s, errors_s=0)
-            if symptom and symptom.is_certain and signature(symptom) not in self._lasting:
-                symptom = await self._wait_out(take, symptom)
+            has_ended = recovery.node.crashed and not recovery.is_supervised
+            if symptom and symptom.is_certain and not has_ended and signature(symptom) not in self._lasting:
+                if self._may_wait(symptom, is_patient=is_patient):
+                    self.is_waiting = True
+                    symptom = await self._wait_out(take, symptom)
+                else:
+                    is_unproven = True
             if recovery.workload.settle_s:
                 symptom = symptom or await self._wait_for_backlog(take, slow_s)
                 if symptom:
                     recovery.forget_calls()  # its reads may have come too early
-            return Outcome(symptom, recovery.history.getvalue(), recovery.node.log_tail(LINES_SEARCHED))
+            log = recovery.node.log_tail(LINES_SEARCHED)
+            return Outcome(symptom, recovery.history.getvalue(), log, is_unproven=is_unproven)
         finally:
+            self.is_waiting = False
             await recovery.stop()
 
     async def _wait_out(self, take: Take, symptom: Symptom) -> Symptom | None:
         """Give errors all of the patience to end. So do exits, if a supervisor would start the node again."""
         recovery = self._recovery
         patience_s = self._patience_s
+        first = signature(symptom)
         until_s = trio.current_time() + patience_s
         while trio.current_time() < until_s:
             if recovery.node.crashed:
@@ -96,6 +134,8 @@ class Evidence:
                 await recovery.stop()
                 await trio.sleep(POLL_S)
             latest = await recovery.attempt(self._histories.keys_at(take), slow_s=patience_s, errors_s=patience_s)
+            if latest is None:
+                self._passing.add(first)
             if latest is None or not latest.is_certain:
                 return latest
             symptom = latest

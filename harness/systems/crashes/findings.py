@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
+from pathlib import Path
 
 from harness.cluster.log_errors import exception_line
-from harness.cluster.tracer.messages import Restore
+from harness.cluster.tracer.messages import LostFile, Restore
 from harness.report.crash_findings import FOLDER
 from harness.report.result_keys import CrashFinding
 from harness.report.violations import FAILED_CHECK, FAILED_RESTART
@@ -15,8 +16,8 @@ from harness.systems.checks.check import Context
 from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
 from harness.systems.crashes.grouping import LOSSES, anomaly_of
 from harness.systems.crashes.histories import Histories
-from harness.systems.crashes.search import Failure
 from harness.systems.crashes.start_script import SCRIPT, launch_of
+from harness.systems.crashes.trials import Trial
 from harness.systems.history_calls import contradiction_lines
 from impl.cli.portable_paths import portable
 from linearizability.explaining.explanation import MAX_CORE_SIZE
@@ -26,15 +27,15 @@ LOG_LINES = 20
 LOG_COLUMNS = 300
 
 
-def save(number: int, failures: Sequence[Failure], context: Context, histories: Histories) -> CrashFinding:
-    """Blocks. The first of the ``failures`` is the example."""
-    take, state, outcome, check = failures[0]
+def save_image(name: str, trial: Trial, context: Context, histories: Histories) -> tuple[Path, list[LostFile], str]:
+    """Blocks. Return the image's history, what it has lost with the power, and a note on its ``start.sh``."""
+    take, state, outcome, _ = trial
     cluster = context.run.cluster
     assert cluster is not None
     node = cluster.nodes[1]
     assert node.traced_disk is not None
 
-    folder = context.run.folder.path.resolve() / FOLDER / str(number)
+    folder = context.run.folder.path.resolve() / FOLDER / name
     folder.mkdir(parents=True)
     lost = node.traced_disk.restore(Restore(take.images[state], copy=folder / "data", since=take.images["kill"]))
     history = folder / "history.jsonl"
@@ -42,6 +43,13 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
     (folder / "node.log").write_text(f"{outcome.log}\n", encoding="utf-8")
     launch = launch_of(context.system, cluster.all_sites[1], node)
     launch.write(folder)
+    return history, lost, launch.note()
+
+
+def save(number: int, failures: Sequence[Trial], context: Context, histories: Histories) -> CrashFinding:
+    """Blocks. The first of the ``failures`` is the example."""
+    take, state, outcome, check = failures[0]
+    history, lost, start_note = save_image(str(number), failures[0], context, histories)
 
     anomaly = anomaly_of(failures[0])
     reason = check.reason
@@ -74,7 +82,7 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
         contradiction=contradiction_lines(history, check.core[:MAX_CORE_SIZE], check.labels),
         folder=f"{FOLDER}/{number}",
         start=shlex.join(["sh", portable(context.run.folder.path / FOLDER / str(number) / SCRIPT)]),
-        start_note=launch.note(),
+        start_note=start_note,
         log=[shortened(printable(line), LOG_COLUMNS) for line in log],
         check_output=list(outcome.symptom.output) if outcome.symptom else [],
         cannot=restart.verb if restart else "",

@@ -1,29 +1,43 @@
-"""Groups the failures of crash images by bug, since one bug fails at many neighboring places."""
+"""Groups the failures of crash images by bug, since one bug fails at many neighboring places.
+
+While one thread is between two dangerous calls, the images of all other threads' places fail too. Those failures are
+*incidental*: they belong to the same bug, but are no example of it.
+"""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from typing import TypeAlias, get_args
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple, get_args
 
 from harness.cluster.tracer.aimed_calls import SYNCS
-from harness.cluster.tracer.messages import CrashState
+from harness.cluster.tracer.messages import CrashState, Place
 from harness.report.crash_findings import shows_anywhere
 from harness.report.violations import FAILED_CHECK, FAILED_RESTART
 from harness.systems.crashes.evidence import signature
-from harness.systems.crashes.search import Failure
+from harness.systems.crashes.trials import Trial
 from harness.systems.recovery import PASS_CHECK
 
 LOSSES = ("lost-write", "stale-read", "undercount", "lost-update")
 """The anomalies as which a missing update shows, depending on what else its key has had."""
 
-Located: TypeAlias = tuple[Failure, set[str]]
-"""A failure and the calls near it."""
-
 ANYWHERE = "any call"
 
 
-def anomaly_of(failure: Failure) -> str:
+class Symptom(NamedTuple):
+    """What the failures of one bug share."""
+
+    anomaly: str
+    error: str
+
+
+class Located(NamedTuple):
+    failure: Trial
+    near: set[str]  # kinds of calls
+    is_incidental: bool
+
+
+def anomaly_of(failure: Trial) -> str:
     check = failure.check
     if check.verdict == "invalid":
         return next(iter(check.violations), check.anomaly)
@@ -31,7 +45,7 @@ def anomaly_of(failure: Failure) -> str:
     return FAILED_CHECK if symptom and symptom.verb == PASS_CHECK else FAILED_RESTART
 
 
-def group(failures: Sequence[Failure]) -> list[list[Failure]]:
+def group(failures: Sequence[Trial], passes: Sequence[Trial]) -> list[list[Trial]]:
     """Return the failures of each bug, beginning with its best example. The bugs of milder states come first.
 
     A power loss is tried only where a kill has passed, so it shows another bug, even with the same symptom. But it may
@@ -39,55 +53,97 @@ def group(failures: Sequence[Failure]) -> list[list[Failure]]:
 
     The places of one bug are neighbors, unless it ``shows_anywhere``.
     """
-    failed_kills = {(failure.take.place[0], _symptom(failure)) for failure in failures if failure.state == "kill"}
-    alike: defaultdict[tuple[bool, str, str], list[Located]] = defaultdict(list)
+    failed_kills = {(failure.take.place.call, _symptom(failure)) for failure in failures if failure.state == "kill"}
+    suspicion = _suspicion(failures, passes)
+    alike: defaultdict[tuple[bool, Symptom], list[Located]] = defaultdict(list)
     for failure in failures:
-        take = failure.take
-        anomaly, error = _symptom(failure)
+        symptom = _symptom(failure)
+        cause = _cause(failure, failures, suspicion)
+        take = cause.take
+        own = {take.place.call, take.next_kind, *take.recent[-1:]} - {""}
         last_sync = next((call for call in reversed(take.recent) if call.partition(" ")[0] in SYNCS), None)
-        if failure.state == "kill":
-            alike[True, anomaly, error].append((failure, {*take.place, *take.recent[-1:]}))
-        elif last_sync and (last_sync, (anomaly, error)) in failed_kills:
-            alike[True, anomaly, error].append((failure, {last_sync}))
+        is_kill = True
+        if cause.state == "kill":
+            near = own
+        elif last_sync and (last_sync, symptom) in failed_kills:
+            near = {last_sync}
         else:  # an unsynced update stays at risk for many calls, at some of which another bug may hide its loss
-            near = {ANYWHERE} if shows_anywhere(failure.state, anomaly) else {*take.place, *take.recent}
-            alike[False, anomaly, error].append((failure, near))
+            is_kill = False
+            near = {ANYWHERE} if shows_anywhere(cause.state, symptom.anomaly) else {*own, *take.recent}
+        alike[is_kill, symptom].append(Located(failure, near, is_incidental=cause is not failure))
 
-    groups = [part for same in alike.values() for part in _neighbors(same)]
-    groups = [_best_first(part) for part in groups if any(failure.outcome.is_confirmed for failure in part)]
+    parts = [_best_first(part, suspicion) for same in alike.values() for part in _neighbors(same)]
+    groups = [part for part in parts if any(failure.outcome.is_confirmed for failure in part)]
     return sorted(groups, key=lambda part: (_harshness(part[0]), -len(part), part[0].take.place))
 
 
-def _symptom(failure: Failure) -> tuple[str, str]:
-    """Return the anomaly and any error, in a form that the failures of one bug share."""
+def _symptom(failure: Trial) -> Symptom:
     anomaly = anomaly_of(failure)
     symptom = failure.outcome.symptom
     error = signature(symptom) if symptom and anomaly == FAILED_RESTART else ""
-    return LOSSES[0] if anomaly in LOSSES else anomaly, error
+    return Symptom(LOSSES[0] if anomaly in LOSSES else anomaly, error)
 
 
-def _neighbors(located: Sequence[Located]) -> Iterator[list[Failure]]:
+def _suspicion(failures: Sequence[Trial], passes: Sequence[Trial]) -> dict[tuple[Place, CrashState], float]:
+    """Estimate for each place and state how likely an image is to fail while any thread is there."""
+    failed = Counter((place, trial.state) for trial in failures for place in _places(trial))
+    passed = Counter((place, trial.state) for trial in passes for place in _places(trial))
+    return {key: (count + 1) / (count + passed[key] + 2) for key, count in failed.items()}
+
+
+def _places(trial: Trial) -> set[Place]:
+    return {trial.take.place, *trial.take.other_places}
+
+
+def _cause(failure: Trial, failures: Sequence[Trial], suspicion: Mapping[tuple[Place, CrashState], float]) -> Trial:
+    """Return the like failure of a more suspicious place at which another thread was, or else this one."""
+    others = [
+        other
+        for other in failures
+        if other.take.place in failure.take.other_places
+        and _harshness(other) <= _harshness(failure)
+        and _symptom(other) == _symptom(failure)
+        and other.take.place != failure.take.place
+    ]
+    return max([failure, *others], key=lambda one: suspicion[one.take.place, one.state])
+
+
+def _neighbors(located: Sequence[Located]) -> Iterator[list[Located]]:
     """Split failures into the sets that are connected by the calls that they share."""
     left = list(located)
     while left:
         part = [left.pop()]
-        for _, calls in part:  # the list grows during the loop
-            part += [(other, near) for other, near in left if calls & near]
-            left = [(other, near) for other, near in left if not calls & near]
-        yield [failure for failure, _ in part]
+        for member in part:  # the list grows during the loop
+            part += [other for other in left if member.near & other.near]
+            left = [other for other in left if not member.near & other.near]
+        yield part
 
 
-def _best_first(failures: Sequence[Failure]) -> list[Failure]:
+def _best_first(part: Sequence[Located], suspicion: Mapping[tuple[Place, CrashState], float]) -> list[Trial]:
     """The cause is where the failures begin: after a call before which the same state has not failed."""
-    failed_before = {(failure.take.place[1], failure.state) for failure in failures}
+    failed_before = {
+        (one.failure.take.next_kind, one.failure.state)
+        for one in part
+        if not one.is_incidental and one.failure.take.next_kind != one.failure.take.place.call
+    }
 
-    def rank(failure: Failure) -> tuple[bool, int, bool, bool, int]:
+    def rank(one: Located) -> tuple[float, ...]:
+        failure = one.failure
         take = failure.take
-        is_continued = (take.place[0], failure.state) in failed_before
-        return not failure.outcome.is_confirmed, _harshness(failure), not take.next_call, is_continued, take.at_ns
+        is_continued = (take.place.call, failure.state) in failed_before
+        is_doubtful = suspicion[take.place, failure.state] <= 1 / 2
+        return (
+            not failure.outcome.is_confirmed,
+            _harshness(failure),
+            one.is_incidental,
+            not take.next_call,
+            is_doubtful,
+            is_continued,
+            take.at_ns,
+        )
 
-    return sorted(failures, key=rank)
+    return [one.failure for one in sorted(part, key=rank)]
 
 
-def _harshness(failure: Failure) -> int:
+def _harshness(failure: Trial) -> int:
     return get_args(CrashState).index(failure.state)

@@ -1,280 +1,188 @@
-"""Starts a node on its crash images, in the order in which they are likely to fail, and judges each.
+"""Chooses which crash images to try, and when. ``harness.cluster.tracer.places`` defines the terms.
 
-The first start is on what a real kill has left. If that works, the node's command can restart it, which is the control
-of ``harness.systems.recovery``. A second control writes the same files anew, in case the node cannot use a copy.
+A valid verdict needs the first round of ``order``, in the states of ``PASSES``. Everything else is an *extra*: it gets
+a bounded time and can show a bug, but the verdict does not depend on its end.
+
+A trial in which the node is slow or gives errors is repeated with patience after the others, so that one long wait
+does not keep the search from the remaining places.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Mapping
-from typing import NamedTuple, TypeAlias
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TypeAlias
 
 import trio
 
-from harness.cluster.tracer.messages import CrashState, Restore, Take, Takes
-from harness.cluster.tracer.sync_calls import NAME_CALLS, OPENS
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.message import joined, prefixed
-from harness.run.checker_process import HistoryCheck
-from harness.run.disk_findings import FILES_NAMED, printable
-from harness.run.words import words_of
-from harness.systems.checks.check import Context
-from harness.systems.crashes.evidence import Evidence, Outcome
-from harness.systems.crashes.histories import Histories
-from harness.systems.recovery import PASS_CHECK, Recovery
-
-RESHAPING_CALLS = (*OPENS, *NAME_CALLS, "truncate", "ftruncate")
+from harness.cluster.tracer.messages import CrashState, Place, Restore, Take, Takes
+from harness.systems.crashes.evidence import signature
+from harness.systems.crashes.order import rounds_of
+from harness.systems.crashes.trials import Trial, Trials
 
 PASSES: tuple[tuple[CrashState, ...], ...] = (("kill", "ext4-later"), ("ext4", "posix"))
-"""With little time, all kills first would leave none for a power loss."""
+"""With little time, all kills first would leave none for a power loss. Any state that is not listed is an extra."""
 
 SAMPLED_PLACES = 12
 
-SLOW_FACTOR = 4
-MIN_SLOW_S = 3.0
-"""A recovery that takes this long, and ``SLOW_FACTOR`` times as long as the first, is put off until the end."""
+FURTHER_S = 10.0
+"""The time for further visits. Unless there is a finding, other effects may take as long as the first round did."""
 
-Place: TypeAlias = tuple[str, str]
+RESERVED_PATIENCES = 2
+"""With only this much time left, the trials that were put off go first, since they may be findings."""
 
-
-class Undecided(Exception):
-    """No image can be judged. The message says why."""
-
-
-class Failure(NamedTuple):
-    take: Take
-    state: CrashState
-    outcome: Outcome
-    check: HistoryCheck
+Choice: TypeAlias = tuple[Take, CrashState]
 
 
 class Search:
-    def __init__(self, context: Context, recovery: Recovery, disk: TracedDisk, takes: Takes) -> None:
-        self.failures: list[Failure] = []
-        self.problems: list[str] = []
-        """Why single images have no verdict."""
-        self.slow_recovery = ""
-        """Describes the last recovery that did not end in time."""
-        self.histories = Histories(context, recovery.workload)
-        self._patience_s = context.system.patience_s
-        self._longer = words_of(context.system).longer("patience_s")
-        self._states = context.params.crash_states
-        self._recovery = recovery
-        self._evidence = Evidence(recovery, self.histories, self._patience_s)
-        self._disk = disk
-        self._last = takes.takes[-1]
-        self._visits = takes.visits
+    """Methods raise ``Undecided``. The caller cancels them at ``ends_s``."""
 
-        self.takes: defaultdict[Place, list[Take]] = defaultdict(list)
-        """Those of each place, the latest first."""
-        for take in reversed(takes.takes):
-            self.takes[take.place].append(take)
-        self._latest_use = {image: take for take in takes.takes for image in take.images.values()}
+    def __init__(self, trials: Trials, takes: Takes, states: Sequence[CrashState], ends_s: float) -> None:
+        self.trials = trials
+        self.rounds = rounds_of(takes)
+        self._states = states
+        self._required = [state for state in states if any(state in group for group in PASSES)]
+        self._ends_s = ends_s
+        self._round_s = 0.0
 
-        self._outcomes: dict[int, Outcome] = {}
-        self._passed: set[tuple[Place, int, CrashState]] = set()  # each with the time of its take
-        self._slow: list[tuple[Take, CrashState]] = []
-        self._slow_s = self._patience_s
-        self._has_control = False
-        self._has_check_control = False
-
-    @property
-    def started(self) -> int:
-        return len(self._outcomes)
+    # --- what was checked ---
 
     @property
     def images(self) -> int:
-        """The number of distinct images of the last visits."""
-        return len({image for takes in self.takes.values() for image in takes[0].images.values()})
+        """The number of distinct images in the first round."""
+        return len({take.images[state] for take in self.rounds.first for state in self._required})
 
     @property
     def passed(self) -> set[Place]:
-        """The places whose last visit has passed in every state, and that have never failed."""
-        passed = {
-            place
-            for place, takes in self.takes.items()
-            if all((place, takes[0].at_ns, state) in self._passed for state in self._states)
-        }
-        return passed - {failure.take.place for failure in self.failures}
+        """The places whose take of the first round has passed in every required state, and that have never failed."""
+        passes = _keys(self.trials.passes)
+        takes = (take for take in self.rounds.first if all(_key(take, state) in passes for state in self._required))
+        return {take.place for take in takes} - self._failed
 
     @property
     def checked(self) -> int:
-        """The number of places that have passed in every state, or failed in one."""
-        return len(self.passed | {failure.take.place for failure in self.failures})
+        """The number of places that have passed, or failed in any state."""
+        return len(self.passed | self._failed)
 
-    async def check_places(self, show: Callable[[], None]) -> None:
-        """Check the last visit of each place. Raises ``Undecided``."""
+    @property
+    def visits(self) -> int:
+        """The number of visits that have passed or failed in any state."""
+        return len({(trial.take.place, trial.take.at_ns) for trial in (*self.trials.passes, *self.trials.failures)})
+
+    @property
+    def covered_states(self) -> list[CrashState]:
+        """The required states, and the extra ones that have reached every place."""
+        passes = _keys(self.trials.passes)
+        takes = [take for take in self.rounds.first if take.place not in self._failed]
+        return [
+            state
+            for state in self._states
+            if state in self._required or all(_key(take, state) in passes for take in takes)
+        ]
+
+    @property
+    def _failed(self) -> set[Place]:
+        return {failure.take.place for failure in self.trials.failures}
+
+    # --- the steps ---
+
+    async def check_first_round(self) -> None:
         began_s = trio.current_time()
-        self._outcomes[self._last.images["kill"]] = await self._recover(self._last, "kill", self._patience_s)
-        first_s = trio.current_time() - began_s
-        await self._judge(self._last, "kill")
-        if self._slow:
-            raise Undecided(self.slow_recovery)
+        await self.trials.begin()
+        if self.trials.hang:
+            return
 
-        self._slow_s = min(max(SLOW_FACTOR * first_s, MIN_SLOW_S), self._patience_s)
-        places = riskiest_first({place: self._visits[place] for place in self.takes})
         # A missing sync shows at most places, so a few get every state before a large store uses up the time.
-        for take in (self._last, *(self.takes[place][0] for place in places[:: len(places) // SAMPLED_PLACES + 1])):
-            await self._judge_take(take, self._states)
-            show()
-        for states in PASSES:
-            for place in places:
-                await self._judge_take(self.takes[place][0], states)
-                show()
-        await self._judge_slow_ones()
+        takes = self.rounds.first
+        sample = [self.trials.real_kill, *takes[:: len(takes) // SAMPLED_PLACES + 1]]
+        await self._try([*((take, state) for take in sample for state in self._required), *self._in_passes(takes)])
+        self._round_s = trio.current_time() - began_s
+
+    async def check_extra_states(self) -> None:
+        states = [state for state in self._states if state not in self._required]
+        choices = [(take, state) for state in states for take in self.rounds.first]
+        await self._try(choices, self._after(self._extra_s))
+
+    async def check_further_visits(self) -> None:
+        """The same place may leave other states, such as in the middle of a series of writes."""
+        rest_until_s = self._after(FURTHER_S)
+        await self._try(list(self._in_passes(self.rounds.other_effects)), self._after(self._extra_s))
+        await self._try(list(self._in_passes(self.rounds.rest)), rest_until_s)
 
     async def check_second_starts(self, until_s: float) -> None:
         """A recovery that skips half a record, and appends behind it, loses its new updates only at the next start."""
-        for place in riskiest_first({place: self._visits[place] for place in self.takes}):
-            if trio.current_time() >= until_s or self._recovery.workload.settle_s:  # whose update is in no history
+        trials = self.trials
+        for take in self.rounds.first:
+            if trio.current_time() >= until_s or trials.hang:
                 return
-            take = self.takes[place][0]
-            await self._restore(Restore(take.images["kill"]))
-            outcome = await self._recover(take, "kill", self._patience_s)
+            if trials.recovery.workload.settle_s:  # whose update is in no history
+                return
+            await trials.restore(Restore(take.images["kill"]))
+            outcome = await trials.recover(take, "kill")
             if not outcome.symptom:
-                second = await self._recover(take, "kill", self._patience_s, goes_on=True)
+                second = await trials.recover(take, "kill", goes_on=True)
                 outcome = second._replace(follows_kill=True, doubt=outcome.doubt or second.doubt)
-            await self._judge_outcome(take, "kill", outcome)
-            if self._give_up_on_slow_one():
-                return
+            await trials.record(take, "kill", outcome)
 
-    async def check_earlier_visits(self, until_s: float) -> None:
-        """The same calls may leave other states, such as in the middle of a series of writes."""
-        for takes in sorted(self.takes.values(), key=len, reverse=True):
-            for take in takes[1:]:
-                if trio.current_time() < until_s:
-                    await self._judge_take(take, self._states)
-        await self._judge_slow_ones()
+    @property
+    def _extra_s(self) -> float:
+        return FURTHER_S if self.trials.failures else max(FURTHER_S, self._round_s)
 
-    async def _judge_take(self, take: Take, states: tuple[CrashState, ...]) -> None:
-        for state in filter(self._states.__contains__, states):
-            milder = self._states[: self._states.index(state) + 1]
-            if not any(failure.take.place == take.place and failure.state in milder for failure in self.failures):
-                await self._judge(take, state)
+    def _after(self, wanted_s: float) -> float:
+        """Return when an extra must end. It gets at most half of the time that is left."""
+        now_s = trio.current_time()
+        return now_s + min(wanted_s, (self._ends_s - now_s) / 2)
 
-    async def _judge_slow_ones(self) -> None:
-        slow = self._slow
-        self._slow = []
-        self._slow_s = self._patience_s
-        for take, state in slow:
-            self._outcomes.pop(take.images[state], None)
-        for take, state in slow:
-            await self._judge_take(take, (state,))
-            if self._give_up_on_slow_one():
-                return
+    def _in_passes(self, takes: Sequence[Take]) -> Iterator[Choice]:
+        return ((take, state) for states in PASSES for take in takes for state in states if state in self._states)
 
-    def _give_up_on_slow_one(self) -> bool:
-        """Return whether a recovery has outlasted the patience. Others would too, and could not make the run valid."""
-        if not self._slow:
+    async def _try(self, choices: Sequence[Choice], until_s: float = math.inf) -> None:
+        """Begin no trial after ``until_s``, except for those that were put off."""
+        trials = self.trials
+        hurry_s = self._ends_s - RESERVED_PATIENCES * trials.patience_s
+
+        # A trial that was put off holds back the harsher states of its place. If it passes, they are still to do.
+        for is_patient in (False, True):
+            for take, state in choices:
+                if trio.current_time() >= until_s or (is_patient and trials.hang):
+                    break
+                if self._is_open(take, state):
+                    await trials.run(take, state, is_patient=is_patient)
+                if trio.current_time() >= hurry_s and any(trial.outcome.is_unproven for trial in trials.put_off):
+                    await self._repeat_put_off()
+            await self._repeat_put_off()
+
+    def _is_open(self, take: Take, state: CrashState) -> bool:
+        """Return whether the image has yet to be tried, and could show something new."""
+        trials = self.trials
+        milder = self._states[: self._states.index(state) + 1]
+        undecided = [trial for trial, _ in trials.undecided]
+        suspects = [*trials.failures, *trials.put_off, *(trial for trial in undecided if trial.outcome.symptom)]
+        if any(trial.take.place == take.place and trial.state in milder for trial in suspects):
             return False
-        self._slow.clear()
-        self.problems.append(self.slow_recovery)
-        return True
+        return not any(trial.take is take and trial.state == state for trial in (*trials.passes, *undecided))
 
-    async def _judge(self, take: Take, state: CrashState) -> None:
-        image = take.images[state]
-        if image not in self._outcomes:
-            await self._restore(Restore(image))
-            self._outcomes[image] = await self._recover(self._latest_use[image], state, self._slow_s)
-        await self._judge_outcome(take, state, self._outcomes[image])
+    async def _repeat_put_off(self) -> None:
+        """Only the first errors that last are waited for, so begin with those of the mildest state and most images."""
+        trials = self.trials
+        images = Counter(signature(trial.outcome.symptom) for trial in trials.put_off if trial.outcome.symptom)
 
-    async def _judge_outcome(self, take: Take, state: CrashState, outcome: Outcome) -> None:
-        check = await self.histories.check(take, outcome.history)
-        when = _describe(take, state) + (", a recovery and a second kill" if outcome.follows_kill else "")
+        def rank(trial: Trial) -> tuple[bool, int, int]:
+            assert trial.outcome.symptom is not None
+            return trial.outcome.is_slow, self._states.index(trial.state), -images[signature(trial.outcome.symptom)]
 
-        if check.verdict == "invalid" or outcome.failure:
-            # A recovery can look for a journal or a marker without reading it.
-            if changed := {path for path, _ in take.outside ^ self._last.outside}:
-                self.problems.append(prefixed(f"{when}, the node failed, but ", _outside(changed)))
-            else:
-                await self._require_control()
-                if outcome.failure and outcome.failure.verb == PASS_CHECK:
-                    await self._require_check_control()
-                self.failures.append(Failure(take, state, outcome, check))
-        elif symptom := outcome.symptom:
-            self._slow.append((take, state))
-            self.slow_recovery = f"{when}, the node did not {symptom.verb} in time ({symptom.error}); {self._longer}"
-        elif outcome.doubt:
-            self.problems.append(f"{when}, {outcome.doubt}")
-        elif check.verdict == "unknown" and self.histories.has_update_at(take):
-            self.problems.append(prefixed(f"{when}, the history has no verdict: ", check.message))
-        else:
-            self._passed.add((take.place, take.at_ns, state))
-
-    async def _restore(self, request: Restore) -> None:
-        await trio.to_thread.run_sync(self._disk.restore, request)
-        if machine := self._recovery.node.machine:
-            machine.root.clear_memory()
-
-    async def _require_control(self) -> None:
-        if self._has_control:
-            return
-        image = self._last.images["kill"]
-        real = self._outcomes[image]
-        if real.symptom:
-            if symptom := await self._recovery.control():
-                failure = f"cannot {symptom.verb} after a kill even in an empty directory ({symptom.error})"
-                raise Undecided(f"the node {failure}, so the cause may be its command")
-        elif (await self.histories.check(self._last, real.history)).verdict != "invalid":
-            await self._restore(Restore(image, is_fresh=True))
-            copied = await self._recover(self._last, "kill", self._patience_s)
-            check = await self.histories.check(self._last, copied.history)
-            if copied.symptom or check.verdict == "invalid":
-                raise Undecided(
-                    "the node recovers from a kill, but not on a copy of its directory, so it depends on more than "
-                    f"those files: {copied.symptom.error if copied.symptom else check.reason}"
-                )
-        self._has_control = True
-
-    async def _require_check_control(self) -> None:
-        """A ``check`` that compares the node with the load's own records would miss all later updates in any image."""
-        if not self._has_check_control and (symptom := await self._recovery.control()):
-            raise Undecided(
-                joined(
-                    f"the node cannot {symptom.verb} even in an empty directory ({symptom.error})",
-                    "For crash images, `load` and `check` must not depend on files that earlier calls have written",
-                )
-            )
-        self._has_check_control = True
-
-    async def _recover(self, take: Take, state: CrashState, slow_s: float, *, goes_on: bool = False) -> Outcome:
-        outcome = await self._evidence.gather(take, state, slow_s, goes_on=goes_on)
-        if read := (await trio.to_thread.run_sync(self._disk.query)).outside_data:
-            self.failures.clear()
-            raise Undecided(prefixed("a recovery read data from after the crash: ", _outside(read)))
-        return outcome
+        trials.put_off.sort(key=rank)
+        while trials.put_off:
+            trial = trials.put_off[0]
+            if not (trial.outcome.is_slow and trials.hang):  # others would hang too, and could not make the run valid
+                await trials.run(trial.take, trial.state, is_patient=True)
+            del trials.put_off[0]
 
 
-def riskiest_first(visits: Mapping[Place, int]) -> list[Place]:
-    """Prefer places near a new, emptied or moved file, then those high in the directory, and then rare ones.
-
-    Places after the same call mostly fail together, so each of them moves the others back by a round.
-    """
-    ranks = {place: (_first_round(place), "".join(place).count("/"), visits[place], place) for place in visits}
-    rounds = {}
-    followers: Counter[str] = Counter()
-    for place in sorted(ranks, key=ranks.__getitem__):
-        rounds[place] = _first_round(place) + followers[place[0]]
-        followers[place[0]] += 1
-    return sorted(ranks, key=lambda place: (rounds[place], ranks[place][1:]))
+def _key(take: Take, state: CrashState) -> tuple[Place, int, CrashState]:
+    return take.place, take.at_ns, state
 
 
-def _first_round(place: Place) -> int:
-    has_reshaped, will_reshape = (call.partition(" ")[0] in RESHAPING_CALLS for call in place)
-    if has_reshaped:
-        return 0
-    return 1 if will_reshape else 2
-
-
-def _describe(take: Take, state: CrashState) -> str:
-    moment = f"before `{printable(take.next_call)}`" if take.next_call else f"at {take.place[0]}"
-    return f"after {'a kill' if state == 'kill' else 'a power loss'} {moment}"
-
-
-def _outside(paths: Collection[str]) -> str:
-    named = ", ".join(map(printable, sorted(paths)[:FILES_NAMED]))
-    return joined(
-        f"no image has {named}, which the node wrote outside its directory",
-        "Keep its data inside, and list files that hold none in `scratch_files`",
-    )
+def _keys(trials: Iterable[Trial]) -> set[tuple[Place, int, CrashState]]:
+    return {_key(trial.take, trial.state) for trial in trials}

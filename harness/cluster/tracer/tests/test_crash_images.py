@@ -10,7 +10,7 @@ from harness.cluster.tracer import crash_images, file_tree, live_files, places
 from harness.cluster.tracer.crash_images import END_OF_WORKLOAD, CrashImages
 from harness.cluster.tracer.emptied_files import EmptiedFiles
 from harness.cluster.tracer.file_tree import BLOCK_BYTES
-from harness.cluster.tracer.messages import Restore, TracerSettings, TracerStatus
+from harness.cluster.tracer.messages import Place, Restore, TracerSettings, TracerStatus
 from harness.cluster.tracer.outside_files import OutsideFiles
 from harness.cluster.tracer.power_loss import Layout
 from harness.cluster.tracer.tests.traced_programs import proceed
@@ -43,9 +43,9 @@ def files_at(machine, take, state="kill", **options):
 def test_repeated_calls_and_the_end_are_places_with_an_image_of_each_state(machine):
     workload = "for _ in range(10): os.write(log, b'x')\nos.fsync(put('a', b'a')); put('b', b'b')"
     takes = takes_of(machine, "log = put('log', b'')", workload)
-    repeated = [take for take in takes if take.place == ("write log", "write log")]
-    assert [len(files_at(machine, take)["log"]) for take in repeated] == [2, 4, 8]
-    assert repeated[-1].calls == ("write log (8 times)",)
+    repeated = [take for take in takes if take.place == Place("write log", "write log", 1) and take.is_regular]
+    assert [len(files_at(machine, take)["log"]) for take in repeated] == [2, 3, 5, 9]
+    assert repeated[-1].calls == ("write log (9 times)",)
 
     assert (takes[-2].place, takes[-2].images) == (END_OF_WORKLOAD, takes[-1].images)
     assert [files_at(machine, takes[-2], state) for state in STATES] == [
@@ -117,7 +117,7 @@ def images(tmp_path, monkeypatch):
     power = SimpleNamespace(current_names=lambda: layout, is_mapped=bool, wait_for_writers=lambda: None)
     power.emptied = EmptiedFiles()
     power.synced = {}  # without `after_loss`, which a run that only kills must not need
-    monkeypatch.setattr(places, "describe", lambda call, directory: call)
+    monkeypatch.setattr(places, "decode", lambda call, directory: places.FileCall(call.name))
     monkeypatch.setattr(crash_images, "TAKES_PER_SIZE_CHECK", 1)
     monkeypatch.setattr(crash_images, "MAX_PLACES", 3)
     settings = TracerSettings(tmp_path, tmp_path, max_data_bytes=5, crash_states=("kill",))
@@ -130,12 +130,12 @@ def images(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(
     ("calls", "size", "is_limited"),
-    [("abc", 0, False), ("abcd", 0, True), ("ab", 5, False), ("ab", 6, True), ("aaaaa", 5, False)],
+    [("abc", 0, False), ("abcd", 0, True), ("ab", 5, False), ("ab", 6, True), ("aaaaaa", 3, False)],
 )
 def test_places_and_memory_are_limited(images, tmp_path, calls, size, is_limited):
     for number, call in enumerate(calls):
         (tmp_path / "data").write_text(str(number) * size)
-        images.before(call)
+        images.before(SimpleNamespace(name=call, thread=1), ())
     assert bool(images.finish().limit) == is_limited
 
 
@@ -143,7 +143,7 @@ def test_places_and_memory_are_limited(images, tmp_path, calls, size, is_limited
 def test_image_needs_two_equal_reads(images, tmp_path, monkeypatch, changes, steady):
     values = iter(range(1, changes + 1))
     monkeypatch.setattr("time.sleep", lambda _: (tmp_path / "data").write_text(str(next(values, changes))))
-    images.before("write data")
+    images.end_workload()
     takes = images.finish()
     assert (len(takes.visits), len(takes.takes)) == (2, steady)
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import trio
 
-from harness.cluster.tracer.messages import Take, Takes, TracerSettings, TracerStatus
+from harness.cluster.tracer.messages import Place, Take, Takes, TracerSettings, TracerStatus
 from harness.run.workload import Request
 from harness.systems.checks.crash_images import CrashImages
 from harness.systems.checks.tests.support import check_of
@@ -42,7 +42,7 @@ BROKEN = Files(exits=math.inf)
 
 
 def take(previous="write log", coming="fsync log", at_ns=50, outside=(), **images):
-    return Take((previous, coming), (previous,), at_ns, (previous,), coming, images, frozenset(outside), previous)
+    return Take(Place(previous), at_ns, images, frozenset(outside), (previous,), (previous,), previous, coming, coming)
 
 
 class Store(Table):
@@ -81,7 +81,7 @@ class Store(Table):
     def end_workload(self): ...
 
     def list_takes(self):
-        places = [*(one.place for one in self.takes), *(("busy", str(n)) for n in range(self.unsteady))]
+        places = [*(one.place for one in self.takes), *(Place(f"busy {n}") for n in range(self.unsteady))]
         return Takes(self.takes, Counter(places), self.limit)
 
     def restore(self, request):

@@ -8,7 +8,7 @@ import pytest
 from harness.report.result_keys import CrashFinding
 from harness.systems.checks import crash_images
 from harness.systems.checks.tests.support import VALID, merged, outcome
-from harness.systems.crashes import search
+from harness.systems.crashes import search, trials
 from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, prepared, take
 
 pytestmark = pytest.mark.usefixtures("without_threads")
@@ -25,6 +25,7 @@ def few_samples(monkeypatch):
     finding = CrashFinding(anomaly="lost-write", reason="why", state="kill")
     monkeypatch.setattr(search, "SAMPLED_PLACES", 1)
     monkeypatch.setattr(crash_images, "save", lambda *arguments: finding)
+    monkeypatch.setattr(crash_images, "save_image", lambda *arguments: None)
 
 
 async def searched(folder, takes, **traits):
@@ -59,11 +60,11 @@ async def test_one_bad_image_is_found_wherever_it_is(tmp_path, autojump_clock, p
 async def test_image_that_the_search_skips_leaves_it_unknown(tmp_path, autojump_clock, monkeypatch, place, state):
     skipped = take(place).place, 50, state
 
-    async def judge_others(self, one, of_state, result, judge=search.Search._judge_outcome):
+    async def judge_others(self, one, of_state, result, judge=trials.Trials.record, **options):
         if (one.place, one.at_ns, of_state) != skipped:
-            await judge(self, one, of_state, result)
+            await judge(self, one, of_state, result, **options)
 
-    monkeypatch.setattr(search.Search, "_judge_outcome", judge_others)
+    monkeypatch.setattr(trials.Trials, "record", judge_others)
     earlier_visit = take(place, at_ns=45, kill=GOOD)
     check = await searched(tmp_path, [earlier_visit, *distinct_images()])
     assert outcome(check, VALID) == UNDECIDED
@@ -71,7 +72,7 @@ async def test_image_that_the_search_skips_leaves_it_unknown(tmp_path, autojump_
 
 
 async def test_failure_that_becomes_no_finding_leaves_the_search_unknown(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(crash_images, "group", lambda failures: [])
+    monkeypatch.setattr(crash_images, "group", lambda failures, passes: [])
     check = await searched(tmp_path, [take(at_ns=45, kill=BROKEN), take(kill=GOOD)])
     assert outcome(check, VALID) == UNDECIDED
 

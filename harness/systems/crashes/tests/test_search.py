@@ -12,7 +12,6 @@ from harness.run.options import check_faults
 from harness.run.verdict import MIN_SUCCEEDED
 from harness.systems.checks import crash_images
 from harness.systems.crashes.grouping import anomaly_of
-from harness.systems.crashes.search import riskiest_first
 from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Store, prepared, take
 from harness.systems.params import SystemParams
 
@@ -21,6 +20,8 @@ LOST = Files(value=1)
 
 @pytest.fixture
 def search(tmp_path, monkeypatch, without_threads):
+    kept = []
+
     async def search(*takes, **traits):
         check = prepared(tmp_path, takes, **traits)
         await check.before_faults()
@@ -28,9 +29,12 @@ def search(tmp_path, monkeypatch, without_threads):
         found = check._outcome.findings
         doubts = " ".join(doubt.detail for doubt in check._doubts)
         verdict = " ".join(anomaly_of(failures[0]) for failures in found) or ("unknown" if doubts else "valid")
-        return SimpleNamespace(verdict=verdict, doubts=doubts, found=found, store=check.system, outcome=check._outcome)
+        return SimpleNamespace(
+            verdict=verdict, doubts=doubts, found=found, store=check.system, outcome=check._outcome, kept=kept
+        )
 
     monkeypatch.setattr(crash_images, "save", lambda number, failures, *rest: failures)
+    monkeypatch.setattr(crash_images, "save_image", lambda name, trial, *rest: kept.append(trial))
     monkeypatch.setattr(crash_images, "CrashOutcome", SimpleNamespace)
     return search
 
@@ -129,7 +133,7 @@ async def test_name_that_has_since_changed_outside_excuses_a_failure(search, aut
 async def test_neighbors_are_one_finding_with_its_mildest_state_and_first_place(search, autojump_clock):
     neighbors = [take("b", "c", kill=LOST), take("a", "b", kill=LOST)]
     result = await search(*neighbors, take("x", "y", kill=LOST), take("c", "d", kill=GOOD, ext4=LOST, posix=LOST))
-    examples = [(bug[0].take.place[0], bug[0].state, len(bug)) for bug in result.found]
+    examples = [(bug[0].take.place.call, bug[0].state, len(bug)) for bug in result.found]
     assert examples == [("a", "kill", 2), ("x", "kill", 1), ("c", "ext4", 1)]
 
 
@@ -177,17 +181,6 @@ async def test_workload_makes_up_for_the_takes_and_must_not_starve(tmp_path, aut
     check.run.recorder = SimpleNamespace(counted_successes=MIN_SUCCEEDED - missing, ledger=SimpleNamespace(updates=1))
     await check.after_faults()
     assert (round(trio.current_time()), len(check._doubts)) == (extension_s, missing)
-
-
-def test_rare_places_after_new_names_come_first_and_their_siblings_later():
-    visits = {
-        ("openat new", "write new"): 1,
-        ("rename new to log", "fsync ."): 9,
-        ("openat new", "write log"): 2,
-        ("write new", "rename new to log"): 3,
-        ("write log", "fsync log"): 1,
-    }
-    assert riskiest_first(dict(reversed(visits.items()))) == list(visits)
 
 
 @pytest.mark.parametrize(

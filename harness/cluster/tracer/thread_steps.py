@@ -1,0 +1,124 @@
+"""Follows each thread of a node from place to place. ``places`` defines the terms.
+
+A *step* is one call of a thread. It is *open* until that thread makes another call, or any thread makes one on the same
+file. The second case keeps together the work of a program that moves between threads, as in Go or Node.js.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Container
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+
+from harness.cluster.tracer.messages import Effect, Place
+from harness.cluster.tracer.places import FileCall, Kinds
+
+MAX_DISTANCE = 4
+"""For this many calls after a change of names, the place includes that change."""
+
+CALLS_KEPT = 8
+
+THREADS_KEPT = 64
+"""A server may start a thread for each request. Those that have been idle for longest are forgotten."""
+
+
+@dataclass(eq=False)
+class Step:
+    number: int  # in the order of all threads
+    thread: int
+    call: FileCall
+    place: Place
+    size: int | None = None  # of its file, before the call
+    times: int = 1  # in a row
+    since_change: tuple[str, ...] = ()  # the kinds of a recent change of names, and of the thread's calls since then
+    is_visited: bool = False
+    next_call: str = ""  # the one that has closed it
+    next_kind: str = ""
+
+    @property
+    def text(self) -> str:
+        return self.call.text if self.times == 1 else f"{self.call.text} ({self.times:,} times)"
+
+
+class ThreadSteps:
+    def __init__(self, directory: Path) -> None:
+        self.open: dict[int, Step] = {}
+        """By thread."""
+        self._directory = directory
+        self._kinds = Kinds()
+        self._numbers = count()
+        self._recent: dict[int, deque[Step]] = {}  # by thread, the idlest first
+        self._followers: dict[tuple[str, int], str] = {}  # the kind that was first seen at a distance from a change
+
+    def new_step(self, thread: int, call: FileCall) -> Step:
+        """Return the step of a call that is about to begin."""
+        kind = self._kinds.of(call.text)
+        step = Step(next(self._numbers), thread, call, Place(kind), self._size(call))
+        last = self._recent[thread][-1] if thread in self._recent else None
+        if last and last.call.text == call.text:
+            step.times = last.times + 1
+
+        if call.changes_names:
+            step.since_change = (kind,)
+        elif last and last.place.call == kind:
+            step.place = Place(kind, kind, 1)
+            step.since_change = last.since_change
+        elif last and 0 < len(last.since_change) <= MAX_DISTANCE and kind not in last.since_change:
+            step.since_change = (*last.since_change, kind)
+            # In a pool of threads, any call can follow a change. Only one of them gets a place for that.
+            position = (last.since_change[0], len(last.since_change))
+            if self._followers.setdefault(position, kind) == kind:
+                step.place = Place(kind, *position)
+        return step
+
+    def complete(self, busy: Container[int]) -> list[Step]:
+        """Return the open steps whose calls have returned. Those of the threads in ``busy`` have not."""
+        return [step for step in self.open.values() if step.thread not in busy]
+
+    def effect(self, step: Step, coming: Step | None) -> Effect:
+        size = self._size(step.call)
+        growth = 0 if size is None or step.size is None or size == step.size else 1 if size > step.size else -1
+        if coming is None or not _closes(coming, step):
+            return Effect(growth)
+        cuts_file = coming.call.length is not None and coming.call.length < (coming.size or 0)
+        return Effect(growth, coming.place.call, cuts_file)
+
+    def begin(self, coming: Step, busy: Container[int]) -> None:
+        for step in self.complete(busy):
+            if _closes(coming, step):
+                step.next_call = coming.call.text
+                step.next_kind = coming.place.call
+                del self.open[step.thread]
+        self.open[coming.thread] = coming
+
+        recent = self._recent.pop(coming.thread, None) or deque(maxlen=CALLS_KEPT)
+        if coming.times > 1:
+            recent.pop()
+        recent.append(coming)
+        self._recent[coming.thread] = recent
+        if len(self._recent) > THREADS_KEPT:
+            idlest = next(iter(self._recent))
+            del self._recent[idlest]
+            self.open.pop(idlest, None)
+
+    def leading_to(self, step: Step | None) -> list[Step]:
+        """Return the last steps of its thread, and those of others on the same files. With None, return any."""
+        steps = sorted((one for recent in self._recent.values() for one in recent), key=lambda one: one.number)
+        if step is not None:
+            paths = {path for own in self._recent[step.thread] for path in own.call.paths}
+            related = (one for one in steps if one.thread == step.thread or paths.intersection(one.call.paths))
+            steps = [one for one in related if one.number <= step.number]
+        return steps[-CALLS_KEPT:]
+
+    def _size(self, call: FileCall) -> int | None:
+        try:
+            return os.lstat(f"{self._directory}/{call.paths[-1]}").st_size if call.paths else None
+        except OSError:
+            return None
+
+
+def _closes(coming: Step, step: Step) -> bool:
+    return coming.thread == step.thread or not set(coming.call.paths).isdisjoint(step.call.paths)
