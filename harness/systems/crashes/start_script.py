@@ -20,6 +20,43 @@ SCRIPT = "start.sh"
 WORD = re.compile(r"[\w./+-]+")
 SCRIPT_BYTES = 16 * 1024
 
+MOUNT_FUNCTIONS = r"""
+mkdir -p "$copy.mounts"
+mount -t tmpfs tmpfs "$copy.mounts"
+
+# Cover a folder with one in memory that shows the same entries, so that new names do not reach the host.
+cover() {
+  new=$(mktemp -d "$copy.mounts/XXXXXX")
+  mount -t tmpfs stand-in "$new"
+  for entry in "$1"/* "$1"/.[!.]* "$1"/..?*; do
+    shown="$new/${entry##*/}"
+    if [ -L "$entry" ]; then cp -P "$entry" "$shown"
+    elif [ -d "$entry" ]; then mkdir "$shown"; mount --rbind "$entry" "$shown"
+    elif [ -e "$entry" ]; then touch "$shown"; mount --rbind "$entry" "$shown"
+    fi
+  done
+  if [ "$1" = / ]; then
+    PATH="$PATH:/usr/sbin:/sbin" pivot_root "$new" "$(mktemp -d "$new/.host.XXXXXX")"
+  else
+    mount --rbind "$new" "$1"
+  fi
+}
+
+# Show the file or folder $1 at the path $2, which need not exist.
+show() {
+  target=$(realpath -m "$2")
+  if [ ! -e "$target" ]; then
+    folder=$target
+    until [ -d "$folder" ]; do folder=$(dirname "$folder"); done
+    [ "$(findmnt -no SOURCE -T "$folder" | tail -n 1)" = stand-in ] || cover "$folder"
+    mkdir -p "$(dirname "$target")"
+    if [ -d "$1" ]; then mkdir "$target"; else touch "$target"; fi
+  fi
+  mount --bind "$1" "$target"
+}
+"""
+"""They run in a mount namespace of the node's own."""
+
 
 @dataclass
 class Launch:
@@ -72,7 +109,7 @@ class Launch:
         if self.container_image:
             return f"{text} Load {self.container_image.name} into Docker first, and set IMAGE to its name."
         if targets := [str(target) for _, target in self._mounts()]:
-            text += f" It mounts the node's files with unshare, so these paths must exist: {', '.join(targets)}."
+            text += f" It uses unshare, so that only the node sees its own {', '.join(targets)}."
         return text
 
     def _on_ports(self) -> str:
@@ -87,14 +124,14 @@ class Launch:
         texts = [*(word for command in self.commands for word in command), *self.files.values()]
         if folders := _program_folders(texts):
             yield f'export PATH={shlex.quote(os.pathsep.join(folders))}:"$PATH"'
-        mounts = [f"mount --bind {source} {shlex.quote(str(target))}" for source, target in self._mounts()]
+        mounts = [f"show {source} {shlex.quote(str(target))}" for source, target in self._mounts()]
         prefix = ["env", *self._assignments()] if self.variables else []
         if mounts or self.user:
             uid, gid = self.user or (os.geteuid(), os.getegid())
             prefix = ["unshare", f"--map-user={uid}", f"--map-group={gid}", *prefix]
         if mounts:
             yield "export image copy"
-            set_up = shlex.quote("\n".join([*mounts, 'exec "$@"']))
+            set_up = shlex.quote("\n".join([MOUNT_FUNCTIONS, *mounts, 'cd "$copy"', 'exec "$@"']))
             prefix = ["unshare --map-root-user --mount sh -ec", set_up, "sh", *prefix]
 
         server, *others = (" ".join([*prefix, *map(self._word, command)]) for command in self.commands)

@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -23,6 +24,26 @@ def test_each_start_has_the_image_the_variables_and_all_commands(tmp_path, has_m
     for _ in range(2):
         assert subprocess.check_output(["sh", folder / SCRIPT], timeout=60) == b"saved 127.0.0.1:80 $x\n"
     assert directory.exists() != has_moved
+
+
+@pytest.mark.long
+def test_files_and_volumes_need_no_path_on_the_host_and_leave_none(tmp_path):
+    volume = Path("/volume-of-a-test")
+    (tmp_path / f"data{volume}").mkdir(parents=True)
+    (tmp_path / f"data{volume}/log").write_text("saved ")
+    settings = tmp_path / "etc"
+    settings.mkdir()
+    (settings / ".other").write_text("other ")
+    (settings / "link").symlink_to(".other")
+    (settings / "old").write_text("of the host")
+    files = {settings / "new": "new ", settings / "a b/deep": "deep ", settings / "old": "covered"}
+
+    command = ["cat", f"{volume}/log", f"{settings}/link", *map(str, files)]
+    Launch(tmp_path / "node", [command], volumes=[volume], files=files).write(tmp_path)
+    assert subprocess.check_output(["sh", tmp_path / SCRIPT], timeout=60) == b"saved other new deep covered"
+    assert sorted(os.listdir(settings)) == [".other", "link", "old"]
+    assert (settings / "old").read_text() == "of the host"
+    assert not volume.exists()
 
 
 def test_second_start_leaves_the_files_of_a_running_node(tmp_path):
