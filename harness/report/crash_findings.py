@@ -34,6 +34,10 @@ STATES = {
         "The power fails after the journal's timer has saved the file names, but not their unsynced data. "
         "Real ext4 can leave this state."
     ),
+    "reordered": (
+        "The power fails, and of the unsynced writes only the latest has reached the disk. "
+        "Real ext4 can leave this state."
+    ),
     "posix": (
         "The power fails, and only what was synced survives. POSIX allows this state, but ext4 keeps more, and its "
         "states did not show this finding."
@@ -190,6 +194,8 @@ def coverage(outcome: CrashOutcome) -> str:
         text += f", with {plural(outcome.visits, 'visit')} tried in all"
     if outcome.unsteady:
         text += f" ({outcome.unsteady:,} more gave no steady image)"
+    if "reordered" in outcome.states:
+        text += "; of the orders in which unsynced writes may reach the disk, one was tried"
     return text if losses else f"{text}; power loss was not tried, and needs --lose-unsynced"
 
 

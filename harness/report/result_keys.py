@@ -329,7 +329,7 @@ class CrashFinding(Keys):
     reason: str = ""
     """What went wrong."""
     state: str = ""
-    """The mildest state that shows it: ``kill``, ``ext4``, ``ext4-later`` or ``posix``."""
+    """The mildest state that shows it: ``kill``, ``ext4``, ``ext4-later``, ``reordered`` or ``posix``."""
     calls: list[str] = []
     """The last file calls of the thread that led to it, and of others on its files. Paths are relative."""
     last_call: str = ""

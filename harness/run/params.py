@@ -270,7 +270,7 @@ class Params(BaseModel):
             return ()
         if not self.lose_unsynced:
             return ("kill",)
-        on_ext4: tuple[CrashState, ...] = ("kill", "ext4", "ext4-later")
+        on_ext4: tuple[CrashState, ...] = ("kill", "ext4", "ext4-later", "reordered")
         return on_ext4 if self.file_system == "ext4" else (*on_ext4, "posix")
 
     @property

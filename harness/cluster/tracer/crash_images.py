@@ -217,7 +217,7 @@ class CrashImages:
             with suppress(FileNotFoundError, NotADirectoryError):  # another thread is changing a name
                 live = self._live_image()
                 states = self._settings.crash_states
-                images = {state: live if state == "kill" else self._power.after_loss(state) for state in states}
+                images = {state: live if state == "kill" else self._power.after_loss(state, live) for state in states}
                 time.sleep(BETWEEN_READS_S)
                 at_ns = time.monotonic_ns()
                 again = self._live_image()

@@ -1,9 +1,9 @@
 """Tracks what ext4 makes durable beyond the promises of fsync(2), with data=ordered and auto_da_alloc.
 
-A sync that has metadata to write commits the journal. That saves all earlier changes of names, metadata and explicit
-sizes, and the data of files that have replaced others by a rename, or were emptied and then closed. The journal's timer
-commits too, after 5 s, whereas other data follows only after 30 s. So a power loss may find new names without their
-data.
+A sync that has metadata to write commits the journal. That saves all earlier changes of names, metadata, explicit
+sizes and punched holes, and the data of files that have replaced others by a rename, or were emptied and then closed.
+The journal's timer commits too, after 5 s, whereas other data follows only after 30 s. So a power loss may find new
+names without their data.
 
 An ``fdatasync``, ``msync`` or ``O_DSYNC`` write that only overwrites existing data commits nothing.
 """
@@ -23,6 +23,7 @@ class Extra(NamedTuple):
     size: int | None  # None for all of its data
     is_emptied: bool = False  # before it got that size
     before_close: Extra | None = None  # the one that it has replaced, which a commit in progress may still save
+    holes: tuple[range, ...] = ()  # the bytes that ``fallocate`` has zeroed
 
 
 class Commit(NamedTuple):
@@ -62,14 +63,23 @@ class Ext4Journal:
 
     def note_size(self, file: FileId, size: int, number: int) -> None:
         if not self.flushes(file):
-            is_emptied = file in self._extras and self._extras[file].is_emptied
-            self._extras[file] = Extra(number, size, is_emptied)
+            earlier = self._extras.get(file, Extra(number, size))
+            self._extras[file] = Extra(number, size, earlier.is_emptied, holes=earlier.holes)
+
+    def note_hole(self, file: FileId, span: range, number: int) -> None:
+        if not self.flushes(file):
+            earlier = self._extras.get(file, Extra(number, self.content(file).size))
+            self._extras[file] = earlier._replace(number=number, holes=(*earlier.holes, span))
+
+    def has_hole(self, file: FileId) -> bool:
+        """Return whether the next commit frees or zeroes blocks of this file."""
+        return file in self._extras and bool(self._extras[file].holes)
 
     def note_sync(self, file: FileId) -> None:
         """Note that a sync of a file has returned, which outdates the copies of commits in progress."""
         if extra := self._extras.get(file):
             # The sync may have overlapped the truncation. A later commit must not discard what it has saved.
-            self._extras[file] = Extra(extra.number, None if extra.is_emptied else extra.size)
+            self._extras[file] = Extra(extra.number, None if extra.is_emptied or extra.holes else extra.size)
 
     def forget(self, file: FileId, before: int) -> None:
         """Note that all earlier changes of a file have been synced, or no longer matter."""
@@ -83,7 +93,7 @@ class Ext4Journal:
             if extra.number > number:
                 continue
             saved = Content() if extra.is_emptied else self.content(file)
-            content = self._latest(file) if extra.size is None else saved.resized(extra.size)
+            content = self._latest(file) if extra.size is None else saved.resized(extra.size).zeroed(extra.holes)
             if content is None:
                 del self._extras[file]
             else:

@@ -49,7 +49,7 @@ class FileCalls:
                 if file is None or file.name in self._harness_files:
                     return None
                 return Watched(True, self._begin_sync({file: None}, call.name == "fdatasync"))
-            case "msync":
+            case "msync" if call.arguments[2] & sync_calls.MS_SYNC:
                 return self._msync(call)
             case "sync" | "syncfs":
                 return self._sync_all(call)
@@ -138,7 +138,7 @@ class FileCalls:
             span = _span_between(start.offset, end.offset, count)
 
         if call.name == "fallocate":
-            power.note_allocation(file)
+            _allocated(power, file, call.arguments[1], span)
         else:
             power.note_span(file, span)
         if not start.flags & O_DSYNC:
@@ -209,12 +209,21 @@ class FileCalls:
 
     def _msync(self, call: Call) -> Watched:
         files: dict[OpenFile, list[range]] = {}
-        for inode, span in sync_calls.mapped_spans(call):
+        for inode, span, _ in sync_calls.mapped_spans(call):
             # Not by device: on btrfs and overlay file systems, /proc/PID/maps has another number than statx.
             for file in self._mapped.values():
                 if file.id.inode == inode:
                     files.setdefault(file, []).append(span)
         return Watched(True, self._begin_sync(files, is_data_only=True) if files else None)
+
+
+def _allocated(power: PowerLoss, file: OpenFile, mode: int, span: range) -> None:
+    if mode & sync_calls.FALLOC_FL_SHIFTS:
+        power.note_shift(file)
+    if mode & sync_calls.FALLOC_FL_ZEROES:
+        power.note_hole(file, span)
+    if not (mode & sync_calls.FALLOC_FL_ZEROES and mode & sync_calls.FALLOC_FL_KEEP_SIZE):
+        power.note_allocation(file)
 
 
 def _truncated_by_name(power: PowerLoss, file: OpenFile, size: int, _: int) -> None:

@@ -76,6 +76,18 @@ class Content:
         blocks = {at: block[: size - at] for at, block in self.blocks.items() if at < size}
         return Content(size, blocks, self.modified_ns)
 
+    def zeroed(self, spans: Sequence[range]) -> Content:
+        blocks = dict(self.blocks)
+        for span in spans:
+            for at, block in list(blocks.items()):
+                start = max(span.start - at, 0)
+                stop = min(span.stop - at, len(block))
+                if start < stop:
+                    blocks[at] = block[:start] + bytes(stop - start) + block[stop:]
+                    if blocks[at] == ZERO_BLOCK:
+                        del blocks[at]
+        return Content(self.size, blocks, self.modified_ns)
+
     def page(self, offset: int) -> bytes:
         within = offset % BLOCK_BYTES
         return self.blocks.get(offset - within, b"")[within : within + PAGE_BYTES].ljust(PAGE_BYTES, b"\0")

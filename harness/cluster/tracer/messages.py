@@ -11,7 +11,7 @@ from harness.cluster.tracer.crash_points import CrashPoint, DiskCall
 
 SyncFault: TypeAlias = Literal["slow", "hung", "failed"]
 
-CrashState: TypeAlias = Literal["kill", "ext4", "ext4-later", "posix"]
+CrashState: TypeAlias = Literal["kill", "ext4", "ext4-later", "reordered", "posix"]
 """What a crash leaves, the mildest first: all writes; what ext4 has saved, before and after the timer of its journal;
 and only what was synced."""
 

@@ -63,7 +63,7 @@ class Kinds:
 
 def decode(call: Call, directory: Path) -> FileCall | None:
     """Return None if the call changes nothing below ``directory``."""
-    if call.name in ("msync", "sync", "syncfs"):
+    if call.name in ("sync", "syncfs"):
         return FileCall(call.name)
 
     note = ""
@@ -71,6 +71,9 @@ def decode(call: Call, directory: Path) -> FileCall | None:
     if call.name in WRITTEN_DESCRIPTOR:
         descriptor = call.arguments[WRITTEN_DESCRIPTOR[call.name]]
         paths.append(path_of(sync_calls.stored_file(call.thread, descriptor), directory))
+    elif call.name == "msync":
+        mapped = (path_of(file, directory) for file in sync_calls.mapped_files(call))
+        paths.append(next(filter(None, mapped), ""))
     elif call.name in aimed_calls.SYNCS:
         paths.append(path_of(sync_calls.any_file(call, 0), directory))
     elif call.name in NAME_CALLS:

@@ -39,6 +39,7 @@ from harness.cluster.tracer.outside_files import OutsideFiles
 from harness.cluster.tracer.startup_content import StartupContent
 from harness.cluster.tracer.sync_calls import Name
 from harness.cluster.tracer.tree_watcher import ITSELF, Slot, TreeWatcher
+from harness.cluster.tracer.write_order import WriteOrder
 
 MAX_UNSYNCED_NAMES = 50_000
 MAX_REMOVED_BYTES = 32 * 2**20
@@ -150,6 +151,7 @@ class PowerLoss:
         self._last_write: dict[FileId, int] = {}  # of the files with unsynced writes
         self._unsynced_since: dict[FileId, int] = {}  # the first such write, of those below the directory
         self._truncations: dict[FileId, Truncation] = {}
+        self._order = WriteOrder() if "reordered" in settings.crash_states else None
         self._mapped: set[FileId] = set()  # these can be written unseen
         self._synced_elsewhere: set[FileId] = set()  # files that were synced while they had no name in the directory
         self._failed_elsewhere: set[FileId] = set()  # and those of which such a sync has failed
@@ -216,11 +218,21 @@ class PowerLoss:
                 self._unsynced_since.setdefault(file.id, self._last_write[file.id])
 
     def needs_spans(self, file: OpenFile) -> bool:
-        """Return whether it matters which bytes a write covers: after a sync has failed, or while one still may."""
+        """Return whether it matters which bytes a write covers: after a sync has failed, or while one still may.
+
+        The state ``reordered`` needs them for every file in the directory.
+        """
+        if self._order and file.is_below(self._directory):
+            return True
         return file.id in self._dropped or any(file.id in sync.updates for sync in self._pending)
 
     def note_span(self, file: OpenFile, span: range) -> None:
         """Call this after a write, if ``needs_spans``."""
+        if self._order:
+            self._order.note_write(file.id, span, next(self._numbers))
+        self._note_rewritten(file, span)
+
+    def _note_rewritten(self, file: OpenFile, span: range) -> None:
         if file.id in self._dropped:
             self._dropped[file.id].note_write(span)
         for sync in self._pending:
@@ -242,12 +254,23 @@ class PowerLoss:
         if self._watcher.has_name(file.id):
             self._ext4.note_size(file.id, file.status().st_size, next(self._numbers))
 
+    def note_hole(self, file: OpenFile, span: range) -> None:
+        """Call this after ``fallocate`` has zeroed these bytes."""
+        self._note_rewritten(file, span)
+        if self._watcher.has_name(file.id):
+            self._ext4.note_hole(file.id, span, next(self._numbers))
+
+    def note_shift(self, file: OpenFile) -> None:
+        """Call this after ``fallocate`` has removed or inserted a range. ext4 writes the moved data out first."""
+        if self._watcher.has_name(file.id):
+            self._ext4.note_replacement(file.id, next(self._numbers))
+
     def note_truncation(self, file: OpenFile, size: int, *, is_created: bool = False) -> None:
         self.note_closes()
         if size == 0:
             self._outside.note_emptied(file.id)
             self._failed_elsewhere.discard(file.id)
-        self.note_span(file, range(size + -size % PAGE_BYTES, sys.maxsize))
+        self._note_rewritten(file, range(size + -size % PAGE_BYTES, sys.maxsize))
         if size or is_created or not self._watcher.has_name(file.id):
             self.note_allocation(file)
         elif self.emptied.add(file):
@@ -354,6 +377,8 @@ class PowerLoss:
             return False
         if update.truncation is not None and not update.truncation.is_durable:
             return False
+        if self._ext4.has_hole(file):
+            return False
         changed = update.applied_to(durable).pages_unlike(durable)
         return all(durable.page(offset) != ZERO_BLOCK[:PAGE_BYTES] for offset in changed)
 
@@ -411,6 +436,8 @@ class PowerLoss:
         for file in sync.whole_files:
             self._assumed_durable.discard(file)
             self._unsynced_since.pop(file, None)
+            if self._order:
+                self._order.forget(file, sync.number)
             if self._last_write.get(file, sync.number) < sync.number:
                 del self._last_write[file]
         self._synced_elsewhere.update(sync.outside)
@@ -534,6 +561,8 @@ class PowerLoss:
             self._ext4.forget(file, sys.maxsize)
             self._dropped.pop(file, None)
             self._unsynced_since.pop(file, None)
+            if self._order:
+                self._order.forget(file, sys.maxsize)
             if file in self._synced:
                 self._held_bytes -= self._synced.pop(file).held_bytes
                 self._synced_elsewhere.add(file)
@@ -603,8 +632,14 @@ class PowerLoss:
     def is_mapped(self, file: FileId) -> bool:
         return file in self._mapped
 
-    def after_loss(self, state: CrashState) -> Image:
-        """Return the directory as a power loss would leave it now, without changing it."""
+    def after_loss(self, state: CrashState, live: Image) -> Image:
+        """Return the directory, which is now ``live``, as a power loss would leave it, without changing it."""
+        if state == "reordered":
+            assert self._order is not None
+            later = self.after_loss("ext4-later", live)
+            written = {file: now for file, now in live.contents.items() if not self._was_cut(file, later)}
+            return Image(later.tree, self._order.with_latest_write(later.contents, written))
+
         self.note_closes()
         tree, files = self._layout("kill" if state == "ext4-later" else state)
         content = self._synced_content if state == "posix" else self._ext4.content
@@ -616,6 +651,13 @@ class PowerLoss:
         for file in self._assumed_durable & files.keys():
             self.unjudged.append(UnjudgedFile(str(files[file]), MOVED_IN, could_hide_loss=True))
         return Image(tree, contents)
+
+    def _was_cut(self, file: FileId, image: Image) -> bool:
+        """A file that was cut and has grown again has new blocks, which must not be mixed with those in the image."""
+        truncation = self._truncations.get(file)
+        if truncation is None or truncation.is_durable or file not in image.contents:
+            return False
+        return truncation.size < image.contents[file].size
 
     def _layout(self, state: CrashState) -> Layout:
         """Most calls change no name, and building the tree of a thousand files would take longer than all else."""

@@ -23,6 +23,9 @@ RWF_DSYNC = 2
 RWF_SYNC = 4
 RWF_APPEND = 0x10
 RWF_NOAPPEND = 0x20
+FALLOC_FL_KEEP_SIZE = 0x01
+FALLOC_FL_ZEROES = 0x02 | 0x10 | 0x80  # PUNCH_HOLE, ZERO_RANGE and WRITE_ZEROES
+FALLOC_FL_SHIFTS = 0x08 | 0x20  # COLLAPSE_RANGE and INSERT_RANGE
 MS_SYNC = 4
 MAP_SHARED = 1
 MAP_ANONYMOUS = 0x20
@@ -46,6 +49,9 @@ RULES: Rules = {
     "openat": ByFlags(2, O_CREAT | O_TRUNC),
 }
 """``sync_file_range`` is absent because it flushes neither metadata nor the disk's cache."""
+
+IMAGE_RULES: Rules = {**RULES, "msync": TRACE}
+"""``MS_ASYNC`` saves nothing, but may be the only call between the stores into a mapping, and so their only place."""
 
 WATCHING_RULES: Rules = {
     **dict.fromkeys((*OPENS, *RENAMES), TRACE),
@@ -132,6 +138,7 @@ class Mapped(NamedTuple):
 
     inode: int
     span: range
+    path: str  # as the node sees it
 
 
 def _link(call: Call, argument: int) -> str:
@@ -282,10 +289,20 @@ def mapped_spans(call: Call) -> Iterator[Mapped]:
     with open(f"/proc/{call.thread}/maps", "rb") as maps:
         lines = maps.readlines()
     for line in lines:
-        addresses, permissions, offset, _, inode, *_ = line.split(maxsplit=5)
+        addresses, permissions, offset, _, inode, *path = line.split(maxsplit=5)
         low, high = (int(address, 16) for address in addresses.split(b"-"))
         first = max(low, start)
         end = min(high, start + length)
         if first < end and permissions.endswith(b"s"):
             shift = int(offset, 16) - low
-            yield Mapped(int(inode), range(first + shift, end + shift))
+            name = b"".join(path).removesuffix(b"\n").replace(rb"\012", b"\n")
+            yield Mapped(int(inode), range(first + shift, end + shift), os.fsdecode(name))
+
+
+def mapped_files(call: Call) -> Iterator[OpenFile]:
+    """Yield the files that an ``msync`` covers, if they still have a name."""
+    for mapped in mapped_spans(call):
+        for root in (f"/proc/{call.thread}/root", ""):  # after a plain chroot, the name is still the host's
+            if (file := file_at(f"{root}{mapped.path}")) and file.id.inode == mapped.inode:
+                yield file
+                break

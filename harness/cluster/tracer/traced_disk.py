@@ -166,6 +166,8 @@ class TracedDisk:
         if problem := self._exchange(Attach(os.getpid())).problem:
             raise OSError(problem)
         rules = aimed_calls.RULES if self.settings.only_aims else sync_calls.RULES
+        if self.settings.crash_states:
+            rules = sync_calls.IMAGE_RULES
         if not self.settings.stops_at_syncs:
             rules = aimed_calls.MINIMAL_RULES
         if self.settings.disturbs_starts:

@@ -57,6 +57,35 @@ def test_repeated_calls_and_the_end_are_places_with_an_image_of_each_state(machi
 
 
 @pytest.mark.long
+def test_msync_of_each_file_inside_is_a_place(machine):
+    set_up = "maps = [mmap.mmap(put(name, b'o'), 0) for name in ('a', 'b', '../c')] + [mmap.mmap(-1, 1)]"
+    workload = """
+maps[1][0] = 1; raw('msync', ctypes.addressof(ctypes.c_char.from_buffer(maps[1])), 1, 1)  # MS_ASYNC
+for memory in maps[:1] + maps[2:]: memory[0] = 1; memory.flush()"""
+    takes = takes_of(machine, set_up, workload)
+    assert [take.next_call for take in takes if take.next_call] == ["msync b", "msync a"]
+    assert files_at(machine, takes[-1], "ext4") == {"a": b"\1", "b": b"o"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("mode", "pages"), [(0x03, b"a\0c"), (0x10, b"a\0c"), (0x11, b"a\0c"), (0x08, b"ac")])
+def test_journal_saves_a_range_that_was_zeroed_or_removed(machine, mode, pages):
+    set_up = "f = put('f', b'a' * PAGE + b'b' * PAGE + b'c' * PAGE)"
+    last = takes_of(machine, set_up, f"assert raw('fallocate', f, {mode}, PAGE, PAGE) == 0")[-1]
+    saved = [files_at(machine, last, state)["f"][::4096] for state in STATES]
+    assert saved == [pages, b"abc", pages, b"abc"]
+
+
+@pytest.mark.long
+def test_synced_data_in_a_hole_is_not_zeroed_again(machine):
+    workload = """
+assert raw('fallocate', f, 3, 0, PAGE) == 0
+os.write(os.open('f', os.O_WRONLY | os.O_DSYNC), b'new'); os.fsync(put('g', b'g'))"""
+    last = takes_of(machine, "f = put('f', b'a' * PAGE)", workload)[-1]
+    assert {files_at(machine, last, state)["f"].rstrip(b"\0") for state in STATES} == {b"new"}
+
+
+@pytest.mark.long
 def test_restore_undoes_a_recovery_keeps_links_and_modes_and_spares_unchanged_files(machine, home):
     workload = r"""
 put('a', b'a'); os.link('a', 'hard'); os.symlink('a', 'soft'); put(b'-\xff\n *', b'odd')

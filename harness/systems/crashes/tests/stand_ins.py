@@ -160,7 +160,7 @@ def prepared(folder, takes, *, real=GOOD, model="register", **traits):
     takes = [*takes, take("the end of the run", "", 60, kill=real)._replace(recent=("fsync log",))]
     has_power = any(len(one.images) > 1 for one in takes)
     for one in takes * has_power:
-        one.images.update(dict.fromkeys(("ext4", "ext4-later", "posix"), one.images["kill"]) | one.images)
+        one.images.update(dict.fromkeys(("ext4", "ext4-later", "reordered", "posix"), one.images["kill"]) | one.images)
     store = Store(folder, takes, model)
     vars(store).update(traits)
 

@@ -13,7 +13,7 @@ from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Fi
 
 pytestmark = pytest.mark.usefixtures("without_threads")
 
-STATES = ("kill", "ext4", "ext4-later", "posix")
+STATES = ("kill", "ext4", "ext4-later", "reordered", "posix")
 PLACES = ("x", "y", "z")
 
 UNDECIDED = "unknown images-undecided"
@@ -45,7 +45,8 @@ async def test_valid_search_has_started_every_image_that_it_claims(tmp_path, aut
     takes = distinct_images()
     check = await searched(tmp_path, takes)
     assert outcome(check, VALID) == "valid"
-    assert "a kill and from 3 states of a power loss at each of 4 places" in merged(check, VALID).also_covered
+    assert "a kill and from 4 states of a power loss at each of 4 places" in merged(check, VALID).also_covered
+    assert "may reach the disk, one was tried" in merged(check, VALID).also_covered
     assert set(check.system.restored) >= {image for one in takes for image in one.images.values()}
 
 
@@ -57,7 +58,7 @@ async def test_one_bad_image_is_found_wherever_it_is(tmp_path, autojump_clock, p
 
 
 @pytest.mark.parametrize(("place", "state"), list(product(PLACES, STATES)))
-async def test_image_that_the_search_skips_leaves_it_unknown(tmp_path, autojump_clock, monkeypatch, place, state):
+async def test_image_that_the_search_skips_is_never_claimed(tmp_path, autojump_clock, monkeypatch, place, state):
     skipped = take(place).place, 50, state
 
     async def judge_others(self, one, of_state, result, judge=trials.Trials.record, **options):
@@ -67,8 +68,13 @@ async def test_image_that_the_search_skips_leaves_it_unknown(tmp_path, autojump_
     monkeypatch.setattr(trials.Trials, "record", judge_others)
     earlier_visit = take(place, at_ns=45, kill=GOOD)
     check = await searched(tmp_path, [earlier_visit, *distinct_images()])
-    assert outcome(check, VALID) == UNDECIDED
-    assert "1 of 4 places" in merged(check, VALID).problems[0]
+    if state == "reordered":  # an extra, which the verdict then must not claim
+        assert outcome(check, VALID) == "valid"
+        assert "from 3 states" in merged(check, VALID).also_covered
+        assert "one was tried" not in merged(check, VALID).also_covered
+    else:
+        assert outcome(check, VALID) == UNDECIDED
+        assert "1 of 4 places" in merged(check, VALID).problems[0]
 
 
 async def test_failure_that_becomes_no_finding_leaves_the_search_unknown(tmp_path, autojump_clock, monkeypatch):
