@@ -30,6 +30,7 @@ from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.checks.check import Context
 from harness.systems.checks.check_command import CheckCommand, Complaint, evidence_of
 from harness.systems.cluster import SystemCluster
+from harness.systems.recovery_clients import RecoveryClients
 from harness.systems.service.adapter import DescribedService
 from linearizability.report.formatting import visible
 
@@ -81,6 +82,7 @@ class Symptom(NamedTuple):
     error: str
     is_certain: bool = True
     output: tuple[str, ...] = ()  # of ``check``
+    keys: tuple[Any, ...] = ()  # of the operation that the node has refused
 
 
 def is_refusal(failure: Value) -> bool:
@@ -106,11 +108,18 @@ class Recovery:
     """Stands in for one node of a run whose clients have stopped. That node must be down."""
 
     def __init__(
-        self, context: Context, cluster: SystemCluster, number: int, check: CheckCommand | None = None
+        self,
+        context: Context,
+        cluster: SystemCluster,
+        number: int,
+        check: CheckCommand | None = None,
+        clients: RecoveryClients | None = None,
     ) -> None:
         assert context.workload is not None
         self._context = context
         self._check = check
+        self.clients = clients
+        """Needed if the node's files are older than the run's clients."""
         self._system = context.system
         self._site = cluster.sites[number]
         self._sites = {number: self._site}
@@ -123,10 +132,15 @@ class Recovery:
         self.workload = CheckedWorkload(context.workload)
         self.node = cluster.nodes[number].for_recoveries(self._site.directory.with_suffix(".recovery.txt"))
         self.node.starts = cluster.nodes[number].starts  # a first start may create the database
-        self.forget_calls()
+        self._begin_history()
 
     def forget_calls(self) -> None:
-        """Begin a new ``history``."""
+        """Begin a new ``history``, with clients that remember no earlier one."""
+        if self.clients:
+            self.clients.renew()
+        self._begin_history()
+
+    def _begin_history(self) -> None:
         self.history = io.BytesIO()
         self._recorder = Recorder(self.history, lanes=1)
         params = self._context.params
@@ -259,7 +273,7 @@ class Recovery:
             if is_refusal(done.value) and not self._context.params.has_load:  # a script may trip over its own leftovers
                 errors += 1
                 if errors >= MIN_ERRORS and now_s - errors_began_s >= self._errors_s * scale:
-                    raise _Stuck(Symptom(verb, error))
+                    raise _Stuck(Symptom(verb, error, keys=tuple(self.workload.keys_of(request))))
                 continue
 
             errors = 0

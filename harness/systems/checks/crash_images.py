@@ -21,6 +21,7 @@ from harness.report.doubts import ImagesLeft, ImagesUndecided
 from harness.report.result_keys import CrashOutcome, SystemKeys
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import printable
+from harness.run.keyed_workload import KeyedWorkload
 from harness.run.verdict import MIN_SUCCEEDED, Findings
 from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.check_command import CheckCommand
@@ -30,6 +31,7 @@ from harness.systems.crashes.grouping import group
 from harness.systems.crashes.search import Search
 from harness.systems.crashes.trials import Trials, Undecided
 from harness.systems.recovery import Recovery
+from harness.systems.recovery_clients import RecoveryClients
 from harness.systems.service.adapter import DescribedService
 from linearizability.report.formatting import plural
 
@@ -57,6 +59,7 @@ class CrashImages(Check):
         super().__init__(context)
         self._disk: TracedDisk | None = None  # if the family is selected
         self._entry: Entry | None = None
+        self._clients: RecoveryClients | None = None
         self._outcome: CrashOutcome | None = None
         self._doubts: list[ImagesUndecided | ImagesLeft] = []
         has_check = isinstance(self.system, DescribedService) and self.system.description.check
@@ -67,6 +70,10 @@ class CrashImages(Check):
             # Losing the files of the first start would fail every image alike, and so hide all else.
             disk.settings = replace(disk.settings, crash_states=self.params.crash_states, keeps_startup_names=True)
             self._disk = disk
+
+    async def before_clients(self, clients: KeyedWorkload) -> None:
+        if self._disk:
+            self._clients = RecoveryClients(self.system)
 
     async def before_faults(self) -> None:
         if self._disk:
@@ -108,7 +115,7 @@ class CrashImages(Check):
         if node.step_log:
             node.step_log.seal()
         takes = await trio.to_thread.run_sync(self._disk.list_takes)
-        recovery = Recovery(self.context, self.cluster, 1, self._check)
+        recovery = Recovery(self.context, self.cluster, 1, self._check, self._clients)
         trials = Trials(self.context, recovery, self._disk, takes)
         if (await trials.histories.check(trials.real_kill, b"")).verdict == "invalid":
             return  # it needed no crash, and would show in the images too
@@ -122,6 +129,8 @@ class CrashImages(Check):
                 await self._search(search, limit_s, advice)
                 nursery.cancel_scope.cancel()
         finally:
+            if self._clients:
+                self._clients.end()
             with trio.CancelScope(shield=True):  # an interrupted run keeps what it has found
                 await trio.to_thread.run_sync(self._conclude, search, takes, recovery.node.starts - node.starts)
                 await trio.to_thread.run_sync(self._disk.restore, Restore(trials.real_kill.images["kill"]))

@@ -33,19 +33,29 @@ class Histories:
         self._checks: dict[tuple[int, bytes], HistoryCheck] = {}
         self._times_ns: list[int] = []
         self._first_use_ns: dict[Any, int] = {}
+        self._first_success_ns: dict[Any, int] = {}
         self._first_update_ns = math.inf
         assert context.workload is not None
+        keys_by_process: dict[int, list[Any]] = {}  # of its last call
         for record in map(msgspec.json.decode, self._lines):
             self._times_ns.append(record["time"])
             if record["type"] == "invoke":
-                for key in workload.keys_of(Request.from_record(record["f"], record["value"])):
+                keys = list(workload.keys_of(Request.from_record(record["f"], record["value"])))
+                for key in keys:
                     self._first_use_ns.setdefault(key, record["time"])
-            elif record["type"] == "ok" and record["f"] not in context.workload.reads:
-                self._first_update_ns = min(self._first_update_ns, record["time"])
+                keys_by_process[record["process"]] = keys
+            elif record["type"] == "ok":
+                for key in keys_by_process[record["process"]]:
+                    self._first_success_ns.setdefault(key, record["time"])
+                if record["f"] not in context.workload.reads:
+                    self._first_update_ns = min(self._first_update_ns, record["time"])
 
     def has_update_at(self, take: Take) -> bool:
         """Before the first acknowledged update, a checker may find nothing to check, and a crash can lose nothing."""
         return self._first_update_ns < take.at_ns - self._started_ns
+
+    def is_acknowledged_at(self, take: Take, key: Any) -> bool:
+        return self._first_success_ns.get(key, math.inf) < take.at_ns - self._started_ns
 
     def length_at(self, take: Take) -> int:
         return bisect_left(self._times_ns, take.at_ns - self._started_ns)

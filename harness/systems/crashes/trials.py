@@ -20,6 +20,7 @@ from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import FILES_NAMED, printable
 from harness.run.words import words_of
 from harness.systems.checks.check import Context
+from harness.systems.crashes.client_control import ClientControl
 from harness.systems.crashes.evidence import Evidence, Outcome
 from harness.systems.crashes.histories import Histories
 from harness.systems.recovery import PASS_CHECK, Recovery
@@ -67,6 +68,8 @@ class Trials:
         self._disk = disk
         self._latest_use = {image: take for take in takes.takes for image in take.images.values()}
         self._outcomes: dict[int, Outcome] = {}  # by image
+        self._restored = Restore(self.real_kill.images["kill"])
+        self._client_control = recovery.clients and ClientControl(recovery.clients, self.histories)
         self._has_control = False
         self._has_check_control = False
 
@@ -100,6 +103,7 @@ class Trials:
         await self.record(take, state, outcome, is_patient=is_patient)
 
     async def restore(self, request: Restore) -> None:
+        self._restored = request
         await trio.to_thread.run_sync(self._disk.restore, request)
         if machine := self.recovery.node.machine:
             machine.root.clear_memory()
@@ -109,7 +113,17 @@ class Trials:
     ) -> Outcome:
         """Start the node on the files in its directory. ``goes_on`` continues the history of the last start."""
         slow_s = None if is_patient else self.slow_s
+
+        async def repeat() -> Outcome:
+            await self.restore(self._restored)
+            first = await self.evidence.gather(take, state, slow_s)
+            if not goes_on or first.symptom:
+                return first
+            return await self.evidence.gather(take, state, slow_s, goes_on=True)
+
         outcome = await self.evidence.gather(take, state, slow_s, goes_on=goes_on)
+        if self._client_control:
+            outcome = await self._client_control.reconsider(take, outcome, repeat)
         if read := (await trio.to_thread.run_sync(self._disk.query)).outside_data:
             self.failures.clear()
             raise Undecided(prefixed("a recovery read data from after the crash: ", _outside(read)))

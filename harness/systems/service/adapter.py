@@ -118,6 +118,7 @@ class DescribedService(System):
         self._has_seen_follower = False
         self._has_seen_rivals = False
         self._has_had_answer = False
+        self._shares_clients = False  # between the health check and the operations
         self.use_direct_addresses: Callable[[], None] | None = None
         """Makes the nodes' host names lead past all link faults, for the process that calls it."""
         if self.model == LOAD:
@@ -205,6 +206,18 @@ class DescribedService(System):
         for client in self._clients:
             client.close()
 
+    @property
+    def client_start_s(self) -> float:
+        """The shortest time that a client program has needed for its first answer."""
+        return min((client.start_s for client in self._clients if isinstance(client, ClientProgram)), default=0)
+
+    def replace_clients(self) -> None:
+        """End the client programs of a run without link faults. From now on, one for each node does all the work."""
+        self.stop_clients()
+        self._shares_clients = True
+        for idle in self._idle.values():
+            del idle[1:]
+
     async def reconnect(self, site: Site) -> None:
         """After a restart, each idle client has a broken connection. Keep one, and let it notice that now."""
         idle = self._idle[site.advertise_host]
@@ -263,7 +276,7 @@ class DescribedService(System):
     # --- questions about the cluster ---
 
     async def _query(self, site: Site, f: str) -> bool:
-        client = await self._take_client(site, site.bind_host)
+        client = await self._take_client(site, site.advertise_host if self._shares_clients else site.bind_host)
         try:
             return bool(await self.ask(client, f, None, None))
         finally:

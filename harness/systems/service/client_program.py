@@ -69,7 +69,10 @@ class ClientProgram:
         self._due_s: float | None = None  # set while an answer is outstanding
         self._has_served_workload = False
         self._log_offset = 0  # the size of the log when the program started
+        self._started_s = 0.0
 
+        self.start_s = math.inf
+        """The shortest time from a start of the program to its first answer."""
         self.extra_answer = ""
         """A quotation of an answer without a request, if the history may have other answers that are misplaced."""
 
@@ -128,6 +131,7 @@ class ClientProgram:
 
         self._due_s = None
         self._has_answered = True
+        self.start_s = min(self.start_s, trio.current_time() - self._started_s)
         return answer
 
     async def _receive_line(self) -> bytearray:
@@ -171,6 +175,7 @@ class ClientProgram:
         self._answers = trio.lowlevel.FdStream(answers)
         self._received = bytearray()
         self._has_answered = False
+        self._started_s = trio.current_time()
 
         invocation = Invocation(settings.command, settings.directory, settings.environment)
         try:

@@ -1,0 +1,62 @@
+"""Keeps the memory of a client from counting against a node, in the cases that ``RecoveryClients`` leaves."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from harness.cluster.tracer.messages import Take
+from harness.systems.crashes.evidence import Outcome
+from harness.systems.crashes.histories import Histories
+from harness.systems.recovery_clients import RecoveryClients
+
+MISSING_UPDATES = ("lost-write", "stale-read", "undercount")
+"""A client that remembers too much does not cause these anomalies."""
+
+MAY_BE_MEMORY = (
+    "the node seems to fail, but the adapter may remember updates from after the crash. It cannot do without what "
+    "it has learned during the workload; let it look that up in the node"
+)
+
+
+class ClientControl:
+    def __init__(self, clients: RecoveryClients, histories: Histories) -> None:
+        self._clients = clients
+        self._histories = histories
+        self._is_first = True
+
+    async def reconsider(self, take: Take, outcome: Outcome, repeat: Callable[[], Awaitable[Outcome]]) -> Outcome:
+        """Return the outcome that counts. The first must be that of the real kill. ``repeat`` tries the image again."""
+        clients = self._clients
+        is_real_kill = self._is_first
+        self._is_first = False
+        is_in_question = is_real_kill or clients.has_kept_program or clients.needs_memory
+        if not is_in_question or await self._passes(take, outcome):
+            return outcome
+
+        if clients.has_kept_program:
+            clients.stop_keeping_programs()
+            return await repeat()
+        if clients.needs_memory:
+            if await self._may_be_memory(take, outcome):
+                return outcome._replace(symptom=None, history=b"", doubt=MAY_BE_MEMORY)
+            return outcome
+
+        has_served = outcome.symptom is None or outcome.symptom.verb != "restart"
+        if has_served and clients.give_memory_back():
+            with_memory = await repeat()
+            if await self._passes(take, with_memory):
+                return with_memory
+            clients.needs_memory = False
+        return outcome
+
+    async def _passes(self, take: Take, outcome: Outcome) -> bool:
+        if outcome.symptom or outcome.doubt:
+            return False
+        return (await self._histories.check(take, outcome.history)).verdict != "invalid"
+
+    async def _may_be_memory(self, take: Take, outcome: Outcome) -> bool:
+        check = await self._histories.check(take, outcome.history)
+        if check.verdict == "invalid":
+            return not any(anomaly in MISSING_UPDATES for anomaly in (check.anomaly, *check.violations))
+        keys = outcome.failure.keys if outcome.failure else ()
+        return bool(keys) and not any(self._histories.is_acknowledged_at(take, key) for key in keys)

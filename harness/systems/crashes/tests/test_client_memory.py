@@ -1,0 +1,131 @@
+"""A client that remembers the future of an image causes no violation, and hides none."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from harness.systems.checks import crash_images
+from harness.systems.crashes.tests.stand_ins import GOOD, Files, Store, prepared, take
+from harness.systems.recovery_clients import QUICK_START_S
+from harness.systems.system import System
+
+pytestmark = pytest.mark.usefixtures("without_threads")
+
+EARLY = Files(value=1)
+"""Correct until the second update has been acknowledged."""
+
+
+class Client(System):
+    """Knows the value ``latest``, and asks the node through ``answer``."""
+
+    patience_s = Store.patience_s
+    commands = leader = None
+
+    def __init__(self, node, answer):
+        super().__init__("register")
+        self.is_healthy = node.is_healthy
+        self.connect = node.connect
+        self.node_ask = node.ask
+        self.answer = answer
+        self.latest = None
+
+    async def ask(self, connection, f, key, value):
+        reply = await self.node_ask(connection, f, key, value)
+        return self.answer(self.latest, reply) if key == "k" else reply
+
+
+Client.__abstractmethods__ = frozenset()
+
+
+class Program(Client):
+    description = SimpleNamespace(client=["program"], check=None)
+    replacements = 0
+
+    def replace_clients(self):
+        self.latest = None
+        self.replacements += 1
+
+    async def reconnect(self, site): ...
+
+    async def ask(self, connection, f, key, value):
+        reply = await super().ask(connection, f, key, value)
+        if key == "k":
+            self.latest = reply
+        return reply
+
+
+def from_cache(latest, reply):
+    return latest or reply
+
+
+def refusing_the_past(latest, reply):
+    if latest and reply != latest:
+        raise LookupError("no such version")
+    return reply
+
+
+def needing(answer):
+    return lambda latest, reply: answer(latest, reply) if latest else None
+
+
+@pytest.fixture
+def search(tmp_path, monkeypatch):
+    async def search(answer, *takes, kind=Client, start_s=0, **traits):
+        check = prepared(tmp_path, takes, **traits)
+        client = kind(check.system, answer)
+        client.client_start_s = start_s
+        check.system = check.context.system = client
+        await check.before_clients(None)
+        client.latest = 2
+        await check.before_faults()
+        await check.before_stop()
+        verdict = "invalid" if check._outcome.findings else "unknown" if check._doubts else "valid"
+        return verdict, client, check._outcome
+
+    # The node is no part of the adapter, although it is defined beside it.
+    monkeypatch.setattr("harness.systems.adapter_memory._folder", lambda module: None)
+    monkeypatch.setattr("harness.systems.recovery_clients.DescribedService", Program)
+    monkeypatch.setattr(crash_images, "save", lambda number, failures, *rest: failures)
+    monkeypatch.setattr(crash_images, "CrashOutcome", SimpleNamespace)
+    return search
+
+
+@pytest.mark.parametrize("answer", [from_cache, refusing_the_past])
+@pytest.mark.parametrize(("kind", "start_s"), [(Client, 0), (Program, 0), (Program, 2 * QUICK_START_S)])
+@pytest.mark.parametrize(("at_ns", "expected"), [(25, "valid"), (45, "invalid")])
+async def test_verdict_is_that_of_a_fresh_client(search, autojump_clock, answer, kind, start_s, at_ns, expected):
+    takes = [take("a", at_ns=22, kill=replace(EARLY, for_s=1)), take("b", at_ns=at_ns, kill=EARLY)]
+    verdict, _, _ = await search(answer, *takes, kind=kind, start_s=start_s)
+    assert verdict == expected
+
+
+async def test_slow_program_is_kept_while_all_images_pass(search, autojump_clock):
+    takes = [take(str(n), kill=replace(GOOD, for_s=n)) for n in range(3)]
+    verdict, client, _ = await search(from_cache, *takes, kind=Program, start_s=2 * QUICK_START_S)
+    assert (verdict, client.replacements) == ("valid", 1)
+
+
+async def test_adapter_gets_its_memory_back_after_the_search(search, autojump_clock):
+    _, client, _ = await search(from_cache, take(kill=GOOD))
+    assert client.latest == 2
+
+
+@pytest.mark.parametrize(
+    ("answer", "at_ns", "files", "expected"),
+    [
+        (refusing_the_past, 45, GOOD, "valid"),
+        (refusing_the_past, 15, EARLY, "unknown"),
+        (refusing_the_past, 45, EARLY, "invalid"),
+        (from_cache, 25, EARLY, "unknown"),
+        (lambda latest, reply: reply, 45, EARLY, "invalid"),
+    ],
+)
+async def test_adapter_that_needs_its_memory_keeps_it(search, autojump_clock, answer, at_ns, files, expected):
+    verdict, _, _ = await search(needing(answer), take(at_ns=at_ns, kill=files))
+    assert verdict == expected
+
+
+async def test_loss_at_the_real_kill_is_not_blamed_on_the_fresh_client(search, autojump_clock):
+    verdict, _, _ = await search(refusing_the_past, real=EARLY)
+    assert verdict == "invalid"

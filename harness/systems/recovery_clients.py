@@ -1,0 +1,61 @@
+"""Gives each crash image clients that do not remember its future.
+
+An image is older than the run's clients. One that has cached the id of a later row, or a later value, would get errors
+or give wrong replies although the node is correct. Each recovery has new connections. In addition, a Python adapter
+returns to its state from before the workload, and client programs are started anew.
+
+There are two exceptions. A program that is slow to start is kept until an image fails, which is then tried again. And
+an adapter keeps its memory if it cannot work without, for example because only it knows the ids that the node has given
+to the keys. The files of the real kill show that, since they have no future.
+"""
+
+from __future__ import annotations
+
+from harness.systems.adapter_memory import AdapterMemory
+from harness.systems.service.adapter import DescribedService
+from harness.systems.system import System
+
+QUICK_START_S = 0.1
+"""A client program that gives its first answer within this time is replaced for every image."""
+
+
+class RecoveryClients:
+    """Create this before the workload."""
+
+    def __init__(self, system: System) -> None:
+        self._system = system
+        self._before = None if isinstance(system, DescribedService) else AdapterMemory(system)
+        self._after: AdapterMemory | None = None  # the workload
+        self._keeps_programs = True
+        self._renewals = 0
+        self.needs_memory = False
+        """Whether the adapter keeps all that it has learned."""
+        self.has_kept_program = False
+        """Whether the current recovery has a client program that an earlier one has used."""
+
+    def renew(self) -> None:
+        """Call this before each recovery that begins a history."""
+        system = self._system
+        if isinstance(system, DescribedService):
+            is_slow = bool(system.description.client) and system.client_start_s > QUICK_START_S
+            self.has_kept_program = is_slow and self._keeps_programs and self._renewals > 0
+            if not self.has_kept_program:
+                system.replace_clients()
+        elif self._before and not self.needs_memory:
+            self._after = self._after or AdapterMemory(system)
+            self._before.restore()
+        self._renewals += 1
+
+    def stop_keeping_programs(self) -> None:
+        self._keeps_programs = False
+
+    def give_memory_back(self) -> bool:
+        """Let the adapter keep what it has learned in the workload. Return whether that is anything."""
+        self.end()
+        self.needs_memory = self._before is not None and self._before.has_changed()
+        return self.needs_memory
+
+    def end(self) -> None:
+        """Give the adapter back what it knew at the end of the workload."""
+        if self._after:
+            self._after.restore()
