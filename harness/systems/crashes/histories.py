@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left
+from collections.abc import Iterable
 from hashlib import blake2b
 from pathlib import Path
 from typing import Any
@@ -19,7 +20,9 @@ from harness.cluster.tracer.messages import Take
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checked_workload import CheckedWorkload
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
-from harness.run.workload import Request
+from harness.run.keyed_workload import progress_key
+from harness.run.workload import FINAL_READ, Request
+from harness.shape import KeyPool
 from harness.systems.checks.check import Context
 from harness.systems.non_durable_reads import with_non_durable_reads
 
@@ -27,6 +30,8 @@ from harness.systems.non_durable_reads import with_non_durable_reads
 class Histories:
     def __init__(self, context: Context, workload: CheckedWorkload) -> None:
         self._context = context
+        self._workload = workload
+        self._own_key = progress_key(KeyPool(context.params.shape, context.first_generation))  # that of a recovery
         self._started_ns = context.run.recorder.started_ns
         self._file = context.run.folder.path / "nodes" / "image-history.jsonl"
         self._lines = context.run.folder.history.read_bytes().splitlines(keepends=True)
@@ -65,11 +70,26 @@ class Histories:
 
     def write(self, file: Path, take: Take, recovery: bytes) -> None:
         lines = self._lines[: self.length_at(take)]
+        later_reads = self._reads_of_later_keys(take)
         for record in map(msgspec.json.decode, recovery.splitlines()):
+            request = record["value"] if record["type"] == "invoke" else record["value"]["request"]
+            if msgspec.json.encode(("read" if record["f"] == FINAL_READ else record["f"], request)) in later_reads:
+                continue
             record["index"] = len(lines)
             record["time"] += take.at_ns - self._started_ns
             lines.append(msgspec.json.encode(record) + b"\n")
         file.write_bytes(b"".join(lines))
+
+    def _reads_of_later_keys(self, take: Take) -> set[bytes]:
+        """A recovery that is shared with a later image reads that one's keys too, and those reads must not count here.
+
+        The control records its first calls only once they have ended, so an image may have a key before the history.
+        """
+        return self._reads_of(self._first_use_ns) - self._reads_of([*self.keys_at(take), self._own_key])
+
+    def _reads_of(self, keys: Iterable[Any]) -> set[bytes]:
+        reads = filter(None, map(self._workload.read_request, keys))
+        return {msgspec.json.encode((read.f, read.recorded)) for read in reads}
 
     async def check(self, take: Take, recovery: bytes) -> HistoryCheck:
         """Neighboring images mostly give the same replies after the same calls, and then share a result."""

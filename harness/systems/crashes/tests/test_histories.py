@@ -1,0 +1,34 @@
+"""Which calls of a recovery count for an image."""
+
+import json
+
+from harness.run.checked_workload import CheckedWorkload
+from harness.run.keyed_workload import PROGRESS_KEY
+from harness.run.workload import Request
+from harness.systems.crashes.histories import Histories
+from harness.systems.crashes.tests.stand_ins import prepared, take
+
+
+def call(f, key, *, at_ns=0, value=None, reply=None):
+    request = Request(f, key, value).recorded
+    values = {"invoke": request, "ok": {"request": request, "reply": reply, "node": 1}}
+    records = [
+        {"index": 0, "time": at_ns, "process": 7, "type": kind, "f": f, "value": values[kind]} for kind in values
+    ]
+    return "".join(f"{json.dumps(record)}\n" for record in records)
+
+
+def test_read_of_a_key_counts_only_from_its_first_recorded_use(tmp_path):
+    context = prepared(tmp_path, []).context
+    with context.run.folder.history.open("a") as history:
+        history.write(call("write", "probe", at_ns=50, value=3) + call("write", PROGRESS_KEY, at_ns=60, value=4))
+    histories = Histories(context, CheckedWorkload(context.workload))
+    recovery = call("read", "k", reply=2) + call("read", "probe", reply=3) + call("read", PROGRESS_KEY)
+
+    def replies_at(at_ns):
+        histories.write(tmp_path / "joined", take(at_ns=at_ns), recovery.encode())
+        records = map(json.loads, (tmp_path / "joined").read_text().splitlines())
+        return [record["value"]["reply"] for record in records if (record["type"], record["f"]) == ("ok", "read")]
+
+    assert replies_at(45) == [2, None]
+    assert replies_at(55) == [2, 3, None]
