@@ -11,7 +11,7 @@ import msgspec
 
 from harness.report.result import Result
 from harness.report.result_keys import CrashFinding, CrashOutcome
-from harness.report.violations import FAILED_RESTART
+from harness.report.violations import FAILED_RESTART, NON_DURABLE_READ
 from impl.cli.portable_paths import portable
 from linearizability.report.formatting import plural
 from linearizability.report.html_document import sentence
@@ -163,6 +163,12 @@ def method_notes(result: Result, release: object) -> list[str]:
     ]
 
 
+def progress(images: int, checked: int, places: int, findings: int, waiting_s: float) -> str:
+    text = f"checked {plural(images, 'crash image')} and {checked:,} of {plural(places, 'place')}"
+    text += f"; {plural(findings, 'finding')}"
+    return f"{text}; waiting about {waiting_s:g} s to see whether an error lasts" if waiting_s else text
+
+
 def extent(outcome: CrashOutcome) -> str:
     """Say how far the search of an invalid run got."""
     found = plural(len(outcome.findings), "distinct finding")
@@ -203,5 +209,6 @@ def shows_anywhere(state: str, anomaly: str) -> bool:
     """Return whether failures with the same error are one bug, whatever their places.
 
     Only an unsynced file causes its error anywhere. After kills, two files that are rewritten in place may share one.
+    A value that was shown too early is at risk until it is logged, whatever other threads do meanwhile.
     """
-    return state != "kill" and anomaly == FAILED_RESTART
+    return anomaly == NON_DURABLE_READ or (state != "kill" and anomaly == FAILED_RESTART)

@@ -19,6 +19,7 @@ FAILED_CHECK = "failed-check"
 FAILED_RESTART = "failed-restart"
 IMPOSSIBLE_STEP = "impossible-step"
 LOST_WRITE = "lost-write"
+NON_DURABLE_READ = "non-durable-read"
 NOT_DETERMINISTIC = "not-deterministic"
 TWO_LEADERS = "election-safety"
 

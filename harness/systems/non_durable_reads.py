@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from harness.report.violations import NON_DURABLE_READ
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import HistoryCheck
 from harness.run.workload import READS, Request
@@ -25,8 +26,6 @@ from harness.systems.history_calls import quoted
 from linearizability import Operation, Outcome
 from linearizability.formats import jsonl
 from linearizability.values import as_value
-
-NON_DURABLE_READ = "non-durable-read"
 
 MODELS = ("register", "cas-register", "kv", "set", "counter")
 """The built-in workloads in which a reply tells which updates it has seen."""

@@ -16,7 +16,7 @@ from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.crash_images import CrashImages as Family
 from harness.faults.ledger import Entry
 from harness.message import as_message, joined
-from harness.report.crash_findings import FOLDER, coverage
+from harness.report.crash_findings import FOLDER, coverage, progress
 from harness.report.doubts import ImagesLeft, ImagesUndecided
 from harness.report.result_keys import CrashOutcome, SystemKeys
 from harness.run.checker_process import HistoryCheck
@@ -169,13 +169,9 @@ class CrashImages(Check):
     async def _show_progress(self, search: Search) -> None:
         trials = search.trials
         while True:
-            images = plural(trials.started, "crash image")
-            places = f"{search.checked:,} of {plural(len(search.rounds.first), 'place')}"
-            found = plural(len(group(trials.failures, trials.passes)), "finding")
-            text = f"checked {images} and {places}; {found}"
-            if trials.evidence.is_waiting:
-                text += f"; waiting up to {trials.patience_s:g} s to see whether an error lasts"
-            self.run.enter(text)
+            findings = len(group(trials.failures, trials.passes))
+            waiting_s = trials.patience_s if trials.evidence.is_waiting else 0
+            self.run.enter(progress(trials.started, search.checked, len(search.rounds.first), findings, waiting_s))
             await trio.sleep(PROGRESS_INTERVAL_S)
 
     def _conclude(self, search: Search, takes: Takes, starts: int) -> None:

@@ -23,6 +23,9 @@ LOSSES = ("lost-write", "stale-read", "undercount", "lost-update")
 
 ANYWHERE = "any call"
 
+EVEN = 0.5
+"""The suspicion of a place at which as many images have passed as have failed."""
+
 
 class Symptom(NamedTuple):
     """What the failures of one bug share."""
@@ -53,14 +56,18 @@ def group(failures: Sequence[Trial], passes: Sequence[Trial]) -> list[list[Trial
 
     The places of one bug are neighbors, unless it ``shows_anywhere``.
     """
-    failed_kills = {(failure.take.place.call, _symptom(failure)) for failure in failures if failure.state == "kill"}
     suspicion = _suspicion(failures, passes)
+    causes = [_cause(failure, failures, suspicion) for failure in failures]
+    failed_kills = {
+        (cause.take.place.call, _symptom(cause))
+        for cause in causes
+        if cause.state == "kill" and suspicion[cause.take.place, "kill"] > EVEN
+    }
     alike: defaultdict[tuple[bool, Symptom], list[Located]] = defaultdict(list)
-    for failure in failures:
+    for failure, cause in zip(failures, causes, strict=True):
         symptom = _symptom(failure)
-        cause = _cause(failure, failures, suspicion)
         take = cause.take
-        own = {take.place.call, take.next_kind, *take.recent[-1:]} - {""}
+        own = {take.place.call, take.place.after, take.next_kind, *take.recent[-1:]} - {""}
         last_sync = next((call for call in reversed(take.recent) if call.partition(" ")[0] in SYNCS), None)
         is_kill = True
         if cause.state == "kill":
@@ -69,7 +76,9 @@ def group(failures: Sequence[Trial], passes: Sequence[Trial]) -> list[list[Trial
             near = {last_sync}
         else:  # an unsynced update stays at risk for many calls, at some of which another bug may hide its loss
             is_kill = False
-            near = {ANYWHERE} if shows_anywhere(cause.state, symptom.anomaly) else {*own, *take.recent}
+            near = {*own, *take.recent}
+        if shows_anywhere("kill" if is_kill else cause.state, symptom.anomaly):
+            near = {ANYWHERE}
         alike[is_kill, symptom].append(Located(failure, near, is_incidental=cause is not failure))
 
     parts = [_best_first(part, suspicion) for same in alike.values() for part in _neighbors(same)]
@@ -101,7 +110,7 @@ def _cause(failure: Trial, failures: Sequence[Trial], suspicion: Mapping[tuple[P
         other
         for other in failures
         if other.take.place in failure.take.other_places
-        and _harshness(other) <= _harshness(failure)
+        and other.state == failure.state
         and _symptom(other) == _symptom(failure)
         and other.take.place != failure.take.place
     ]
@@ -121,24 +130,25 @@ def _neighbors(located: Sequence[Located]) -> Iterator[list[Located]]:
 
 def _best_first(part: Sequence[Located], suspicion: Mapping[tuple[Place, CrashState], float]) -> list[Trial]:
     """The cause is where the failures begin: after a call before which the same state has not failed."""
-    failed_before = {
-        (one.failure.take.next_kind, one.failure.state)
-        for one in part
-        if not one.is_incidental and one.failure.take.next_kind != one.failure.take.place.call
-    }
+    own = [one.failure for one in part if not one.is_incidental]
+    failed_after = {(one.take.place.call, one.state) for one in own}
+    failed_before = {(one.take.next_kind, one.state) for one in own if one.take.next_kind != one.take.place.call}
 
     def rank(one: Located) -> tuple[float, ...]:
         failure = one.failure
         take = failure.take
+        follows_change = take.place.after != take.place.call and (take.place.after, failure.state) in failed_after
         is_continued = (take.place.call, failure.state) in failed_before
-        is_doubtful = suspicion[take.place, failure.state] <= 1 / 2
+        is_doubtful = suspicion[take.place, failure.state] <= EVEN
         return (
             not failure.outcome.is_confirmed,
             _harshness(failure),
             one.is_incidental,
             not take.next_call,
+            follows_change,
             is_doubtful,
             is_continued,
+            -suspicion[take.place, failure.state],
             take.at_ns,
         )
 

@@ -198,3 +198,20 @@ def test_many_names_of_one_length_count_as_random():
     calls = [f"write {letter}.log" for letter in "abcdefghijkl"]
     assert len(set(map(kinds.of, calls))) == places.MAX_LOOKALIKES + 1
     assert [kinds.of(call) for call in (calls[0], "write manifest")] == [calls[0], "write manifest"]
+
+
+@pytest.mark.long
+def test_late_visit_before_a_file_shrinks_is_taken(machine):
+    late = crash_images.EARLY_VISITS + 5
+    workload = f"for n in range({late + 3}): os.pwrite(db, b'ab', 0); os.ftruncate(db, 1 if n == {late} else 2)"
+    [take] = [take for take in takes_of(machine, "db = put('db', b'ab')", workload) if take.effect.cuts_file]
+    assert (take.last_call, take.next_call) == ("pwrite64 db", "ftruncate db")
+
+
+@pytest.mark.long
+def test_return_of_a_rename_is_a_place(machine):
+    set_up = "mapped = mmap.mmap(put('map', b'1'), 0); put('new', b'n')"
+    [take] = [
+        take for take in takes_of(machine, set_up, "os.rename('new', 'old'); mapped[0] = 50") if take.place.is_return
+    ]
+    assert files_at(machine, take) == {"map": b"1", "old": b"n"}

@@ -7,6 +7,8 @@ import pytest
 import trio
 import typer
 
+from harness.cluster.tracer.crash_images import END_OF_WORKLOAD
+from harness.cluster.tracer.messages import Effect, Place
 from harness.run.checker_process import HistoryCheck
 from harness.run.options import check_faults
 from harness.run.verdict import MIN_SUCCEEDED
@@ -239,3 +241,69 @@ async def test_second_start_keeps_the_doubt_of_the_first(search, autojump_clock)
 )
 async def test_only_an_error_that_asks_to_wait_is_no_evidence(search, autojump_clock, error, verdict):
     assert (await search(take(kill=Files(trouble=error)))).verdict == verdict
+
+
+async def test_many_errors_cost_one_wait_which_shows_progress(search, autojump_clock, monkeypatch):
+    shown = []
+    monkeypatch.setattr(crash_images, "PROGRESS_INTERVAL_S", PATIENCE_S / 4)
+    monkeypatch.setattr(crash_images, "progress", lambda *arguments: shown.append(arguments[-1]))
+    result = await search(*(take(name, name, kill=Files(trouble=f"{name} is damaged")) for name in "abcdef"))
+    assert trio.current_time() < 2 * PATIENCE_S
+    assert shown.count(PATIENCE_S) >= 4
+    assert result.verdict == "failed-restart"
+    assert "did not wait" in result.doubts
+
+
+async def test_error_that_ends_is_no_finding_beside_one_that_lasts(search, autojump_clock):
+    ending = Files(trouble="no index", for_s=PATIENCE_S - 3)
+    result = await search(take("a", "b", kill=Files(trouble="corrupt")), take("x", "y", kill=ending))
+    assert [failure.take.place.call for bug in result.found for failure in bug] == ["a"]
+
+
+async def test_harsher_state_is_tried_once_the_error_of_a_kill_has_ended(search, autojump_clock):
+    [[failure]] = (await search(take(kill=Files(trouble="no index", for_s=5), ext4=LOST))).found
+    assert failure.state == "ext4"
+
+
+async def test_error_is_confirmed_before_the_time_ends(search, autojump_clock):
+    others = (take(f"b{n}", kill=Files(loads_s=2, for_s=n)) for n in range(150))
+    assert (await search(take("a", kill=Files(trouble="corrupt")), *others)).verdict == "failed-restart"
+
+
+async def test_recovery_that_hangs_keeps_its_image(search, autojump_clock):
+    hangs = Files(trouble="unhealthy")
+    result = await search(take("a", kill=GOOD), take("b", kill=hangs))
+    assert [trial.take.images["kill"] for trial in result.kept] == [hangs]
+    assert "crash-images/undecided" in result.doubts
+
+
+async def test_workload_without_a_file_call_is_unknown(search, autojump_clock):
+    result = await search(take(END_OF_WORKLOAD.call, "", kill=GOOD))
+    assert result.verdict == "unknown"
+    assert "no file call" in result.doubts
+
+
+async def test_further_visits_get_a_bounded_time_and_are_counted(search, autojump_clock):
+    visits = [take(at_ns=41 + n, kill=Files(loads_s=2, for_s=n)) for n in range(150)]
+    result = await search(*visits)
+    assert result.verdict == "valid"
+    assert 2 < result.outcome.visits == len(set(result.store.restored)) < 12
+
+
+async def test_visit_with_another_effect_is_tried_early_and_also_after_a_finding(search, autojump_clock):
+    visits = [take(at_ns=41 + n, kill=Files(loads_s=2, for_s=n)) for n in range(50)]
+    visits[30] = visits[30]._replace(effect=Effect(cuts_file=True), images={"kill": BROKEN})
+    result = await search(*visits, take("x", "y", kill=LOST))
+    assert sorted(result.verdict.split()) == ["failed-restart", "stale-read"]
+
+
+async def test_failures_of_other_threads_join_the_finding_and_do_not_name_it(search, autojump_clock):
+    def beside(other, one):
+        return one._replace(other_places=frozenset({Place(other)}))
+
+    result = await search(
+        beside("write hits", take("write log", at_ns=42, kill=GOOD)),
+        beside("unlink log", take("write hits", "write misses", 43, kill=LOST)),
+        beside("write hits", take("unlink log", "openat new", 44, kill=LOST)),
+    )
+    assert [[failure.take.place.call for failure in bug] for bug in result.found] == [["unlink log", "write hits"]]

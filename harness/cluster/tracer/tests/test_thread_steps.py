@@ -1,0 +1,87 @@
+"""The places of interleaved threads, and the calls that belong to each."""
+
+from random import Random
+
+import pytest
+
+from harness.cluster.tracer.messages import Effect, Place
+from harness.cluster.tracer.places import FileCall
+from harness.cluster.tracer.thread_steps import MAX_DISTANCE, THREADS_KEPT, ThreadSteps
+
+REQUEST = ["openat 1.new", "write 1.new", "fsync 1.new", "rename 1.new", "write log", "fsync log"]
+
+
+@pytest.fixture
+def steps(tmp_path):
+    return ThreadSteps(tmp_path)
+
+
+def call_of(text, length=None):
+    name, path = text.split()
+    return FileCall(text, (path,), name in ("openat", "rename", "unlink"), length)
+
+
+def made(steps, thread, text, busy=()):
+    step = steps.new_step(thread, call_of(text))
+    steps.begin(step, busy)
+    return step
+
+
+def test_interleaved_threads_have_the_places_of_one(steps, tmp_path):
+    alone = ThreadSteps(tmp_path)
+    expected = {made(alone, 0, text).place for text in REQUEST}
+
+    threads = [*range(4)] * 5 * len(REQUEST)
+    Random(1).shuffle(threads)
+    calls = {thread: iter(5 * REQUEST) for thread in threads}
+    assert {made(steps, thread, next(calls[thread])).place for thread in threads} == expected
+
+
+def test_change_of_names_marks_a_few_calls(steps):
+    made(steps, 1, "unlink old")
+    places = [made(steps, 1, f"write {name}").place for name in ("a", "b", "c", "d", "e")]
+    assert [(place.after, place.distance) for place in places] == [
+        *(("unlink old", distance) for distance in range(1, MAX_DISTANCE + 1)),
+        ("", 0),
+    ]
+
+
+def test_other_call_at_the_same_distance_keeps_a_place_but_multiplies_none(steps):
+    places = []
+    for text in ("write log", "ftruncate log"):
+        made(steps, 1, "unlink old")
+        places.append(made(steps, 1, text).place)
+    assert places == [Place("write log", "unlink old", 1), Place("ftruncate log")]
+
+
+def test_step_has_the_calls_of_its_thread_and_its_files(steps):
+    made(steps, 1, "write log")
+    made(steps, 2, "write counts")
+    gap = made(steps, 3, "unlink log")
+    for _ in range(20):
+        made(steps, 2, "write counts")
+    assert [step.text for step in steps.leading_to(gap)] == ["write log", "unlink log"]
+    made(steps, 3, "openat new")
+    assert gap.next_call == "openat new"
+
+
+@pytest.mark.parametrize(("busy", "next_call"), [((), "write link"), ({1}, "")])
+def test_another_thread_can_go_on_with_the_file_once_the_call_has_returned(steps, busy, next_call):
+    opened = made(steps, 1, "openat link")
+    made(steps, 2, "write link", busy)
+    assert opened.next_call == next_call
+
+
+@pytest.mark.parametrize(("length", "cuts_file"), [(2, True), (3, False)])
+def test_effect_tells_whether_the_file_has_grown_and_will_shrink(steps, tmp_path, length, cuts_file):
+    (tmp_path / "db").write_text("a")
+    write = made(steps, 1, "write db")
+    (tmp_path / "db").write_text("abc")
+    coming = steps.new_step(1, call_of("ftruncate db", length))
+    assert steps.effect(write, coming) == Effect(1, "ftruncate db", cuts_file)
+
+
+def test_idle_threads_are_forgotten(steps):
+    for thread in range(THREADS_KEPT + 5):
+        made(steps, thread, f"write {thread}")
+    assert list(steps.open) == list(range(5, THREADS_KEPT + 5))

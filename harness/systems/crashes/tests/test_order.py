@@ -1,0 +1,18 @@
+"""The order of the takes."""
+
+from collections import Counter
+
+from harness.cluster.tracer.messages import Effect, Place, Takes
+from harness.systems.crashes.order import rounds_of
+from harness.systems.crashes.tests.stand_ins import take
+
+
+def test_rare_places_come_first_then_other_effects_and_then_the_rest_in_turns():
+    takes = [
+        *(take("common", at_ns=at_ns) for at_ns in (1, 2, 3)),
+        take("common", at_ns=4)._replace(effect=Effect(cuts_file=True), is_regular=False),
+        take("rare", at_ns=5)._replace(effect=Effect(growth=1)),
+        *(take("rare", at_ns=at_ns) for at_ns in (6, 7, 8)),
+    ]
+    rounds = rounds_of(Takes(takes, Counter({Place("common"): 99, Place("rare"): 4}), ""))
+    assert [[one.at_ns for one in part] for part in rounds] == [[8, 3], [4, 5], [6, 1, 7, 2]]
