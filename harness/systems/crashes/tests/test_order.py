@@ -16,3 +16,9 @@ def test_rare_places_come_first_then_other_effects_and_then_the_rest_in_turns():
     ]
     rounds = rounds_of(Takes(takes, Counter({Place("common"): 99, Place("rare"): 4}), ""))
     assert [[one.at_ns for one in part] for part in rounds] == [[8, 3], [4, 5], [6, 1, 7, 2]]
+
+
+def test_emptied_file_comes_before_places_with_a_similar_number_of_visits():
+    visits = {"write manifest": 2, "ftruncate link": 40, "write link": 20, "unlink journal": 900}
+    takes = Takes([take(call) for call in reversed(visits)], Counter({Place(c): n for c, n in visits.items()}), "")
+    assert [one.place.call for one in rounds_of(takes).first] == list(visits)
