@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from harness.faults.family import FaultMissed, FaultPlan, NodeFamily, Target
 
-NOT_SCHEDULED = "crash-images covers the whole run, and has no place in a schedule; use --faults crash-images"
+NOT_SCHEDULED = "{name} covers the whole run, and has no place in a schedule; use --faults {name}"
 
 
 class CrashImages(NodeFamily):
@@ -16,7 +16,7 @@ class CrashImages(NodeFamily):
         return "crash images"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
-        raise FaultMissed(NOT_SCHEDULED)
+        raise FaultMissed(NOT_SCHEDULED.format(name=self.name))
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         """Do nothing."""

@@ -15,6 +15,7 @@ from harness.faults.pause import Pause
 from harness.faults.rollback import Rollback
 from harness.faults.rolling_restart import RollingRestart
 from harness.faults.slow_link import SlowLink
+from harness.faults.start_errors import StartErrors
 
 FAMILIES: dict[str, Family] = {
     family.name: family
@@ -35,5 +36,6 @@ FAMILIES: dict[str, Family] = {
         DiskFailing(),
         PowerCut(),
         CrashImages(),
+        StartErrors(),
     )
 }

@@ -93,7 +93,7 @@ def _family(name: str, families: Mapping[str, Family]) -> Family:
     if name not in families:
         raise ValueError(f"unknown fault family {name!r}; expected one of {', '.join(families)}")
     if families[name].requires == "images":
-        raise ValueError(NOT_SCHEDULED)
+        raise ValueError(NOT_SCHEDULED.format(name=name))
     return families[name]
 
 

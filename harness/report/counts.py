@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
+from harness.report import start_faults
 from harness.report.result import Result
 from harness.report.result_keys import CrashOutcome, OperationCounts
 from linearizability.report.formatting import plural
@@ -37,13 +38,34 @@ def checked_places(outcome: CrashOutcome) -> str:
     return places if outcome.checked == outcome.places else f"{outcome.checked:,} of {places}"
 
 
+def crash_facts(outcome: CrashOutcome) -> dict[str, str]:
+    """Return how much each search has covered, by label."""
+    facts = {"crash images": checked_places(outcome)} if outcome.states else {}
+    if outcome.start_kills and outcome.start_kills.kinds:
+        facts["start kills"] = f"{start_faults.share(outcome.start_kills)} of changes"
+    if outcome.start_errors:
+        facts["start errors"] = f"{start_faults.share(outcome.start_errors)} of file calls"
+    return facts
+
+
+def survived(outcome: CrashOutcome, where: str = "") -> str:
+    """Name the faults of a valid run. ``where`` follows the number of places."""
+    parts = [f"crashes at {checked_places(outcome)}{where}"] if outcome.states else []
+    if outcome.start_errors:
+        parts.append(start_faults.errors(outcome.start_errors))
+    return " and ".join(parts)
+
+
 def totals_sentence(result: Result) -> str:
     """Return both totals as a sentence, for CI reports."""
     operations = operation_totals(result.operations.values())
     faults = result.fault_totals
     started = with_outcomes(plural(faults["all"], "fault"), faults)
     if result.crash_images:
-        started = f"crash images of {checked_places(result.crash_images)}"
+        images = result.crash_images
+        started = f"crash images of {checked_places(images)}" if images.states else ""
+        if images.start_errors:
+            started = " and ".join(filter(None, [started, start_faults.errors(images.start_errors)]))
     return f"{plural(operations['all'], 'operation')} ({operation_outcomes(operations)}) and {started}."
 
 

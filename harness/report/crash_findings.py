@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgspec
 
+from harness.report import start_faults
 from harness.report.result import Result
 from harness.report.result_keys import CrashFinding, CrashOutcome
 from harness.report.violations import FAILED_RESTART, NON_DURABLE_READ
@@ -71,6 +72,7 @@ class ShownFinding(msgspec.Struct, kw_only=True):
     lost_files: list[str] = []
     log: list[str] = []
     check_output: list[str] = []
+    start_fault: str = ""
     seeds: list[int] = []  # those of a campaign that have shown it
 
     @property
@@ -89,9 +91,11 @@ class ShownFinding(msgspec.Struct, kw_only=True):
         lost = list(filter(None, self.lost_files or [self.lost]))  # campaigns of 0.9.0 have only the text
         if is_brief and len(lost) > BRIEF_LINES:
             lost[BRIEF_LINES - 1 :] = ["and more files"]
+        is_error = self.start_fault not in ("", "kill")
+        fault = f"{self.start_fault} in {self.next_call}" if is_error else f"CRASH {crash}"
         listings = {
-            "Last file calls": [*calls, f">>> CRASH {crash}"],
-            "Lost with the power": lost,
+            "Last file calls": [*calls, f">>> {fault}"],
+            "Changed by that start" if self.start_fault else "Lost with the power": lost,
             "Client calls that prove it, numbered as in the image's own history.jsonl": self.contradiction,
             "Output of the check": self.check_output,
             "End of its node.log": [] if is_brief else self.log,
@@ -115,7 +119,8 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
                 title=finding.violation.title,
                 places=finding.places,
                 reason=sentence(finding.reason),
-                state=STATES.get(finding.state, finding.state),
+                state=_state(finding),
+                start_fault=finding.start_fault,
                 calls=finding.calls,
                 next_call=finding.next_call,
                 lost=finding.lost,
@@ -129,6 +134,12 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
             )
         )
     return shown
+
+
+def _state(finding: CrashFinding) -> str:
+    if finding.start_fault:
+        return start_faults.ERROR_STATE if finding.violation.has_failed_call else start_faults.KILL_STATE
+    return STATES.get(finding.state, finding.state)
 
 
 def finding_lines(findings: Sequence[ShownFinding], *, is_brief: bool = False) -> Iterator[str]:
@@ -153,12 +164,14 @@ def wrapped(text: str, indent: str = "") -> str:
 def method_notes(result: Result, release: object) -> list[str]:
     """Return what a reader who does not know the harness needs first. ``release`` is that of the harness."""
     system = result.system
+    outcome = result.crash_images
     unknown = "" if system and system.version else " (version not recorded)"
     commands = " and ".join(f"`{shlex.join(line)}`" for line in result.command_lines.get("1", ()))
     started = f" The node's command was {commands}." if commands else ""
     return [
         f"Telegraft {release} tested {system or 'the system'}{unknown}.{started}",
-        METHOD,
+        *([METHOD] if outcome and outcome.states else []),
+        *([start_faults.METHOD] if outcome and outcome.start_errors else []),
         *([CHECK_METHOD] if result.check else []),
     ]
 
@@ -172,7 +185,8 @@ def progress(images: int, checked: int, places: int, findings: int, waiting_s: f
 def extent(outcome: CrashOutcome) -> str:
     """Say how far the search of an invalid run got."""
     found = plural(len(outcome.findings), "distinct finding")
-    text = f"Crash images of {plural(outcome.checked, 'place')} in the node's file calls gave {found}."
+    tried = [f"crash images of {plural(outcome.checked, 'place')} in the node's file calls"] if outcome.states else []
+    text = sentence(f"{' and '.join([*tried, *_start_faults(outcome)])} gave {found}")
     if outcome.visits:
         text += f" The search tried {plural(outcome.visits, 'visit')} of those places."
     if left := outcome.places - outcome.checked:
@@ -193,6 +207,8 @@ def covered_lines(kinds: Sequence[str]) -> list[str]:
 
 def coverage(outcome: CrashOutcome) -> str:
     """Say what a valid verdict covers."""
+    if not outcome.states:
+        return f"the node recovered from {', and from '.join(_start_faults(outcome))}"
     losses = len(outcome.states) - 1
     crashes = f"a kill and from {losses} states of a power loss" if losses else "a kill"
     text = f"the node recovered from {crashes} at each of {plural(outcome.checked, 'place')} in its file calls"
@@ -200,9 +216,17 @@ def coverage(outcome: CrashOutcome) -> str:
         text += f", with {plural(outcome.visits, 'visit')} tried in all"
     if outcome.unsteady:
         text += f" ({outcome.unsteady:,} more gave no steady image)"
+    text = ", and from ".join([text, *_start_faults(outcome)])
     if "reordered" in outcome.states:
         text += "; of the orders in which unsynced writes may reach the disk, one was tried"
     return text if losses else f"{text}; power loss was not tried, and needs --lose-unsynced"
+
+
+def _start_faults(outcome: CrashOutcome) -> Iterator[str]:
+    if outcome.start_kills and outcome.start_kills.kinds:
+        yield start_faults.kills(outcome.start_kills)
+    if outcome.start_errors:
+        yield start_faults.errors(outcome.start_errors)
 
 
 def shows_anywhere(state: str, anomaly: str) -> bool:

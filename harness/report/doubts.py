@@ -309,6 +309,15 @@ class ImagesLeft(Doubt, code="images-left"):
     detail: Detail
 
 
+class StartErrorsLeft(Doubt, code="start-errors-left"):
+    """``start-errors`` has failed no call, or has reached its time limit after ``injected`` of the ``kinds``."""
+
+    template = "start-errors failed only {injected:,} of {kinds:,} kinds of file calls: {detail}"
+    injected: int
+    kinds: int
+    detail: Detail
+
+
 class FaultsMissed(Doubt, Hint, code="faults-missed"):
     """Families did not fire, had no effect, tested nothing, or left a server running for the reason in ``unreached``.
 

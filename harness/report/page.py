@@ -10,7 +10,14 @@ from harness.cluster.topology import short_name
 from harness.report import violation_headline
 from harness.report.check_section import check_section
 from harness.report.configuration import configuration
-from harness.report.counts import OPERATION_LABELS, checked_places, operation_totals, restart_counts, with_outcomes
+from harness.report.counts import (
+    OPERATION_LABELS,
+    crash_facts,
+    operation_totals,
+    restart_counts,
+    survived,
+    with_outcomes,
+)
 from harness.report.crash_findings import covered_calls, method_notes, shown_findings
 from harness.report.crash_section import covered_section, crash_section
 from harness.report.hints import FaultsNotTried, MachineBusy, RateLimited
@@ -82,7 +89,7 @@ def headline(run: RecordedRun) -> str:
             tested = _with_faults(run).fault_totals["tested"]
             despite = f", despite {plural(tested, 'fault')}" if tested else ""
             if images := run.verdict.crash_images:
-                despite = f", despite crashes at {checked_places(images)}"
+                despite = f", despite {survived(images)}"
             if run.verdict.guarantee:
                 return f"Valid: no violation of {run.verdict.guarantee} was found{despite}."
             return f"Valid: the history is linearizable{despite}."
@@ -119,7 +126,7 @@ def banner(run: RecordedRun) -> str:
     clients = {run.lane_of[op.process] for op in run.operations}
     facts.append(("clients", count(len(clients))))
     if verdict.crash_images:
-        facts.append(("crash images", checked_places(verdict.crash_images)))
+        facts += crash_facts(verdict.crash_images).items()
     else:
         facts.append(("faults", with_outcomes(count(faults["all"]), faults)))
 

@@ -338,6 +338,9 @@ class CrashFinding(Keys):
     """The next call of that thread or on that file, or empty."""
     places: int = 0
     """The number of places at which it was seen."""
+    start_fault: str = ""
+    """If a fault hit ``next_call`` during a start, ``kill`` or the error, such as ``EIO``. The image is then what that
+    start has left, and ``lost`` says what it has changed."""
     lost: str = ""
     """What the power loss has discarded, or empty after a kill."""
     lost_files: list[str] = []
@@ -371,12 +374,20 @@ class CrashFinding(Keys):
             lost_summary=self.lost_summary,
             cannot=self.cannot,
             reason=self.reason,
+            start_fault=self.start_fault,
         )
+
+
+class StartFaults(Keys):
+    kinds: int = 0
+    """The number of kinds of file calls that the fault could hit."""
+    injected: int = 0
+    """Those that it has hit, with a verdict. For the others, the time ended, or the call did not come again."""
 
 
 class CrashOutcome(Keys):
     states: list[str] = []
-    """The states that the search tries at each place."""
+    """The states that the search tries at each place. It is empty with only ``start-errors``."""
     places: int = 0
     """The number of distinct places in the node's file calls."""
     unsteady: int = 0
@@ -389,6 +400,10 @@ class CrashOutcome(Keys):
     """How often the node was started on an image."""
     call_kinds: list[str] = []
     """The distinct file calls after which an image was taken, rarest first. ``#`` is the varying part of a name."""
+    start_kills: StartFaults | None = None
+    """The kills before the changes that a recovery makes."""
+    start_errors: StartFaults | None = None
+    """The failed calls of ``start-errors``."""
     findings: list[CrashFinding] = []
     """The distinct findings, those of a kill first."""
 
@@ -411,7 +426,7 @@ class SystemKeys(Keys):
     failed_control: str = ""
     """If one client alone violated the model, so that the run ended before its faults, a sentence on the causes."""
     crash_images: CrashOutcome | None = None
-    """The outcome of ``--faults crash-images``."""
+    """The outcome of ``--faults crash-images`` and ``start-errors``."""
     protocol: ProtocolOutcome | None = None
     """The check of the logged steps, if the service's file has this key."""
     check: CheckOutcome | None = None

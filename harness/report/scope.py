@@ -78,7 +78,15 @@ def add_crash_images(scope: Scope, images: CrashOutcome) -> None:
         scope.checked.append("recovery from kills and power losses" if has_power_loss else "recovery from kills")
     if left := images.places - images.checked:
         scope.not_checked.append(f"{left:,} of {plural(images.places, 'place')} in the file calls")
-    if not has_power_loss:
+    if images.start_errors and images.start_errors.injected:
+        scope.checked.append("recovery from failed calls during a start")
+    for label, faults in (("kills", images.start_kills), ("errors", images.start_errors)):
+        if faults and (left := faults.kinds - faults.injected):
+            scope.not_checked.append(f"{label} at {left:,} of {plural(faults.kinds, 'kind')} of calls in a start")
+
+    if not images.states:
+        scope.not_tried.append("crashes during the workload, which need --faults crash-images")
+    elif not has_power_loss:
         scope.not_tried.append("power loss, which needs --lose-unsynced")
 
 

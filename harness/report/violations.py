@@ -311,13 +311,22 @@ class CrashImage(Violation, code="crash-image"):
     lost_summary: str
     cannot: str
     reason: str
+    start_fault: str = ""
+
+    @property
+    def has_failed_call(self) -> bool:
+        return self.start_fault not in ("", "kill")
 
     @property
     def _crash(self) -> str:
+        if self.start_fault:
+            return f"{'a failed call' if self.has_failed_call else 'a kill'} during a start"
         return "a kill" if self.state == "kill" else "a power loss"
 
     @property
     def _moment(self) -> str:
+        if self.has_failed_call:
+            return f"({self.start_fault} in `{self.next_call}`)"
         if not self.next_call:
             return "at the end of the workload"
         if not self.last_call:

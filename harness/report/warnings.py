@@ -171,6 +171,12 @@ class AboutSteps(Suspicion, code="about-steps"):
     detail: str
 
 
+class StartFailedOnce(Suspicion, code="start-failed-once"):
+    """After a fault during a start, the next start failed too. The one after that worked, and had all data."""
+
+    detail: str
+
+
 class OtherWarning(Suspicion, code="warning"):
     """Any other warning, such as one that a system's own ``Run`` has added as text."""
 

@@ -131,7 +131,12 @@ def _check_crash_images(params: Params) -> None:
     refusals = [
         (not params.subject.has_adapter, "--faults", "needs --system; for the chat, use --system chat"),
         (params.topology.tiers, "--faults", f"cannot test tiers: {rollback}. Test the store in a file of its own"),
-        (len(params.faults) > 1, "--faults", "allows no other faults: an image must show the effect of one crash"),
+        (
+            params.faults != params.image_faults,
+            "--faults",
+            "allows no other faults: an image must show the effect of one crash. Only crash-images and start-errors "
+            "can be combined",
+        ),
         (
             params.nodes > 1,
             "--nodes",
@@ -143,7 +148,7 @@ def _check_crash_images(params: Params) -> None:
     ]
     for applies, option, reason in refusals:
         if applies:
-            raise typer.BadParameter(f"crash-images {reason}", param_hint=option)
+            raise typer.BadParameter(f"{params.image_faults[0]} {reason}", param_hint=option)
 
 
 def _check_targets(params: Params) -> None:

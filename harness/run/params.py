@@ -264,9 +264,14 @@ class Params(BaseModel):
         return self.lose_unsynced or self.has_power_faults
 
     @property
+    def image_faults(self) -> tuple[str, ...]:
+        """Those of the built-in families ``crash-images`` and ``start-errors`` that are selected."""
+        return tuple(name for name in self.faults if self.families[name].requires == "images")
+
+    @property
     def crash_states(self) -> tuple[CrashState, ...]:
-        """The states of which the built-in family ``crash-images`` takes images, if it is selected."""
-        if not any(self.families[name].requires == "images" for name in self.faults):
+        """The states of which ``image_faults`` take images."""
+        if not self.image_faults:
             return ()
         if not self.lose_unsynced:
             return ("kill",)

@@ -136,7 +136,7 @@ class SystemParams(Params):
         """
         taken = {*FAMILIES, ALL_FAULTS, "none"}
         # A released adapter's fault replaces a later built-in family.
-        taken -= {"rollback", "disk-failing", "power-loss", "crash-images"}
+        taken -= {"rollback", "disk-failing", "power-loss", "crash-images", "start-errors"}
         for fault in declared:
             if not isinstance(fault, AdapterFault):
                 raise ValueError(f"`faults` of the adapter must list AdapterFault objects, but has {fault!r}")

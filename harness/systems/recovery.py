@@ -163,6 +163,15 @@ class Recovery:
             return stuck.symptom
         return None
 
+    async def start(self, slow_s: float) -> bool:
+        """Start the node without using it, and return whether it is healthy within ``slow_s``."""
+        self._slow_s = slow_s
+        with suppress(_Stuck):
+            await self._start()
+            await self._poll(self._system.is_healthy, bool)
+            return True
+        return False
+
     async def stop(self) -> None:
         await stop_quietly(self.node)
 

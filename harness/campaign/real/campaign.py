@@ -41,12 +41,13 @@ from harness.campaign.seeds import FIX_AND_RUN_AGAIN, BaseSummary, FailedSeed, S
 from harness.campaign.shrink import INTERRUPTED
 from harness.faults.ledger import OUTCOMES
 from harness.message import Message, as_message, beginning_with, joined
+from harness.report import start_faults
 from harness.report.counts import operation_totals, with_outcomes
 from harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
 from harness.report.hints import FaultsLeftOut, FaultsNotTried, FilesLost, StartupNamesLost
 from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
 from harness.report.result import Result
-from harness.report.result_keys import CrashOutcome
+from harness.report.result_keys import CrashOutcome, StartFaults
 from harness.report.scope import Scope, add_crash_images, faults_left_out, scope_of_checks
 from harness.run.options import schedule_command
 from harness.run.params import Params
@@ -117,6 +118,9 @@ class Summary(BaseSummary, kw_only=True):
     crash_places: int = 0
     """The places at which crash images were checked, summed over the runs."""
     crash_places_left: int = 0
+    start_errors: int = 0
+    """The kinds of file calls that ``start-errors`` has failed, summed over the runs."""
+    start_errors_left: int = 0
     crash_call_kinds: list[str] = msgspec.field(default_factory=list)
     """The distinct file calls before which any run took an image."""
     crash_findings: list[ShownFinding] = msgspec.field(default_factory=list)
@@ -124,19 +128,30 @@ class Summary(BaseSummary, kw_only=True):
 
     @property
     def has_crash_images(self) -> bool:
-        return bool(self.crash_places or self.crash_places_left)
+        return bool(self.crash_places or self.crash_places_left or self.failed_calls)
+
+    @property
+    def failed_calls(self) -> StartFaults | None:
+        kinds = self.start_errors + self.start_errors_left
+        return StartFaults(kinds=kinds, injected=self.start_errors) if kinds else None
 
     @property
     def faults_tested(self) -> int:
         return self.fault_outcomes.get("tested", self.faults)
 
     def describe_survived(self) -> str:
-        return f"crashes at {plural(self.crash_places, 'place')}" if self.crash_places else super().describe_survived()
+        return self._describe_images("") or super().describe_survived()
+
+    def _describe_images(self, left: str) -> str:
+        parts = [f"crashes at {plural(self.crash_places, 'place')}{left}"] if self.crash_places or left else []
+        if failed_calls := self.failed_calls:
+            parts.append(start_faults.errors(failed_calls))
+        return " and ".join(parts)
 
     def describe_faults(self, started: str) -> str:
         if self.has_crash_images:
             left = f", {self.crash_places_left:,} left unchecked" if self.crash_places_left else ""
-            return f"crashes at {plural(self.crash_places, 'place')}{left}"
+            return self._describe_images(left)
         return with_outcomes(started, self.fault_outcomes)
 
 
@@ -176,6 +191,7 @@ class CampaignRun:
     _is_ended_by_control: bool = False
     _messages: dict[int, Message] = field(default_factory=dict)  # why each listed seed is not valid
     _first_with_cause: dict[str, int] = field(default_factory=dict)  # of the unknown seeds
+    _start_kills: StartFaults = field(default_factory=StartFaults)
     _crash_findings: dict[str, list[ShownFinding]] = field(default_factory=dict)
 
     def run(self) -> Summary:
@@ -202,9 +218,7 @@ class CampaignRun:
         if summary.verdict is Verdict.VALID and self._left_out:
             summary.reason += f"; {self._describe_left_out(self._left_out)}"
         if summary.verdict is Verdict.VALID and summary.has_crash_images:
-            states = list(map(str, params.crash_states))
-            total = CrashOutcome(states=states, checked=summary.crash_places, unsteady=summary.crash_places_left)
-            summary.reason += f"; summed over the runs, {coverage(total)}"
+            summary.reason += f"; summed over the runs, {coverage(self._crash_total(params))}"
         elif summary.verdict is Verdict.VALID and summary.faults_not_tried:
             command = Command(None, has_schedule=params.schedule is not None)
             summary.reason += f". {FaultsNotTried(families=summary.faults_not_tried).sentence(command)}"
@@ -238,12 +252,22 @@ class CampaignRun:
         scope = Scope()
         scope.add(self._scope)
         if summary.has_crash_images:
-            places = summary.crash_places + summary.crash_places_left
-            states = list(map(str, params.crash_states))
-            add_crash_images(scope, CrashOutcome(states=states, places=places, checked=summary.crash_places))
+            add_crash_images(scope, self._crash_total(params))
         else:
             scope.not_tried = faults_left_out(summary.faults_by_kind, summary.faults_not_tried)
         return [*(f"warning: {text}" for text in warnings), scope.line(), f"Next: {self._next_step(command)}."]
+
+    def _crash_total(self, params: Params) -> CrashOutcome:
+        summary = self.summary
+        places = summary.crash_places + summary.crash_places_left
+        return CrashOutcome(
+            states=list(map(str, params.crash_states)) if places else [],
+            places=places,
+            checked=summary.crash_places,
+            unsteady=summary.crash_places_left,
+            start_kills=self._start_kills,
+            start_errors=summary.failed_calls,
+        )
 
     def _next_step(self, command: Command) -> str:
         summary = self.summary
@@ -362,6 +386,12 @@ class CampaignRun:
             return False
         summary.crash_places += images.checked
         summary.crash_places_left += images.places - images.checked
+        if kills := images.start_kills:
+            self._start_kills.kinds += kills.kinds
+            self._start_kills.injected += kills.injected
+        if errors := images.start_errors:
+            summary.start_errors += errors.injected
+            summary.start_errors_left += errors.kinds - errors.injected
         summary.crash_call_kinds = list(dict.fromkeys([*summary.crash_call_kinds, *images.call_kinds]))
         summary.crash_method = summary.crash_method or method_notes(outcome.result, metadata.version("telegraft"))
         new = add_findings(self._crash_findings, outcome, seed)

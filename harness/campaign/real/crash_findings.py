@@ -29,6 +29,10 @@ def add_findings(known: dict[str, list[ShownFinding]], outcome: RunOutcome, seed
 def _kind(finding: CrashFinding) -> str:
     """Return what the findings of one bug have in common."""
     signs = [finding.cannot, finding.error] if finding.anomaly == FAILED_RESTART else []
-    if not shows_anywhere(finding.state, finding.anomaly):
+    if finding.violation.has_failed_call:
+        signs.append(finding.next_call)
+    elif not shows_anywhere(finding.state, finding.anomaly):
         signs += [finding.last_call, finding.next_call]
-    return repr([finding.state == "kill", finding.anomaly, *(_PARTICULARS.sub("", sign) for sign in signs)])
+    return repr(
+        [finding.state == "kill", finding.start_fault, finding.anomaly, *(_PARTICULARS.sub("", sign) for sign in signs)]
+    )

@@ -149,6 +149,7 @@ class CrashImages:
 
     def end_workload(self) -> None:
         self._visit_steps(None, ())
+        self._is_taking = True  # ``start-errors`` may need this image too
         self._visit(END_OF_WORKLOAD)
         self._is_taking = False
 

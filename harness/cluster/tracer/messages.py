@@ -130,7 +130,7 @@ class TracerSettings:
     stops_at_syncs: bool = True  # False if the node is traced only for its clock or its files
     watches_files: bool = False  # the paths that the node writes are noted; see ``TakeWritten``
     crash_states: tuple[CrashState, ...] = ()  # those of which the workload takes images
-    takes_places: bool = True  # False if only the image of the real kill is needed
+    takes_places: bool = True  # False if only the images of the ends of the workload and the run are needed
     disturbs_starts: bool = False  # the tracer does nothing else; see ``WatchStart``
 
 

@@ -1,4 +1,4 @@
-"""Runs the family ``crash-images``: has the tracer take images during the workload, and then judges each."""
+"""Runs the families ``crash-images`` and ``start-errors``: has the tracer take images, and starts the node on them."""
 
 from __future__ import annotations
 
@@ -10,15 +10,20 @@ from dataclasses import replace
 
 import trio
 
-from harness.cluster.tracer.crash_images import WITHOUT_CALL
-from harness.cluster.tracer.messages import Restore, Takes
+from harness.cluster.fault_interface import FaultUnsupported
+from harness.cluster.tracer.crash_images import END_OF_WORKLOAD, WITHOUT_CALL
+from harness.cluster.tracer.messages import Restore, Take, Takes
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.crash_images import CrashImages as Family
 from harness.faults.ledger import Entry
+from harness.faults.start_errors import StartErrors
 from harness.message import as_message, joined
+from harness.report import start_faults
 from harness.report.crash_findings import FOLDER, coverage, progress
-from harness.report.doubts import ImagesLeft, ImagesUndecided
+from harness.report.doubts import ImagesLeft, ImagesUndecided, StartErrorsLeft
+from harness.report.remarks import Suspicion
 from harness.report.result_keys import CrashOutcome, SystemKeys
+from harness.report.warnings import OtherWarning, StartFailedOnce
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import printable
 from harness.run.keyed_workload import KeyedWorkload
@@ -26,10 +31,12 @@ from harness.run.verdict import MIN_SUCCEEDED, Findings
 from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.check_command import CheckCommand
 from harness.systems.cluster import SystemCluster
+from harness.systems.crashes.faulty_start import FaultyStarter
 from harness.systems.crashes.findings import save, save_image
-from harness.systems.crashes.grouping import group
+from harness.systems.crashes.grouping import group, group_starts
 from harness.systems.crashes.search import Search
-from harness.systems.crashes.trials import Trials, Undecided
+from harness.systems.crashes.starts import Starts
+from harness.systems.crashes.trials import Trial, Trials, Undecided
 from harness.systems.recovery import Recovery
 from harness.systems.recovery_clients import RecoveryClients
 from harness.systems.service.adapter import DescribedService
@@ -38,8 +45,11 @@ from linearizability.report.formatting import plural
 SEARCH_PATIENCES = 10
 """The time limit of the search, as a multiple of ``patience_s``."""
 
-SPARE_S = 15.0
-"""A search that has taken less than this spends the rest on second starts."""
+START_KILLS_S = 60.0
+"""No kill of a start begins after this time. The verdict does not depend on their end."""
+
+BRIEF_START_KILLS_S = 8.0
+"""The same if the search has a finding already."""
 
 MAX_EXTENSION_S = 60.0
 """How much longer the workload may run, to make up for the time that the images have taken."""
@@ -58,10 +68,14 @@ class CrashImages(Check):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._disk: TracedDisk | None = None  # if the family is selected
-        self._entry: Entry | None = None
         self._clients: RecoveryClients | None = None
+        self._entries: dict[str, Entry] = {}  # by family
+        self._takes_places = Family.name in self.params.image_faults
+        self._fails_calls = StartErrors.name in self.params.image_faults
+        self._is_at_starts = False
+        self._warnings: list[Suspicion] = []
         self._outcome: CrashOutcome | None = None
-        self._doubts: list[ImagesUndecided | ImagesLeft] = []
+        self._doubts: list[ImagesUndecided | ImagesLeft | StartErrorsLeft] = []
         has_check = isinstance(self.system, DescribedService) and self.system.description.check
         self._check = context.need(CheckCommand) if has_check else None
 
@@ -69,6 +83,7 @@ class CrashImages(Check):
         if self.params.crash_states and (disk := cluster.nodes[1].traced_disk):
             # Losing the files of the first start would fail every image alike, and so hide all else.
             disk.settings = replace(disk.settings, crash_states=self.params.crash_states, keeps_startup_names=True)
+            disk.settings = replace(disk.settings, takes_places=self._takes_places)
             self._disk = disk
 
     async def before_clients(self, clients: KeyedWorkload) -> None:
@@ -77,7 +92,8 @@ class CrashImages(Check):
 
     async def before_faults(self) -> None:
         if self._disk:
-            self._entry = self.run.recorder.ledger.start(Family.name, "crash images")
+            ledger = self.run.recorder.ledger
+            self._entries = {name: ledger.start(name, name.replace("-", " ")) for name in self.params.image_faults}
 
     async def after_faults(self) -> None:
         if not (disk := self._disk):
@@ -100,12 +116,12 @@ class CrashImages(Check):
                 f"only {succeeded} of at least {needed} operations succeeded while the images were "
                 f"taken, which held the node up for {disk.status.taking_s:.0f} s; use a longer --duration, or less data"
             )
-        if self._entry:
-            recorder.ledger.healed(self._entry)
+        for entry in self._entries.values():
+            recorder.ledger.healed(entry)
 
     async def before_stop(self) -> None:
         node = self.cluster.nodes[1]
-        if not (self._disk and self._entry and self.context.has_read_everything):
+        if not (self._disk and self._entries and self.context.has_read_everything):
             return
         if self._check and self._check.verdict != "valid":  # without any crash
             return
@@ -120,19 +136,24 @@ class CrashImages(Check):
         if (await trials.histories.check(trials.real_kill, b"")).verdict == "invalid":
             return  # it needed no crash, and would show in the images too
 
-        self._entry.took_effect = True
+        if self._takes_places:
+            self._entries[Family.name].took_effect = True
         limit_s, advice = self._time_limit()
         search = Search(trials, takes, self.params.crash_states, trio.current_time() + limit_s)
+        assert self.context.workload is not None
+        starts = Starts(trials.apart(), FaultyStarter(recovery, self._disk), self.context.workload.reads)
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._show_progress, search)
-                await self._search(search, limit_s, advice)
+                nursery.start_soon(self._show_progress, search, starts)
+                if await self._search(search, limit_s, advice):
+                    await self._search_starts(search, starts)
                 nursery.cancel_scope.cancel()
         finally:
             if self._clients:
                 self._clients.end()
             with trio.CancelScope(shield=True):  # an interrupted run keeps what it has found
-                await trio.to_thread.run_sync(self._conclude, search, takes, recovery.node.starts - node.starts)
+                await trio.to_thread.run_sync(starts.close)
+                await trio.to_thread.run_sync(self._conclude, search, starts, takes, recovery.node.starts - node.starts)
                 await trio.to_thread.run_sync(self._disk.restore, Restore(trials.real_kill.images["kill"]))
 
     def _time_limit(self) -> tuple[float, str]:
@@ -145,40 +166,106 @@ class CrashImages(Check):
             self.run.display.expect_delay(limit_s)
         return limit_s, f"that time is {SEARCH_PATIENCES} times {self.words.of('patience_s')}, so raise that"
 
-    async def _search(self, search: Search, limit_s: float, advice: str) -> None:
+    async def _search(self, search: Search, limit_s: float, advice: str) -> bool:
+        """Return whether further trials can be judged."""
         trials = search.trials
-        began_s = trio.current_time()
         has_first_round = False
         try:
             with trio.move_on_after(limit_s):
                 await search.check_first_round()
                 has_first_round = True
                 if trials.hang:
-                    return
-                if not trials.failures and not trials.undecided:
-                    await search.check_second_starts(began_s + min(SPARE_S, limit_s / 2))
+                    return False
                 await search.check_extra_states()
                 await search.check_further_visits()
         except Undecided as reason:
             self._doubt(as_message(reason))
-            return
+            return False
         if not has_first_round:
             advice = f"{trials.started:,} of about {search.images:,} images were started; {advice}"
             self._doubts.append(ImagesLeft(checked=search.checked, places=len(search.rounds.first), detail=advice))
+        return True
 
-    async def _show_progress(self, search: Search) -> None:
+    async def _search_starts(self, search: Search, starts: Starts) -> None:
+        """The errors and the kills each have a time limit of their own."""
+        trials = search.trials
+        take = trials.real_kill
+        if trials.recovery.workload.read_removes:  # the final reads have left nothing to lose
+            take = next((one for one in search.rounds.first if one.place == END_OF_WORKLOAD), take)
+        if not any(trial.take is take and trial.state == "kill" for trial in trials.passes):
+            return  # the search says why
+
+        self._is_at_starts = True
+        try:
+            if self._fails_calls:
+                await self._fail_calls(starts, take)
+            if self._takes_places and not self._doubts and not trials.undecided:
+                await self._kill_starts(search, starts, take)
+        except Undecided as reason:
+            self._doubt(as_message(reason))
+
+    async def _fail_calls(self, starts: Starts, take: Take) -> None:
+        limit_s, advice = self._time_limit()
+        detail = ""
+        try:
+            with trio.move_on_after(limit_s) as limit:
+                await starts.check_errors(take)
+        except FaultUnsupported as error:
+            detail = str(error)
+
+        errors = starts.count(kills=False)
+        if limit.cancelled_caught:
+            detail = f"the time ended; {advice}"
+        elif not errors.kinds:
+            detail = detail or "apart from shells, nothing used the node's directory before the node was healthy"
+        elif not errors.injected and not starts.trials.undecided:
+            detail = detail or "no call came again in a later start"
+        if detail:
+            self._doubts.append(StartErrorsLeft(injected=errors.injected, kinds=errors.kinds, detail=detail))
+
+    async def _kill_starts(self, search: Search, starts: Starts, first: Take) -> None:
+        takes = [first]
+        wanted_s = BRIEF_START_KILLS_S
+        if not search.trials.failures:
+            takes += [take for take in search.rounds.first if take is not first]
+            wanted_s = START_KILLS_S
+
+        limit_s, _ = self._time_limit()
+        try:
+            with trio.move_on_after(limit_s):
+                await starts.check_kills(takes, trio.current_time() + min(wanted_s, limit_s / 2))
+        except FaultUnsupported as error:
+            self._warnings.append(OtherWarning(detail=f"the node was not killed during its starts: {error}"))
+
+    async def _show_progress(self, search: Search, starts: Starts) -> None:
         trials = search.trials
         while True:
-            findings = len(group(trials.failures, trials.passes))
+            findings = len(_groups(search, starts))
             waiting_s = trials.patience_s if trials.evidence.is_waiting else 0
-            self.run.enter(progress(trials.started, search.checked, len(search.rounds.first), findings, waiting_s))
+            if self._is_at_starts or not self._takes_places:
+                self.run.enter(start_faults.progress(sum(starts.faults.values()), len(starts.faults), findings))
+            else:
+                self.run.enter(progress(trials.started, search.checked, len(search.rounds.first), findings, waiting_s))
             await trio.sleep(PROGRESS_INTERVAL_S)
 
-    def _conclude(self, search: Search, takes: Takes, starts: int) -> None:
+    def _conclude(self, search: Search, starts: Starts, takes: Takes, started: int) -> None:
         trials = search.trials
-        groups = group(trials.failures, trials.passes)
-        self._doubt_open_trials(trials)
+        groups = _groups(search, starts)
+        self._doubt_open_trials(trials if trials.undecided or trials.put_off else starts.trials)
+        if starts.failed_once:
+            self._warnings.append(StartFailedOnce(detail=starts.failed_once))
 
+        outcome = self._count_places(search, takes, bool(groups)) if self._takes_places else CrashOutcome()
+        outcome.starts = started
+        outcome.findings = [save(number, bug, self.context, trials.histories) for number, bug in enumerate(groups, 1)]
+        if self._takes_places:
+            outcome.start_kills = starts.count(kills=True)
+        if self._fails_calls:
+            outcome.start_errors = starts.count(kills=False)
+            self._entries[StartErrors.name].took_effect = outcome.start_errors.injected > 0
+        self._outcome = outcome
+
+    def _count_places(self, search: Search, takes: Takes, has_findings: bool) -> CrashOutcome:
         places = len(takes.visits)
         unsteady = places - len(search.rounds.first)
         if takes.limit:
@@ -190,7 +277,7 @@ class CrashImages(Check):
         for take in search.rounds.first:
             if take.place not in WITHOUT_CALL:
                 visits[printable(take.place.call)] += takes.visits[take.place]
-        if not visits and not groups and not self._doubts:
+        if not visits and not has_findings and not self._doubts:
             self._doubt(
                 "no image was taken between the node's writes, since the workload caused no file call in its "
                 "directory; a store that writes only through a mapping must call `msync` to be tested"
@@ -198,18 +285,16 @@ class CrashImages(Check):
 
         # A valid verdict says that every image has passed, which the mere absence of findings and doubts does not show.
         left = len(search.rounds.first) - len(search.passed)
-        if left and not groups and not self._doubts:
+        if left and not has_findings and not self._doubts:
             self._doubt(f"the crash images of {left:,} of {plural(places, 'place')} have no verdict")
 
-        self._outcome = CrashOutcome(
+        return CrashOutcome(
             states=list(search.covered_states),
             places=places,
             unsteady=unsteady,
             checked=search.checked,
             visits=search.visits,
-            starts=starts,
             call_kinds=sorted(visits, key=lambda kind: (visits[kind], kind)),
-            findings=[save(number, bug, self.context, trials.histories) for number, bug in enumerate(groups, 1)],
         )
 
     def _doubt_open_trials(self, trials: Trials) -> None:
@@ -228,6 +313,7 @@ class CrashImages(Check):
 
     def judge(self, history: HistoryCheck) -> Found:
         yield from self._doubts
+        yield from self._warnings
         if self._outcome:
             yield from (finding.violation for finding in self._outcome.findings)
 
@@ -235,3 +321,7 @@ class CrashImages(Check):
         if self._outcome:
             keys.crash_images = self._outcome
             findings.cover(coverage(self._outcome))
+
+
+def _groups(search: Search, starts: Starts) -> list[list[Trial]]:
+    return [*group(search.trials.failures, search.trials.passes), *group_starts(starts.trials.failures)]

@@ -41,6 +41,7 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.StepsUndecided,
     doubts.ImagesUndecided,
     doubts.ImagesLeft,
+    doubts.StartErrorsLeft,
     doubts.DiskNotTracked,  # if the node's directory has no data, the doubts above say why
     doubts.StillCatchingUp,
 )

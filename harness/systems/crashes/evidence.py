@@ -11,6 +11,7 @@ from harness.cluster.log_errors import LINES_SEARCHED, NUMBER
 from harness.cluster.tracer.messages import CrashState, Take
 from harness.run.backlog import RECENT_SHARE
 from harness.systems.checks.merge import UNSETTLED
+from harness.systems.crashes.faulty_start import FaultyStart
 from harness.systems.crashes.histories import Histories, digest
 from harness.systems.recovery import Recovery, Symptom
 
@@ -34,6 +35,8 @@ class Outcome(NamedTuple):
     doubt: str = ""  # describes a failure that proves nothing against the image
     follows_kill: bool = False  # the node had recovered, made an update, and been killed
     is_unproven: bool = False  # the symptom is an error that was not given the time to end
+    has_failed_once: bool = False  # the ``doubt`` is only that the node needed a second start
+    start: FaultyStart | None = None  # the previous one, if a fault has hit it
 
     @property
     def is_slow(self) -> bool:
@@ -76,7 +79,7 @@ class Evidence:
 
         second = await self._run(take, slow_s)
         if not second.failure:
-            return second._replace(doubt=f"{failed} until it was started once more")
+            return second._replace(doubt=f"{failed} until it was started once more", has_failed_once=True)
         self._confirmed[signature(failure), state] += 1
         return first  # that start may have done further damage
 

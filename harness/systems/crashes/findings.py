@@ -10,10 +10,12 @@ from harness.cluster.log_errors import exception_line
 from harness.cluster.tracer.messages import LostFile, Restore
 from harness.report.crash_findings import FOLDER
 from harness.report.result_keys import CrashFinding
+from harness.report.start_faults import RARE
 from harness.report.violations import FAILED_CHECK, FAILED_RESTART
 from harness.run.disk_findings import describe_files, name_files, printable
 from harness.systems.checks.check import Context
 from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
+from harness.systems.crashes.faulty_start import FaultyStart
 from harness.systems.crashes.grouping import LOSSES, anomaly_of
 from harness.systems.crashes.histories import Histories
 from harness.systems.crashes.start_script import SCRIPT, launch_of
@@ -37,13 +39,32 @@ def save_image(name: str, trial: Trial, context: Context, histories: Histories) 
 
     folder = context.run.folder.path.resolve() / FOLDER / name
     folder.mkdir(parents=True)
-    lost = node.traced_disk.restore(Restore(take.images[state], copy=folder / "data", since=take.images["kill"]))
+    start = outcome.start
+    image = start.image if start else take.images[state]
+    request = Restore(image, copy=folder / "data", since=take.images["kill"], is_after_start=start is not None)
+    lost = node.traced_disk.restore(request)
     history = folder / "history.jsonl"
     histories.write(history, take, outcome.history)
     (folder / "node.log").write_text(f"{outcome.log}\n", encoding="utf-8")
+    if start:
+        (folder / "faulty-start.log").write_text(f"{start.log}\n", encoding="utf-8")
     launch = launch_of(context.system, cluster.all_sites[1], node)
     launch.write(folder)
     return history, lost, launch.note()
+
+
+def _with_start(reason: str, start: FaultyStart) -> str:
+    """Add which of the two starts has gone wrong, and what else that takes."""
+    when = "at the next start, which had no fault"
+    if start.has_wrong_answer:
+        when = "only during that start" if start.is_transient else "already during that start"
+
+    sentences = [f"{when}, {reason}".removesuffix(".")]
+    if start.earlier_crash:
+        sentences.append(f"The node was recovering from a kill before `{printable(start.earlier_crash)}`")
+    if start.fault and start.fault.is_rare:
+        sentences.append(RARE)
+    return ". ".join(sentences)
 
 
 def save(number: int, failures: Sequence[Trial], context: Context, histories: Histories) -> CrashFinding:
@@ -65,6 +86,8 @@ def save(number: int, failures: Sequence[Trial], context: Context, histories: Hi
         reason = loss.summary if loss else reason
     if outcome.follows_kill:
         reason = f"the node recovers and accepts an update, but after a second kill, {reason}"
+    if outcome.start:
+        reason = _with_start(reason, outcome.start)
     log = outcome.log.expandtabs(4).splitlines()[-LOG_LINES:] if anomaly == FAILED_RESTART else []
     restart = outcome.symptom if anomaly == FAILED_RESTART else None
     mentions = f"{outcome.symptom.error if outcome.symptom else ''} {outcome.log}"
@@ -78,7 +101,8 @@ def save(number: int, failures: Sequence[Trial], context: Context, histories: Hi
         places=len({failure.take.place for failure in failures}),
         lost=describe_files(lost, mentions),
         lost_files=name_files(lost, mentions),
-        lost_summary="; ".join(name_files(lost, mentions, with_sizes=False)),
+        start_fault=outcome.start.fault_name if outcome.start else "",
+        lost_summary="" if outcome.start else "; ".join(name_files(lost, mentions, with_sizes=False)),
         contradiction=contradiction_lines(history, check.core[:MAX_CORE_SIZE], check.labels),
         folder=f"{FOLDER}/{number}",
         start=shlex.join(["sh", portable(context.run.folder.path / FOLDER / str(number) / SCRIPT)]),

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple, get_args
 
 from harness.cluster.tracer.aimed_calls import SYNCS
-from harness.cluster.tracer.messages import CrashState, Place
+from harness.cluster.tracer.messages import KILL, CrashState, Place
 from harness.report.crash_findings import shows_anywhere
 from harness.report.violations import FAILED_CHECK, FAILED_RESTART
 from harness.systems.crashes.evidence import signature
@@ -84,6 +84,28 @@ def group(failures: Sequence[Trial], passes: Sequence[Trial]) -> list[list[Trial
     parts = [_best_first(part, suspicion) for same in alike.values() for part in _neighbors(same)]
     groups = [part for part in parts if any(failure.outcome.is_confirmed for failure in part)]
     return sorted(groups, key=lambda part: (_harshness(part[0]), -len(part), part[0].take.place))
+
+
+def group_starts(failures: Sequence[Trial]) -> list[list[Trial]]:
+    """Like ``group``, for faults during a start. Those of one bug hit the same file, or follow each other.
+
+    Lasting damage comes first, and a common error is a better example than a rare one.
+    """
+    alike: defaultdict[tuple[bool, bool, Symptom], list[Located]] = defaultdict(list)
+    for failure in failures:
+        start = failure.outcome.start
+        is_error = start is not None and start.fault is not None and start.fault.error != KILL
+        near = {failure.take.place.call.partition(" ")[2], *failure.take.recent} if start else {ANYWHERE}
+        key = (is_error, start is not None and start.is_transient, _symptom(failure))
+        alike[key].append(Located(failure, near, is_incidental=False))
+
+    def rank(failure: Trial) -> tuple[bool, bool, int]:
+        start = failure.outcome.start
+        is_rare = bool(start and start.fault and start.fault.is_rare)
+        return bool(start and start.is_transient), is_rare, failures.index(failure)
+
+    groups = [sorted((one.failure for one in part), key=rank) for same in alike.values() for part in _neighbors(same)]
+    return sorted(groups, key=lambda part: rank(part[0]))
 
 
 def _symptom(failure: Trial) -> Symptom:

@@ -16,7 +16,7 @@ from typing import TypeAlias
 
 import trio
 
-from harness.cluster.tracer.messages import CrashState, Place, Restore, Take, Takes
+from harness.cluster.tracer.messages import CrashState, Place, Take, Takes
 from harness.systems.crashes.evidence import signature
 from harness.systems.crashes.order import rounds_of
 from harness.systems.crashes.trials import Trial, Trials
@@ -109,21 +109,6 @@ class Search:
         rest_until_s = self._after(FURTHER_S)
         await self._try(list(self._in_passes(self.rounds.other_effects)), self._after(self._extra_s))
         await self._try(list(self._in_passes(self.rounds.rest)), rest_until_s)
-
-    async def check_second_starts(self, until_s: float) -> None:
-        """A recovery that skips half a record, and appends behind it, loses its new updates only at the next start."""
-        trials = self.trials
-        for take in self.rounds.first:
-            if trio.current_time() >= until_s or trials.hang:
-                return
-            if trials.recovery.workload.settle_s:  # whose update is in no history
-                return
-            await trials.restore(Restore(take.images["kill"]))
-            outcome = await trials.recover(take, "kill")
-            if not outcome.symptom:
-                second = await trials.recover(take, "kill", goes_on=True)
-                outcome = second._replace(follows_kill=True, doubt=outcome.doubt or second.doubt)
-            await trials.record(take, "kill", outcome)
 
     @property
     def _extra_s(self) -> float:

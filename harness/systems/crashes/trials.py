@@ -8,7 +8,8 @@ of ``harness.systems.recovery``. A second control writes the same files anew, in
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
+from copy import copy
 from typing import NamedTuple
 
 import trio
@@ -83,6 +84,15 @@ class Trials:
         """The first trial in which the node was still not ready after all of the patience."""
         return next((trial for trial, _ in self.undecided if trial.outcome.is_slow), None)
 
+    def apart(self) -> Trials:
+        """Return trials with lists of their own, which share the evidence with these."""
+        other = copy(self)
+        other.passes = []
+        other.failures = []
+        other.put_off = []
+        other.undecided = []
+        return other
+
     async def begin(self) -> None:
         """Start the node on the files of the real kill, which shows how long a recovery takes."""
         began_s = trio.current_time()
@@ -109,17 +119,23 @@ class Trials:
             machine.root.clear_memory()
 
     async def recover(
-        self, take: Take, state: CrashState, *, is_patient: bool = True, goes_on: bool = False
+        self,
+        take: Take,
+        state: CrashState,
+        *,
+        is_patient: bool = True,
+        goes_on: bool = False,
+        prepare: Callable[[], Awaitable[None]] | None = None,
     ) -> Outcome:
-        """Start the node on the files in its directory. ``goes_on`` continues the history of the last start."""
+        """Start the node on the files in its directory. ``goes_on`` continues the history of the last start.
+
+        The trial may have to be repeated. ``prepare`` makes those files again, unless they are the last image.
+        """
         slow_s = None if is_patient else self.slow_s
 
         async def repeat() -> Outcome:
-            await self.restore(self._restored)
-            first = await self.evidence.gather(take, state, slow_s)
-            if not goes_on or first.symptom:
-                return first
-            return await self.evidence.gather(take, state, slow_s, goes_on=True)
+            await (prepare() if prepare else self.restore(self._restored))
+            return await self.evidence.gather(take, state, slow_s, goes_on=goes_on)
 
         outcome = await self.evidence.gather(take, state, slow_s, goes_on=goes_on)
         if self._client_control:
@@ -198,6 +214,8 @@ class Trials:
 
 def _describe(trial: Trial) -> str:
     take = trial.take
+    if start := trial.outcome.start:
+        return f"after {start.describe()}"
     moment = f"before `{printable(take.next_call)}`" if take.next_call else f"at {take.place.call}"
     crash = "a kill" if trial.state == "kill" else "a power loss"
     return f"after {crash} {moment}" + (", a recovery and a second kill" if trial.outcome.follows_kill else "")

@@ -58,11 +58,25 @@ class LogStore:
             os.ftruncate(descriptor, 1)
             self.mapped = mmap.mmap(descriptor, 1)
 
-        lines = [] if "in-memory" in traits else self.log.read_bytes().splitlines()
+        if "rewrites-version" in traits:
+            assert not Path("version").exists() or Path("version").read_text() == "1"
+            Path("version").write_text("1")
+
+        lines = [] if "in-memory" in traits else self.read_log()
         worker = Thread(target=self.replay, args=[lines])
         worker.start()
         if "late-worker" not in traits:
             worker.join()
+
+    def read_log(self):
+        try:
+            return self.log.read_bytes().splitlines()
+        except OSError:
+            if "drops-bad-log" in self.traits:
+                self.log.unlink()
+            elif "skips-bad-log" not in self.traits:
+                raise
+            return []
 
     def inspect_files(self):
         if "works-once" in self.traits:

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import trio
 
-from harness.cluster.tracer.messages import Place, Take, Takes, TracerSettings, TracerStatus
+from harness.cluster.tracer.messages import Place, StartFault, StartTrace, Take, Takes, TracerSettings, TracerStatus
 from harness.run.workload import Request
 from harness.systems.checks.crash_images import CrashImages
 from harness.systems.checks.tests.support import check_of
@@ -35,10 +35,21 @@ class Files:
     reads_outside: bool = False
     recovered: "Files | None" = None  # what the first start leaves for the next
     repeated: "Files | None" = None  # what happens when the same image is tried again
+    hits: "tuple[Hit, ...]" = ()  # the faults that a start can get
 
 
 GOOD = Files()
 BROKEN = Files(exits=math.inf)
+
+
+@dataclass(frozen=True)
+class Hit:
+    """What the node does in a start that gets this fault, and in the next ones."""
+
+    fault: StartFault
+    during: Files = BROKEN
+    after: Files = GOOD
+    misses: float = 0  # its call does not come in this many starts
 
 
 def take(previous="write log", coming="fsync log", at_ns=50, outside=(), **images):
@@ -57,6 +68,7 @@ class Store(Table):
     exit_code = 1
     limit = ""
     unsteady = 0
+    hit = None
     move_on_after = staticmethod(trio.move_on_after)
 
     def __init__(self, folder, takes, model):
@@ -70,6 +82,7 @@ class Store(Table):
         self.traced_disk = self
         self.failures = []
         self.takes = takes
+        self.aimed = []  # the fault of each traced start
         self.restored = [takes[-1].images["kill"]]
         self.exits = 0
 
@@ -90,6 +103,31 @@ class Store(Table):
         self.rows = {}
         self.exits = 0
 
+    def take_directory(self):
+        if self.hit:
+            self.restored.append(self.hit.after)
+            self.exits = 0
+        self.hit = None
+        return self.restored[-1]
+
+    # --- the tracer of the starts ---
+
+    def for_starts(self):
+        return self
+
+    def watch_start(self, fault):
+        self.aimed.append(fault)
+        self.possible = tuple(hit.fault for hit in self.restored[-1].hits)
+        hits = (hit for hit in self.restored[-1].hits if hit.fault == fault and self.aimed.count(fault) > hit.misses)
+        self.hit = next(hits, None)
+
+    def end_start(self):
+        if not self.hit:
+            return StartTrace(self.possible, (), "")
+        return StartTrace((self.hit.fault,), (), self.hit.fault.kind)
+
+    def close(self): ...
+
     # --- the node ---
 
     def for_recoveries(self, log_path):
@@ -106,6 +144,8 @@ class Store(Table):
         self.files = self.restored[-1] if (self.directory / "data").exists() else self.empty
         if self.rows and self.files.recovered:
             self.files = self.files.recovered
+        if self.hit:
+            self.files = self.hit.during
         self.starts += 1
         self.started_s = trio.current_time()
         self.crashed = self.exits < self.files.exits
@@ -155,7 +195,7 @@ class Store(Table):
         return await super().ask(connection, f, key, value)
 
 
-def prepared(folder, takes, *, real=GOOD, model="register", **traits):
+def prepared(folder, takes, *, real=GOOD, model="register", faults=("crash-images",), **traits):
     """Return the check of a run that has taken these images, and whose last kill has left ``real``."""
     takes = [*takes, take("the end of the run", "", 60, kill=real)._replace(recent=("fsync log",))]
     has_power = any(len(one.images) > 1 for one in takes)
@@ -168,7 +208,7 @@ def prepared(folder, takes, *, real=GOOD, model="register", **traits):
     original.for_recoveries = store.for_recoveries
     sites = {1: SimpleNamespace(node=1, directory=store.directory)}
     cluster = SimpleNamespace(nodes={1: original}, sites=sites, has_taken_port=lambda node: store.is_port_taken)
-    check = check_of(CrashImages, cluster, store, nodes=1, faults=("crash-images",), lose_unsynced=has_power)
+    check = check_of(CrashImages, cluster, store, nodes=1, faults=faults, lose_unsynced=has_power)
     check.context.workload = store.workload()
     check.context.has_read_everything = True
     vars(check.run).update(time_scale=1, check_deadline_s=60, deadline=math.inf)

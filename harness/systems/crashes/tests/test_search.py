@@ -32,7 +32,13 @@ def search(tmp_path, monkeypatch, without_threads):
         doubts = " ".join(doubt.detail for doubt in check._doubts)
         verdict = " ".join(anomaly_of(failures[0]) for failures in found) or ("unknown" if doubts else "valid")
         return SimpleNamespace(
-            verdict=verdict, doubts=doubts, found=found, store=check.system, outcome=check._outcome, kept=kept
+            verdict=verdict,
+            doubts=doubts,
+            warnings=check._warnings,
+            found=found,
+            store=check.system,
+            outcome=check._outcome,
+            kept=kept,
         )
 
     monkeypatch.setattr(crash_images, "save", lambda number, failures, *rest: failures)

@@ -24,12 +24,12 @@ POWER = "--lose-unsynced"
 
 @pytest.fixture
 def store(flags, tmp_path):
-    def store(traits, *options, model="register", keys="", script=""):
+    def store(traits, *options, model="register", keys="", script="", faults="crash-images"):
         (tmp_path / "outside").mkdir()
         command = ["sh", "-c", f'{script}\nexec "$@"', "sh", *STORE, model, "$here/outside", *traits.split()]
         text = f'command = {json.dumps(command)}\nport = 8000\nhas_leader = false\nmodel = "{model}"\n{PROGRAM}\n'
         text += keys
-        return flags(text, "--faults=crash-images", "--nodes=1", "--clients=4", "--duration=2", *options)
+        return flags(text, f"--faults={faults}", "--nodes=1", "--clients=4", "--duration=2", *options)
 
     return store
 
@@ -49,6 +49,35 @@ def test_two_bugs_give_two_findings_with_an_image_each(store, tmp_path):
     assert unsynced["state"] != "kill"
     assert len(list(tmp_path.glob("latest/crash-images/*/data"))) == 2
     assert [path.name for path in tmp_path.glob("latest/crash-images/1/data/*")] == ["new"]
+
+
+def test_failed_call_and_kill_of_a_start_give_findings_with_what_that_start_has_left(store, tmp_path):
+    record = run_harness(store("drops-bad-log rewrites-version", model="set", faults="crash-images,start-errors"))
+    assert record["verdict"] == "invalid", record["reason"]
+    assert "EMFILE in `openat log`" in record["reason"]
+
+    findings = {finding["next_call"]: finding for finding in record["crash_images"]["findings"]}
+    assert findings["openat log"]["lost_files"][0].startswith("log was changed")
+    killed = next(finding for finding in findings.values() if finding["start_fault"] == "kill")
+    assert (killed["next_call"], killed["cannot"]) == ("write version", "restart")
+    assert (tmp_path / "latest" / killed["folder"] / "data/version").read_text() == ""
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("model", ["set", "unordered-queue", "eventual-set"])
+def test_store_that_exits_at_any_error_is_valid_below_a_launcher_that_would_wipe_it(store, model):
+    record = run_harness(store("", model=model, faults="start-errors", script="[ -s log ] || rm -f log"))
+    assert record["verdict"] == "valid", record["reason"]
+    errors = record["crash_images"]["start_errors"]
+    assert errors["injected"] == errors["kinds"] >= 3
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("model", ["set", "unordered-queue"])
+def test_wrong_answer_of_the_faulty_start_is_a_violation_although_the_data_return(store, model):
+    record = run_harness(store("skips-bad-log", model=model, faults="start-errors"))
+    assert record["verdict"] == "invalid", record["reason"]
+    assert record["crash_images"]["findings"][0]["reason"].startswith("only during that start")
 
 
 @pytest.mark.nightly

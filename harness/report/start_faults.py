@@ -1,0 +1,39 @@
+"""Puts the faults during a start into words: the kills of ``crash-images``, and the errors of ``start-errors``."""
+
+from __future__ import annotations
+
+from harness.report.result_keys import StartFaults
+from linearizability.report.formatting import plural
+
+METHOD = (
+    "After the workload, Telegraft killed the node, and started it on a copy of its files once for each kind of file "
+    "call in its recovery. The first call of that kind failed. If the node served, Telegraft read everything and wrote "
+    "once more. It then started the node without a fault, did the same, and checked the replies of both starts."
+)
+
+ERROR_STATE = (
+    "One file call fails, and nothing is discarded. The image has the files that this start has left. Its script "
+    "starts the node on them without the error."
+)
+
+KILL_STATE = "The node is killed, and killed again while it recovers. No write is discarded."
+
+RARE = "This error is rare: on a local disk, the call fails only if the file's inode is not cached, as after a boot"
+
+
+def share(faults: StartFaults) -> str:
+    return f"{faults.injected:,} of {plural(faults.kinds, 'kind')}"
+
+
+def errors(faults: StartFaults) -> str:
+    return f"an error in {share(faults)} of file calls of a start"
+
+
+def kills(faults: StartFaults) -> str:
+    return f"a kill before {share(faults)} of changes that a start makes"
+
+
+def progress(checked: int, faults: int, findings: int) -> str:
+    if not faults:
+        return "listing the file calls of a start"
+    return f"checked {checked:,} of {plural(faults, 'fault')} in a start; {plural(findings, 'finding')}"

@@ -1,0 +1,77 @@
+"""Starts a node once under a tracer that may kill it or fail one of its calls, and uses it if it becomes healthy.
+
+Such a start may exit, hang or refuse, so its symptoms prove nothing. Only its answers and its files count.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Collection
+from typing import Any, NamedTuple
+
+import trio
+
+from harness.cluster.log_errors import LINES_SEARCHED
+from harness.cluster.tracer.messages import KILL, StartFault, StartTrace
+from harness.cluster.tracer.traced_disk import TracedDisk
+from harness.run.disk_findings import printable
+from harness.systems.recovery import Recovery
+
+
+class FaultyStart(NamedTuple):
+    fault: StartFault | None
+    trace: StartTrace
+    image: int  # of the files that it has left
+    was_healthy: bool
+    history: bytes
+    log: str
+    has_wrong_answer: bool = False
+    earlier_crash: str = ""  # the call before which the image was taken, unless it is that of the real kill
+    is_transient: bool = False  # the next start had the right data, despite that answer
+
+    @property
+    def has_missed(self) -> bool:
+        return self.fault is not None and not self.trace.hit
+
+    @property
+    def fault_name(self) -> str:
+        """``kill``, or an error such as ``EIO``."""
+        assert self.fault is not None
+        return "kill" if self.fault.error == KILL else errno.errorcode[self.fault.error]
+
+    def describe(self) -> str:
+        assert self.fault is not None
+        fault = "a kill before" if self.fault.error == KILL else f"{self.fault_name} in"
+        return f"{fault} `{printable(self.trace.hit)}` during a start"
+
+
+class FaultyStarter:
+    def __init__(self, recovery: Recovery, disk: TracedDisk) -> None:
+        self._recovery = recovery
+        self._disk = disk
+        self._tracer = disk.for_starts()
+
+    async def start(self, fault: StartFault | None, keys: Collection[Any], slow_s: float) -> FaultyStart:
+        """Begin a new history on the files in the directory, and kill the node. Raises ``FaultUnsupported``."""
+        recovery = self._recovery
+        node = recovery.node
+        recovery.forget_calls()
+        node.log_path.unlink(missing_ok=True)
+        await trio.to_thread.run_sync(self._tracer.watch_start, fault)
+
+        node.traced_disk = self._tracer  # which also kills the processes that have left the node's group
+        try:
+            was_healthy = await recovery.start(slow_s)
+            trace = await trio.to_thread.run_sync(self._tracer.end_start)
+            if was_healthy and (trace.hit or not fault):
+                await recovery.attempt(keys, slow_s=slow_s, errors_s=0)
+        finally:
+            await recovery.stop()
+            node.traced_disk = None
+
+        image = await trio.to_thread.run_sync(self._disk.take_directory)
+        log = node.log_tail(LINES_SEARCHED)
+        return FaultyStart(fault, trace, image, was_healthy, recovery.history.getvalue(), log)
+
+    def close(self) -> None:
+        self._tracer.close()

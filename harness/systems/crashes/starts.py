@@ -1,0 +1,196 @@
+"""Chooses the faults during a start, and has ``Trials`` judge each faulty start together with the next one.
+
+A start without a fault lists the kinds of calls in a recovery. Then the first call of each kind gets a fault.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator, Sequence
+
+import msgspec
+import trio
+
+from harness.cluster.tracer.aimed_calls import SYNCS
+from harness.cluster.tracer.messages import KILL, Place, Restore, StartFault, Take
+from harness.cluster.tracer.sync_calls import WRITTEN_DESCRIPTOR
+from harness.report.result_keys import StartFaults
+from harness.systems.checks.merge import UNSETTLED
+from harness.systems.crashes.evidence import Outcome
+from harness.systems.crashes.faulty_start import FaultyStart, FaultyStarter
+from harness.systems.crashes.trials import MIN_SLOW_S, SLOW_FACTOR, Trials, Undecided
+
+ATTEMPTS = 2
+"""The call of a background thread may come before the node is healthy in one start, and only later in the next."""
+
+OTHER_IMAGES_S = 10.0
+"""The time for starts on the images after the first."""
+
+AFTER_FINDING_S = 45.0
+"""How long the search goes on for further bugs."""
+
+
+class Starts:
+    """Methods raise ``Undecided`` and ``FaultUnsupported``. The caller may cancel them."""
+
+    def __init__(self, trials: Trials, starter: FaultyStarter, reads: Iterable[str]) -> None:
+        self.trials = trials
+        self.faults: dict[StartFault, bool] = {}
+        """All that could be injected, and whether each was, with a verdict."""
+        self.failed_once = ""
+        """Describes the first fault after which the node needed one more start."""
+        self._starter = starter
+        self._reads = frozenset(reads)
+        # Such a store's first reads may come too early, and its update is in no history.
+        self._is_eventual = bool(trials.recovery.workload.settle_s)
+        self._slow_s = trials.patience_s
+        self._outcomes: dict[tuple[int, int], Outcome] = {}  # by the time of the take, and the image of a silent start
+        self._until_s = math.inf
+
+    def close(self) -> None:
+        self._starter.close()
+
+    def count(self, *, kills: bool) -> StartFaults:
+        done = [is_done for fault, is_done in self.faults.items() if (fault.error == KILL) == kills]
+        return StartFaults(kinds=len(done), injected=sum(done))
+
+    async def check_kills(self, takes: Sequence[Take], until_s: float) -> None:
+        """A recovery from another take than the first may repair something, with new kinds of changes.
+
+        A recovery that skips half a record, and appends behind it, loses its new updates only at the next start. So
+        each start that lists the changes is followed by a second one too.
+        """
+        self._until_s = until_s
+        for take in takes:
+            if self._is_over:
+                return
+            listing = await self._list(take)
+            if listing.was_healthy:
+                await self._judge(take, listing)
+            else:  # the tracer may be the cause, so only an ordinary start counts
+                await self.trials.restore(Restore(take.images["kill"]))
+                await self.trials.record(take, "kill", await self.trials.recover(take, "kill"))
+            await self._inject(take, [fault for fault in listing.trace.possible if fault.error == KILL])
+            if take is takes[0]:
+                self._until_s = min(self._until_s, trio.current_time() + OTHER_IMAGES_S)
+
+    async def check_errors(self, take: Take) -> None:
+        """Writes and syncs come last, since few stores mistake their errors for damage."""
+        self._until_s = math.inf
+        listing = await self._list(take)
+        if not listing.was_healthy:
+            raise Undecided("the node did not become healthy while the file calls of its start were traced")
+        faults = [fault for fault in listing.trace.possible if fault.error != KILL]
+        faults.sort(key=lambda fault: fault.kind.partition(" ")[0] in (*WRITTEN_DESCRIPTOR, *SYNCS))
+        await self._inject(take, faults)
+
+    @property
+    def _is_over(self) -> bool:
+        return trio.current_time() >= self._until_s or self.trials.hang is not None
+
+    async def _list(self, take: Take) -> FaultyStart:
+        """Tracing slows a start down, so this also measures how long a faulty one may take."""
+        patience_s = self._slow_s = self.trials.patience_s
+        began_s = trio.current_time()
+        listing = await self._start(take, None)
+        self._slow_s = min(max(SLOW_FACTOR * (trio.current_time() - began_s), MIN_SLOW_S), patience_s)
+        return listing
+
+    async def _inject(self, take: Take, faults: Sequence[StartFault]) -> None:
+        self.faults = dict.fromkeys(faults, False) | self.faults
+        for fault in list(faults) * ATTEMPTS:
+            if self._is_over:
+                return
+            if self.faults[fault] or (start := await self._start(take, fault)).has_missed:
+                continue
+            failures = len(self.trials.failures)
+            self.faults[fault] = await self._judge(take, start)
+            if len(self.trials.failures) > failures:
+                self._until_s = min(self._until_s, trio.current_time() + AFTER_FINDING_S)
+
+    async def _start(self, take: Take, fault: StartFault | None) -> FaultyStart:
+        await self.trials.restore(Restore(take.images["kill"]))
+        return await self._starter.start(fault, self.trials.histories.keys_at(take), self._slow_s)
+
+    async def _judge(self, take: Take, start: FaultyStart) -> bool:
+        """Start the node on what ``start`` has left, and record both. Return whether that gave a verdict."""
+        trials = self.trials
+        start, outcome = await self._next_start(take, start)
+        if start.has_missed:
+            return False
+
+        start = start._replace(earlier_crash=take.next_call)
+        if outcome.has_failed_once and start.fault:
+            self.failed_once = self.failed_once or f"after {start.describe()}, {outcome.doubt}"
+            outcome = outcome._replace(doubt="")
+        if not outcome.doubt and await self._has_wrong_answer(take, start):
+            start = start._replace(has_wrong_answer=True, is_transient=await self._has_right_data(take, start, outcome))
+            if start.is_transient or self._is_eventual:
+                outcome = Outcome(None, start.history, start.log)
+
+        undecided = len(trials.undecided)
+        if start.fault:
+            await trials.record(_at_fault(take, start), "kill", outcome._replace(start=start))
+        else:
+            await trials.record(take, "kill", outcome._replace(follows_kill=not start.has_wrong_answer))
+        return len(trials.undecided) == undecided
+
+    async def _next_start(self, take: Take, start: FaultyStart) -> tuple[FaultyStart, Outcome]:
+        """Return both starts, since the control of the clients may repeat them.
+
+        Most starts that exit leave the same files. If they have answered nothing, they share the next start.
+        """
+
+        async def repeat() -> None:
+            nonlocal start
+            start = await self._start(take, start.fault)
+
+        if not start.history and (known := self._outcomes.get((take.at_ns, start.image))):
+            return start, known
+        outcome = await self.trials.recover(take, "kill", goes_on=not self._is_eventual, prepare=repeat)
+        if not start.history:
+            self._outcomes[take.at_ns, start.image] = outcome
+        return start, outcome
+
+    async def _has_wrong_answer(self, take: Take, start: FaultyStart) -> bool:
+        if not start.history:
+            return False
+        check = await self.trials.histories.check(take, start.history)
+        return check.verdict == "invalid" and not (self._is_eventual and check.anomaly in UNSETTLED)
+
+    async def _has_right_data(self, take: Take, start: FaultyStart, following: Outcome) -> bool:
+        """Return whether the history is valid once it lacks what the faulty start has only reported."""
+        if following.symptom:
+            return False
+        history = following.history
+        if history.startswith(start.history):
+            history = b"".join(self._updates(start.history)) + history.removeprefix(start.history)
+        return (await self.trials.histories.check(take, history)).verdict == "valid"
+
+    def _updates(self, history: bytes) -> Iterator[bytes]:
+        """The calls of a recovery do not overlap. A dequeue is an update unless it finds the queue empty."""
+        workload = self.trials.recovery.workload
+        lines = history.splitlines(keepends=True)
+        for call in zip(lines[::2], lines[1::2], strict=True):
+            last = msgspec.json.decode(call[1])
+            is_dequeue = workload.read_removes and last["f"] == "dequeue"
+            is_empty = is_dequeue and last["type"] == "ok" and last["value"]["reply"] is None
+            if last["f"] not in self._reads and not is_empty:
+                yield from call
+
+
+def _at_fault(take: Take, start: FaultyStart) -> Take:
+    """Return a take with the moment and the image of ``take``, but with the calls of the start."""
+    assert start.fault is not None
+    changes = start.trace.changes
+    alike = [fault.kind for fault in start.trace.possible if (fault.error == KILL) == (start.fault.error == KILL)]
+    return Take(
+        Place(start.fault.kind),
+        take.at_ns,
+        take.images,
+        take.outside,
+        calls=changes,
+        recent=tuple(alike[-2:]),
+        last_call=changes[-1] if changes else "",
+        next_call=start.trace.hit,
+    )

@@ -1,0 +1,117 @@
+"""The verdicts on scripted faults during a start, in virtual time."""
+
+import math
+from dataclasses import replace
+from errno import EIO, EMFILE, ENOSPC
+
+import pytest
+import typer
+
+from harness.cluster.tracer.messages import KILL, StartFault
+from harness.report.warnings import StartFailedOnce
+from harness.run.options import check_faults
+from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Hit, take
+from harness.systems.crashes.tests.test_search import LOST
+from harness.systems.crashes.tests.test_search import search as search
+from harness.systems.params import SystemParams
+
+OPEN = StartFault("openat log", EMFILE)
+STAT = StartFault("stat log", EIO, is_rare=True)
+WRITE = StartFault("write version", ENOSPC)
+KILL_AT_WRITE = StartFault("write version", KILL)
+
+SLOW = Files(trouble="unhealthy", for_s=PATIENCE_S - 3)
+
+
+@pytest.fixture
+def errors(search):
+    return lambda *hits, **traits: search(real=Files(hits=hits), faults=("start-errors",), **traits)
+
+
+def counts(faults):
+    return faults.injected, faults.kinds
+
+
+@pytest.mark.parametrize("during", [GOOD, BROKEN, *(Files(trouble=one) for one in ("unhealthy", "silent", "locked"))])
+async def test_faulty_start_may_exit_hang_or_refuse(errors, autojump_clock, during):
+    result = await errors(Hit(OPEN, during))
+    assert (result.verdict, result.warnings, counts(result.outcome.start_errors)) == ("valid", [], (1, 1))
+
+
+@pytest.mark.parametrize(
+    ("during", "after", "has_wrong_answer", "is_transient"),
+    [
+        (LOST, GOOD, True, True),
+        (LOST, LOST, True, False),
+        (BROKEN, LOST, False, False),
+        (GOOD, BROKEN, False, False),
+        (GOOD, Files(is_torn=True), False, False),  # which loses the update of the faulty start
+    ],
+)
+async def test_wrong_answer_or_lasting_damage_is_a_finding(
+    errors, autojump_clock, during, after, has_wrong_answer, is_transient
+):
+    [[failure]] = (await errors(Hit(OPEN, during, after))).found
+    start = failure.outcome.start
+    assert (start.fault_name, start.has_wrong_answer, start.is_transient) == ("EMFILE", has_wrong_answer, is_transient)
+
+
+async def test_early_read_of_an_eventual_store_is_no_wrong_answer(errors, autojump_clock):
+    result = await errors(Hit(OPEN, Files(trouble="backlog")), model="eventual-set")
+    assert result.verdict == "valid"
+
+
+async def test_one_failed_start_afterwards_is_a_warning(errors, autojump_clock):
+    result = await errors(Hit(OPEN, after=Files(exits=1)))
+    assert (result.verdict, list(map(type, result.warnings))) == ("valid", [StartFailedOnce])
+
+
+async def test_hang_afterwards_is_unknown_and_keeps_its_image(errors, autojump_clock):
+    result = await errors(Hit(OPEN, after=Files(trouble="unhealthy")))
+    assert (result.verdict, len(result.kept), counts(result.outcome.start_errors)) == ("unknown", 1, (0, 1))
+
+
+@pytest.mark.parametrize(
+    ("misses", "verdict", "injected"),
+    [((), "unknown", 0), ((math.inf,), "unknown", 0), ((1,), "valid", 1), ((0, math.inf), "valid", 1)],
+)
+async def test_only_calls_that_have_failed_count(errors, autojump_clock, misses, verdict, injected):
+    result = await errors(*(Hit(fault, misses=times) for fault, times in zip((OPEN, STAT), misses, strict=False)))
+    assert (result.verdict, counts(result.outcome.start_errors)) == (verdict, (injected, len(misses)))
+
+
+async def test_writes_come_last_and_equal_files_share_the_next_start(errors, autojump_clock):
+    result = await errors(Hit(WRITE), Hit(OPEN), Hit(STAT))
+    assert result.store.aimed == [None, OPEN, STAT, WRITE]
+    assert result.store.starts - 1 == 1 + len(result.store.aimed) + 1
+
+
+async def test_faults_on_one_file_are_one_finding_with_the_common_error_as_its_example(errors, autojump_clock):
+    result = await errors(*(Hit(fault, after=LOST) for fault in (STAT, OPEN, WRITE)))
+    assert [[one.outcome.start.fault for one in bug] for bug in result.found] == [[OPEN, STAT], [WRITE]]
+
+
+@pytest.mark.parametrize(
+    ("family", "error", "verdict"), [("start-errors", EIO, "unknown"), ("crash-images", KILL, "valid")]
+)
+async def test_only_errors_must_finish_in_time(search, autojump_clock, family, error, verdict):
+    hits = tuple(Hit(StartFault(f"write {n}", error), after=replace(SLOW, loads_s=n / 1000)) for n in range(20))
+    result = await search(take(kill=GOOD), real=Files(hits=hits), faults=(family,))
+    injected, kinds = counts(result.outcome.start_kills if error == KILL else result.outcome.start_errors)
+    assert result.verdict == verdict
+    assert 0 < injected < kinds == 20
+
+
+async def test_change_that_only_the_recovery_from_an_earlier_image_makes_gets_a_kill(search, autojump_clock):
+    result = await search(take(kill=Files(hits=(Hit(KILL_AT_WRITE, after=BROKEN), Hit(OPEN, after=BROKEN)))))
+    [[failure]] = result.found
+    assert (failure.outcome.start.fault, failure.outcome.start.earlier_crash) == (KILL_AT_WRITE, "fsync log")
+
+
+@pytest.mark.parametrize(
+    ("faults", "nodes", "reason"), [(("start-errors", "kill"), 1, "no other faults"), (("start-errors",), 3, "single")]
+)
+def test_unsuitable_option_is_refused_under_the_name_of_the_family(faults, nodes, reason):
+    params = SystemParams(seed=1, adapter="table", model="register", operations=("read",), faults=faults, nodes=nodes)
+    with pytest.raises(typer.BadParameter, match=f"start-errors .*{reason}"):
+        check_faults(params, "--faults")
