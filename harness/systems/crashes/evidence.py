@@ -22,6 +22,10 @@ once. After a kill, the same symptom at another place may be another bug."""
 WAITING_S = 15.0
 """Once errors have lasted for this long in all, and so for at least one patience, no others are waited for."""
 
+SHARED_WORDS = 8
+"""Many errors are a chain of causes, the outermost first. If one has lasted, so do those that begin with this many of
+its words."""
+
 POLL_S = 0.25
 
 
@@ -55,7 +59,7 @@ class Evidence:
         self._recovery = recovery
         self._histories = histories
         self._patience_s = patience_s
-        self._lasting: set[str] = set()  # the errors that have lasted for all of the patience
+        self._lasting: set[str] = set()  # the beginnings of the errors that have lasted for all of the patience
         self._passing: set[str] = set()  # those that have ended by themselves
         self._confirmed: Counter[tuple[str, CrashState]] = Counter()
 
@@ -87,11 +91,14 @@ class Evidence:
         """Return what a patient start would add to an earlier outcome, if that is known."""
         if not (earlier.symptom and earlier.is_unproven):
             return None
-        if signature(earlier.symptom) not in self._lasting:
+        if not self._is_lasting(earlier.symptom):
             return None if self._may_wait(earlier.symptom, is_patient=True) else earlier
         if self._is_well_known(earlier.symptom, state):
             return earlier._replace(is_unproven=False, is_confirmed=False)
         return None
+
+    def _is_lasting(self, symptom: Symptom) -> bool:
+        return _beginning(symptom) in self._lasting and signature(symptom) not in self._passing
 
     def _is_well_known(self, symptom: Symptom, state: CrashState) -> bool:
         return state != "kill" and self._confirmed[signature(symptom), state] >= CONFIRMATIONS
@@ -108,7 +115,7 @@ class Evidence:
         try:
             symptom = await recovery.attempt(self._histories.keys_at(take), slow_s=slow_s, errors_s=0)
             has_ended = recovery.node.crashed and not recovery.is_supervised
-            if symptom and symptom.is_certain and not has_ended and signature(symptom) not in self._lasting:
+            if symptom and symptom.is_certain and not has_ended and not self._is_lasting(symptom):
                 if self._may_wait(symptom, is_patient=is_patient):
                     self.is_waiting = True
                     symptom = await self._wait_out(take, symptom)
@@ -142,7 +149,8 @@ class Evidence:
             if latest is None or not latest.is_certain:
                 return latest
             symptom = latest
-        self._lasting.add(signature(symptom))
+        self._passing -= {first, signature(symptom)}
+        self._lasting.add(_beginning(symptom))
         return symptom
 
     async def _wait_for_backlog(self, take: Take, slow_s: float) -> Symptom | None:
@@ -164,6 +172,10 @@ class Evidence:
             if digest(recovery.history.getvalue()) != before:
                 gained_s = trio.current_time()
         return None
+
+
+def _beginning(symptom: Symptom) -> str:
+    return " ".join([symptom.verb, *NUMBER.sub("", symptom.error).split()[:SHARED_WORDS]])
 
 
 def signature(symptom: Symptom) -> str:

@@ -24,10 +24,12 @@ from harness.systems.crashes.trials import Trial, Trials
 PASSES: tuple[tuple[CrashState, ...], ...] = (("kill", "ext4-later"), ("ext4", "posix"))
 """With little time, all kills first would leave none for a power loss. Any state that is not listed is an extra."""
 
-SAMPLED_PLACES = 12
+SAMPLED_PLACES = 4
 
-FURTHER_S = 10.0
-"""The time for further visits. Unless there is a finding, other effects may take as long as the first round did."""
+EXTRA_S = 10.0
+"""The time for each extra. Further states, and visits with other effects, may take as long as the first round did."""
+
+EXTRA_AFTER_FINDING_S = 5.0
 
 RESERVED_PATIENCES = 2
 """With only this much time left, the trials that were put off go first, since they may be findings."""
@@ -102,20 +104,17 @@ class Search:
     async def check_extra_states(self) -> None:
         states = [state for state in self._states if state not in self._required]
         choices = [(take, state) for state in states for take in self.rounds.first]
-        await self._try(choices, self._after(self._extra_s))
+        await self._try(choices, self._after(self._round_s))
 
     async def check_further_visits(self) -> None:
         """The same place may leave other states, such as in the middle of a series of writes."""
-        rest_until_s = self._after(FURTHER_S)
-        await self._try(list(self._in_passes(self.rounds.other_effects)), self._after(self._extra_s))
+        rest_until_s = self._after()
+        await self._try(list(self._in_passes(self.rounds.other_effects)), self._after(self._round_s))
         await self._try(list(self._in_passes(self.rounds.rest)), rest_until_s)
 
-    @property
-    def _extra_s(self) -> float:
-        return FURTHER_S if self.trials.failures else max(FURTHER_S, self._round_s)
-
-    def _after(self, wanted_s: float) -> float:
+    def _after(self, wanted_s: float = 0) -> float:
         """Return when an extra must end. It gets at most half of the time that is left."""
+        wanted_s = EXTRA_AFTER_FINDING_S if self.trials.failures else max(wanted_s, EXTRA_S)
         now_s = trio.current_time()
         return now_s + min(wanted_s, (self._ends_s - now_s) / 2)
 

@@ -313,3 +313,10 @@ async def test_failures_of_other_threads_join_the_finding_and_do_not_name_it(sea
         beside("write hits", take("unlink log", "openat new", 44, kill=LOST)),
     )
     assert [[failure.take.place.call for failure in bug] for bug in result.found] == [["unlink log", "write hits"]]
+
+
+async def test_error_with_the_same_outer_causes_needs_no_wait_of_its_own(search, autojump_clock):
+    outer = "cannot run the query: cannot open the segment: cannot read"
+    result = await search(*(take(name, name, kill=Files(trouble=f"{outer} {name}")) for name in ("index", "labels")))
+    assert (len(result.found), result.doubts) == (2, "")
+    assert trio.current_time() < 2 * PATIENCE_S
