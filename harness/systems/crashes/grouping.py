@@ -58,11 +58,8 @@ def group(failures: Sequence[Trial], passes: Sequence[Trial]) -> list[list[Trial
     """
     suspicion = _suspicion(failures, passes)
     causes = [_cause(failure, failures, suspicion) for failure in failures]
-    failed_kills = {
-        (cause.take.place.call, _symptom(cause))
-        for cause in causes
-        if cause.state == "kill" and suspicion[cause.take.place, "kill"] > EVEN
-    }
+    own_failures = [failure for failure, cause in zip(failures, causes, strict=True) if failure is cause]
+    failed_kills = _mostly_failed_kills(own_failures, passes)
     alike: defaultdict[tuple[bool, Symptom], list[Located]] = defaultdict(list)
     for failure, cause in zip(failures, causes, strict=True):
         symptom = _symptom(failure)
@@ -113,6 +110,13 @@ def _symptom(failure: Trial) -> Symptom:
     symptom = failure.outcome.symptom
     error = signature(symptom) if symptom and anomaly == FAILED_RESTART else ""
     return Symptom(LOSSES[0] if anomaly in LOSSES else anomaly, error)
+
+
+def _mostly_failed_kills(failures: Sequence[Trial], passes: Sequence[Trial]) -> set[tuple[str, Symptom]]:
+    """Return the kinds of calls after which a kill has failed with a symptom more often than it has passed."""
+    failed = Counter((trial.take.place.call, _symptom(trial)) for trial in failures if trial.state == "kill")
+    passed = Counter(trial.take.place.call for trial in passes if trial.state == "kill")
+    return {(call, symptom) for (call, symptom), count in failed.items() if count > passed[call]}
 
 
 def _suspicion(failures: Sequence[Trial], passes: Sequence[Trial]) -> dict[tuple[Place, CrashState], float]:
