@@ -43,7 +43,7 @@ from harness.systems.service.adapter import DescribedService
 from linearizability.report.formatting import plural
 
 SEARCH_PATIENCES = 10
-"""The time limit of the search, as a multiple of ``patience_s``."""
+"""The time limit of the search, as a multiple of ``patience_s``. Half of it is enough once there is a finding."""
 
 START_KILLS_S = 60.0
 """No kill of a start begins after this time. The verdict does not depend on their end."""
@@ -172,8 +172,7 @@ class CrashImages(Check):
         has_first_round = False
         try:
             with trio.move_on_after(limit_s):
-                await search.check_first_round()
-                has_first_round = True
+                has_first_round = await search.check_first_round()
                 if trials.hang:
                     return False
                 await search.check_extra_states()

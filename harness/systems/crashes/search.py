@@ -9,9 +9,8 @@ does not keep the search from the remaining places.
 
 from __future__ import annotations
 
-import math
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
 import trio
@@ -89,47 +88,60 @@ class Search:
 
     # --- the steps ---
 
-    async def check_first_round(self) -> None:
+    async def check_first_round(self) -> bool:
+        """Return whether it has finished. A finding decides the verdict, so the round then gets only half the time."""
         began_s = trio.current_time()
+        half_s = (began_s + self._ends_s) / 2
         await self.trials.begin()
         if self.trials.hang:
-            return
+            return True
 
+        def is_over() -> bool:
+            return bool(self.trials.failures) and trio.current_time() >= half_s
+
+        await self._try(self._first_round, is_over)
+        self._round_s = trio.current_time() - began_s
+        return not (is_over() and any(self._is_open(take, state) for take, state in self._first_round()))
+
+    def _first_round(self) -> Iterator[Choice]:
         # A missing sync shows at most places, so a few get every state before a large store uses up the time.
         takes = self.rounds.first
         sample = [self.trials.real_kill, *takes[:: len(takes) // SAMPLED_PLACES + 1]]
-        await self._try([*((take, state) for take in sample for state in self._required), *self._in_passes(takes)])
-        self._round_s = trio.current_time() - began_s
+        yield from ((take, state) for take in sample for state in self._required)
+        if any(failure.state != "kill" for failure in self.trials.failures):  # more of them would mostly repeat that
+            yield from ((take, "kill") for take in takes)
+        yield from self._in_passes(takes)
 
     async def check_extra_states(self) -> None:
         states = [state for state in self._states if state not in self._required]
         choices = [(take, state) for state in states for take in self.rounds.first]
-        await self._try(choices, self._after(self._round_s))
+        await self._try(lambda: choices, self._timer(self._round_s))
 
     async def check_further_visits(self) -> None:
         """The same place may leave other states, such as in the middle of a series of writes."""
-        rest_until_s = self._after()
-        await self._try(list(self._in_passes(self.rounds.other_effects)), self._after(self._round_s))
-        await self._try(list(self._in_passes(self.rounds.rest)), rest_until_s)
+        is_rest_over = self._timer()
+        await self._try(lambda: self._in_passes(self.rounds.other_effects), self._timer(self._round_s))
+        await self._try(lambda: self._in_passes(self.rounds.rest), is_rest_over)
 
-    def _after(self, wanted_s: float = 0) -> float:
-        """Return when an extra must end. It gets at most half of the time that is left."""
+    def _timer(self, wanted_s: float = 0) -> Callable[[], bool]:
+        """Return a function that tells whether an extra must end. It gets at most half of the time that is left."""
         wanted_s = EXTRA_AFTER_FINDING_S if self.trials.failures else max(wanted_s, EXTRA_S)
         now_s = trio.current_time()
-        return now_s + min(wanted_s, (self._ends_s - now_s) / 2)
+        until_s = now_s + min(wanted_s, (self._ends_s - now_s) / 2)
+        return lambda: trio.current_time() >= until_s
 
     def _in_passes(self, takes: Sequence[Take]) -> Iterator[Choice]:
         return ((take, state) for states in PASSES for take in takes for state in states if state in self._states)
 
-    async def _try(self, choices: Sequence[Choice], until_s: float = math.inf) -> None:
-        """Begin no trial after ``until_s``, except for those that were put off."""
+    async def _try(self, choices: Callable[[], Iterable[Choice]], is_over: Callable[[], bool]) -> None:
+        """Begin no trial once the time ``is_over``, except for those that were put off."""
         trials = self.trials
         hurry_s = self._ends_s - RESERVED_PATIENCES * trials.patience_s
 
         # A trial that was put off holds back the harsher states of its place. If it passes, they are still to do.
         for is_patient in (False, True):
-            for take, state in choices:
-                if trio.current_time() >= until_s or (is_patient and trials.hang):
+            for take, state in choices():
+                if is_over() or (is_patient and trials.hang):
                     break
                 if self._is_open(take, state):
                     await trials.run(take, state, is_patient=is_patient)

@@ -320,3 +320,14 @@ async def test_error_with_the_same_outer_causes_needs_no_wait_of_its_own(search,
     result = await search(*(take(name, name, kill=Files(trouble=f"{outer} {name}")) for name in ("index", "labels")))
     assert (len(result.found), result.doubts) == (2, "")
     assert trio.current_time() < 2 * PATIENCE_S
+
+
+async def test_missing_sync_puts_the_kills_first_and_halves_the_time(search, autojump_clock):
+    takes = [
+        take(f"{n:03}", kill=Files(loads_s=2, for_s=n), **{"ext4-later": Files(value=1, loads_s=2, for_s=n)})
+        for n in range(150)
+    ]
+    takes[30].images["kill"] = BROKEN
+    result = await search(*takes)
+    assert [bug[0].state for bug in result.found] == ["kill", "ext4-later"]
+    assert trio.current_time() < 0.6 * crash_images.SEARCH_PATIENCES * PATIENCE_S
