@@ -227,7 +227,7 @@ class CrashImages(Check):
         wanted_s = BRIEF_START_KILLS_S
         if not search.trials.failures:
             takes += [take for take in search.rounds.first if take is not first]
-            wanted_s = START_KILLS_S
+            wanted_s = min(START_KILLS_S, max(search.spare_s, BRIEF_START_KILLS_S))
 
         limit_s, _ = self._time_limit()
         try:

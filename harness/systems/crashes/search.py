@@ -30,6 +30,9 @@ EXTRA_S = 10.0
 
 EXTRA_AFTER_FINDING_S = 5.0
 
+SPARE_UNTIL_S = 220.0
+"""As a search nears this age, further visits and kills of starts shrink to their minimum, so that it ends soon."""
+
 RESERVED_PATIENCES = 2
 """With only this much time left, the trials that were put off go first, since they may be findings."""
 
@@ -45,6 +48,7 @@ class Search:
         self._states = states
         self._required = [state for state in states if any(state in group for group in PASSES)]
         self._ends_s = ends_s
+        self._began_s = trio.current_time()
         self._round_s = 0.0
 
     # --- what was checked ---
@@ -120,8 +124,13 @@ class Search:
     async def check_further_visits(self) -> None:
         """The same place may leave other states, such as in the middle of a series of writes."""
         is_rest_over = self._timer()
-        await self._try(lambda: self._in_passes(self.rounds.other_effects), self._timer(self._round_s))
+        are_effects_over = self._timer(min(self._round_s, self.spare_s / 2))
+        await self._try(lambda: self._in_passes(self.rounds.other_effects), are_effects_over)
         await self._try(lambda: self._in_passes(self.rounds.rest), is_rest_over)
+
+    @property
+    def spare_s(self) -> float:
+        return self._began_s + SPARE_UNTIL_S - trio.current_time()
 
     def _timer(self, wanted_s: float = 0) -> Callable[[], bool]:
         """Return a function that tells whether an extra must end. It gets at most half of the time that is left."""

@@ -296,6 +296,21 @@ async def test_further_visits_get_a_bounded_time_and_are_counted(search, autojum
     assert 2 < result.outcome.visits == len(set(result.store.restored)) < 12
 
 
+@pytest.mark.parametrize(("spare_until_s", "effects"), [(0, range(1, 6)), (1000, range(15, 40))])
+async def test_long_first_round_leaves_other_effects_less_time(
+    search, autojump_clock, monkeypatch, spare_until_s, effects
+):
+    monkeypatch.setattr("harness.systems.crashes.search.SPARE_UNTIL_S", spare_until_s)
+    firsts = [take(str(n), kill=Files(loads_s=2, for_s=n)) for n in range(20)]
+    cuts = [
+        take(str(n), at_ns=45, kill=Files(loads_s=2, for_s=50 + n))._replace(effect=Effect(cuts_file=True))
+        for n in range(20)
+    ]
+    result = await search(*cuts, *firsts)
+    assert result.verdict == "valid"
+    assert sum(one.images["kill"] in result.store.restored for one in cuts) in effects
+
+
 async def test_visit_with_another_effect_is_tried_early_and_also_after_a_finding(search, autojump_clock):
     visits = [take(at_ns=41 + n, kill=Files(loads_s=2, for_s=n)) for n in range(50)]
     visits[30] = visits[30]._replace(effect=Effect(cuts_file=True), images={"kill": BROKEN})
