@@ -83,6 +83,7 @@ class Symptom(NamedTuple):
     is_certain: bool = True
     output: tuple[str, ...] = ()  # of ``check``
     keys: tuple[Any, ...] = ()  # of the operation that the node has refused
+    is_wrong_answer: bool = False  # ``check`` has printed rows, although `check_always` promises that it never does
 
 
 def is_refusal(failure: Value) -> bool:
@@ -221,7 +222,9 @@ class Recovery:
         if isinstance(result, Complaint):
             self._require_running("read its data")
             error = result.doubt or result.last.complaint
-            raise _Stuck(Symptom(PASS_CHECK, error, not result.doubt, tuple(evidence_of(result.last))))
+            symptom = Symptom(PASS_CHECK, error, not result.doubt, tuple(evidence_of(result.last)))
+            is_strict = self._check.system.description.check_always
+            raise _Stuck(symptom._replace(is_wrong_answer=is_strict and result.last.has_rows and not result.doubt))
 
     async def _poll(self, method: Callable[..., Any], is_done: Callable[[Any], bool]) -> None:
         with self.node.move_on_after(self._slow_s):

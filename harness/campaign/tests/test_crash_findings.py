@@ -82,6 +82,25 @@ def test_valid_campaign_counts_its_places(tmp_path):
     assert "all,power-loss" not in summary.reason
 
 
+def start_errors(*findings):
+    outcome = {"start_errors": {"kinds": 4, "injected": 3}, "findings": findings}
+    return {"crash_images": outcome, "core": [], "faults": {"start-errors": 1}}
+
+
+def test_campaign_tells_failed_calls_apart_and_names_their_errors(tmp_path):
+    findings = {seed: LOSS | {"start_fault": "EIO", "next_call": f"read {name}"} for seed, name in enumerate("aab", 1)}
+    store = Store(lambda *_: LOST, keys=lambda seed: start_errors(findings[seed]))
+    summary = store.campaign(tmp_path, range(1, 4), keep_going=True)
+    assert [finding.seeds for finding in summary.crash_findings] == [[1, 2], [3]]
+    assert all("EIO in read b" in output and "CRASH" not in output for output in outputs(summary))
+
+
+def test_valid_campaign_counts_its_failed_calls_and_claims_no_crashes(tmp_path):
+    summary = Store(lambda *_: "valid", keys=lambda _: start_errors()).campaign(tmp_path, range(1, 3))
+    assert "6 of 8 kinds" in summary.reason
+    assert "place" not in summary.reason
+
+
 def test_remote_images_keep_their_empty_folders(tmp_path):
     (tmp_path / "there/crash-images/1/data/wal").mkdir(parents=True)
     RunOutcome(tmp_path / "here", Result(verdict="invalid"), crash_images=pack_images(tmp_path / "there")).unpack()

@@ -18,8 +18,6 @@ from harness.cluster.tracer.ptrace import Call
 from harness.cluster.tracer.seccomp import READING_NUMBERS, TRACE, Rules
 from harness.cluster.tracer.sync_calls import NAME_CALLS, O_CREAT, OPENS, RENAMES, WRITTEN_DESCRIPTOR, PathArgument
 
-RULES: Rules = {**sync_calls.RULES, **dict.fromkeys((*OPENS, *READING_NUMBERS), TRACE)}
-
 LOOKUPS = {
     **dict.fromkeys(("stat", "lstat", "access"), PathArgument(0)),
     **dict.fromkeys(("newfstatat", "statx", "faccessat", "faccessat2"), PathArgument(1, 0)),
@@ -34,6 +32,16 @@ SHELLS = frozenset({"sh", "ash", "bash", "busybox", "dash", "ksh", "ksh93", "mks
 """Their ``test`` cannot report an error, so any launcher would take a failed call for a missing file."""
 
 CALLS_KEPT = 8
+
+
+def rules(fault: StartFault | None, *, lists_errors: bool) -> Rules:
+    """Return the filter of one start. Each stop costs time, so it has only the reads that this start needs."""
+    names = [*OPENS, *READING_NUMBERS]
+    if fault is not None:
+        names = [name for name in names if fault.error != KILL and fault.kind.startswith(f"{name} ")]
+    elif not lists_errors:
+        names = []
+    return {**sync_calls.RULES, **dict.fromkeys(names, TRACE)}
 
 
 class _Option(NamedTuple):
@@ -55,6 +63,7 @@ class StartCalls:
         self._possible: dict[StartFault, None] = {}
         self._changes: deque[str] = deque(maxlen=CALLS_KEPT)
         self._hit = ""
+        self._elsewhere: set[tuple[str, str]] = set()  # calls on absolute paths outside, which every start repeats
 
     def begin(self, fault: StartFault | None) -> None:
         self._is_watching = True
@@ -72,12 +81,20 @@ class StartCalls:
         if not self._is_watching:
             return None
 
+        argument = sync_calls.only_path(call) if call.name in OPENS else LOOKUPS.get(call.name)
+        path = sync_calls.path_text(call, argument) if argument else ""
+        if (argument and not path) or (call.name, path) in self._elsewhere:  # without a path, it is an fstat
+            return None
+
         file_call = places.decode(call, self._directory)
         change = file_call.text if file_call else ""
         options = [_Option(change, KILL)] if change else []
         failure = _change_failure(call, change) if change else _read_failure(call, self._directory)
         if failure and not _is_shell(call.thread):
             options.append(failure)
+
+        if not change and not failure and os.path.isabs(path) and sync_calls.name_of(call, argument):
+            self._elsewhere.add((call.name, path))
 
         for option in options:
             fault = StartFault(self._kinds.of(option.text), option.error, option.is_rare)
@@ -113,7 +130,7 @@ def _name_failure(call: Call, text: str) -> _Option:
 
 def _read_failure(call: Call, directory: Path) -> _Option | None:
     if call.name in LOOKUPS:
-        # With an empty path, the call is an fstat. The working directory is always cached.
+        # The working directory is always cached.
         name = sync_calls.name_of(call, LOOKUPS[call.name])
         path = places.path_of_name(name, directory) if name and name.name not in ("", ".") else ""
         return _Option(f"{call.name} {path}", EIO, is_rare=True) if path else None

@@ -197,12 +197,12 @@ def _word(call: Call, address: int) -> int:
     return int.from_bytes(_memory(call, address, 8), sys.byteorder)
 
 
-def _path(call: Call, argument: PathArgument) -> str:
+def path_text(call: Call, argument: PathArgument) -> str:
     return os.fsdecode(_memory(call, call.arguments[argument.path], PATH_MAX).partition(b"\0")[0])
 
 
 def _look_up(call: Call, argument: PathArgument, path: str) -> OpenFile | None:
-    """Return the file at a result of ``_path``, which has shown that the caller may be inspected."""
+    """Return the file at a result of ``path_text``, which has shown that the caller may be inspected."""
     start = f"/proc/{call.thread}/cwd" if argument.directory is None else _link(call, argument.directory)
     try:
         return open_as(call.thread, start, path)
@@ -217,7 +217,7 @@ def _look_up(call: Call, argument: PathArgument, path: str) -> OpenFile | None:
 def named_file(call: Call) -> OpenFile | None:
     """Return the file that the only path among the arguments names, or None if there is none."""
     argument = only_path(call)
-    return _look_up(call, argument, _path(call, argument))
+    return _look_up(call, argument, path_text(call, argument))
 
 
 def only_path(call: Call) -> PathArgument:
@@ -241,7 +241,7 @@ def name_of(call: Call, argument: PathArgument | None) -> Name | None:
     """Return the name that a path argument ends in, or None if there is no such argument or directory."""
     if argument is None:
         return None
-    parent, name = os.path.split(_path(call, argument).rstrip("/"))
+    parent, name = os.path.split(path_text(call, argument).rstrip("/"))
     directory = _look_up(call, argument, parent)
     return None if directory is None else Name(directory, name)
 

@@ -77,6 +77,7 @@ class TracedDisk:
         self.process: subprocess.Popen[bytes] | None = None
         self._connection: Connection | None = None
         self._lock = threading.RLock()
+        self._start_rules: seccomp.Rules | None = None
         self._losses = 0
         self._is_after_timer = False
         self._has_traced_start = False
@@ -170,8 +171,7 @@ class TracedDisk:
             rules = sync_calls.IMAGE_RULES
         if not self.settings.stops_at_syncs:
             rules = aimed_calls.MINIMAL_RULES
-        if self.settings.disturbs_starts:
-            rules = start_calls.RULES
+        rules = self._start_rules or rules
         seccomp.install_filter({**rules, **sync_calls.WATCHING_RULES} if self.settings.watches_files else rules)
 
     def begin_workload(self) -> None:
@@ -204,8 +204,9 @@ class TracedDisk:
             TracerSettings(settings.directory, settings.control_file, loses_unsynced=False, disturbs_starts=True)
         )
 
-    def watch_start(self, fault: StartFault | None) -> None:
-        """Raises ``FaultUnsupported``."""
+    def watch_start(self, fault: StartFault | None, *, lists_errors: bool) -> None:
+        """Only with ``lists_errors`` does a start without a fault show its reads. Raises ``FaultUnsupported``."""
+        self._start_rules = start_calls.rules(fault, lists_errors=lists_errors)
         with self._lock:
             if self.process is None:
                 self._start_tracer()

@@ -132,6 +132,8 @@ class CrashImages(Check):
             node.step_log.seal()
         takes = await trio.to_thread.run_sync(self._disk.list_takes)
         recovery = Recovery(self.context, self.cluster, 1, self._check, self._clients)
+        if not self._takes_places and not recovery.workload.read_removes:  # see ``_search_starts``
+            takes = takes._replace(takes=takes.takes[-1:])
         trials = Trials(self.context, recovery, self._disk, takes)
         if (await trials.histories.check(trials.real_kill, b"")).verdict == "invalid":
             return  # it needed no crash, and would show in the images too

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Collection
+from functools import partial
 from typing import Any, NamedTuple
 
 import trio
@@ -15,7 +16,7 @@ from harness.cluster.log_errors import LINES_SEARCHED
 from harness.cluster.tracer.messages import KILL, StartFault, StartTrace
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.run.disk_findings import printable
-from harness.systems.recovery import Recovery
+from harness.systems.recovery import Recovery, Symptom
 
 
 class FaultyStart(NamedTuple):
@@ -25,6 +26,7 @@ class FaultyStart(NamedTuple):
     was_healthy: bool
     history: bytes
     log: str
+    complaint: Symptom | None = None  # of ``check``, if it is a wrong answer
     has_wrong_answer: bool = False
     earlier_crash: str = ""  # the call before which the image was taken, unless it is that of the real kill
     is_transient: bool = False  # the next start had the right data, despite that answer
@@ -51,27 +53,31 @@ class FaultyStarter:
         self._disk = disk
         self._tracer = disk.for_starts()
 
-    async def start(self, fault: StartFault | None, keys: Collection[Any], slow_s: float) -> FaultyStart:
+    async def start(
+        self, fault: StartFault | None, keys: Collection[Any], slow_s: float, *, lists_errors: bool
+    ) -> FaultyStart:
         """Begin a new history on the files in the directory, and kill the node. Raises ``FaultUnsupported``."""
         recovery = self._recovery
         node = recovery.node
         recovery.forget_calls()
         node.log_path.unlink(missing_ok=True)
-        await trio.to_thread.run_sync(self._tracer.watch_start, fault)
+        await trio.to_thread.run_sync(partial(self._tracer.watch_start, fault, lists_errors=lists_errors))
 
+        symptom = None
         node.traced_disk = self._tracer  # which also kills the processes that have left the node's group
         try:
             was_healthy = await recovery.start(slow_s)
             trace = await trio.to_thread.run_sync(self._tracer.end_start)
             if was_healthy and (trace.hit or not fault):
-                await recovery.attempt(keys, slow_s=slow_s, errors_s=0)
+                symptom = await recovery.attempt(keys, slow_s=slow_s, errors_s=0)
         finally:
             await recovery.stop()
             node.traced_disk = None
 
         image = await trio.to_thread.run_sync(self._disk.take_directory)
         log = node.log_tail(LINES_SEARCHED)
-        return FaultyStart(fault, trace, image, was_healthy, recovery.history.getvalue(), log)
+        complaint = symptom if symptom and symptom.is_wrong_answer else None
+        return FaultyStart(fault, trace, image, was_healthy, recovery.history.getvalue(), log, complaint)
 
     def close(self) -> None:
         self._tracer.close()

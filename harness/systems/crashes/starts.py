@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
 
 import msgspec
 import trio
@@ -46,6 +47,8 @@ class Starts:
         self._slow_s = trials.patience_s
         self._outcomes: dict[tuple[int, int], Outcome] = {}  # by the time of the take, and the image of a silent start
         self._until_s = math.inf
+        self._lists_errors = False
+        self._previous: dict[StartFault, str] = {}  # the kind before each in the recovery
 
     def close(self) -> None:
         self._starter.close()
@@ -61,6 +64,7 @@ class Starts:
         each start that lists the changes is followed by a second one too.
         """
         self._until_s = until_s
+        self._lists_errors = False
         for take in takes:
             if self._is_over:
                 return
@@ -75,14 +79,12 @@ class Starts:
                 self._until_s = min(self._until_s, trio.current_time() + OTHER_IMAGES_S)
 
     async def check_errors(self, take: Take) -> None:
-        """Writes and syncs come last, since few stores mistake their errors for damage."""
         self._until_s = math.inf
+        self._lists_errors = True
         listing = await self._list(take)
         if not listing.was_healthy:
             raise Undecided("the node did not become healthy while the file calls of its start were traced")
-        faults = [fault for fault in listing.trace.possible if fault.error != KILL]
-        faults.sort(key=lambda fault: fault.kind.partition(" ")[0] in (*WRITTEN_DESCRIPTOR, *SYNCS))
-        await self._inject(take, faults)
+        await self._inject(take, [fault for fault in listing.trace.possible if fault.error != KILL])
 
     @property
     def _is_over(self) -> bool:
@@ -98,7 +100,8 @@ class Starts:
 
     async def _inject(self, take: Take, faults: Sequence[StartFault]) -> None:
         self.faults = dict.fromkeys(faults, False) | self.faults
-        for fault in list(faults) * ATTEMPTS:
+        self._previous |= {fault: previous.kind for previous, fault in pairwise(faults)}
+        for fault in sorted(faults, key=_is_unlikely) * ATTEMPTS:
             if self._is_over:
                 return
             if self.faults[fault] or (start := await self._start(take, fault)).has_missed:
@@ -110,7 +113,8 @@ class Starts:
 
     async def _start(self, take: Take, fault: StartFault | None) -> FaultyStart:
         await self.trials.restore(Restore(take.images["kill"]))
-        return await self._starter.start(fault, self.trials.histories.keys_at(take), self._slow_s)
+        keys = self.trials.histories.keys_at(take)
+        return await self._starter.start(fault, keys, self._slow_s, lists_errors=self._lists_errors)
 
     async def _judge(self, take: Take, start: FaultyStart) -> bool:
         """Start the node on what ``start`` has left, and record both. Return whether that gave a verdict."""
@@ -125,12 +129,14 @@ class Starts:
             outcome = outcome._replace(doubt="")
         if not outcome.doubt and await self._has_wrong_answer(take, start):
             start = start._replace(has_wrong_answer=True, is_transient=await self._has_right_data(take, start, outcome))
-            if start.is_transient or self._is_eventual:
-                outcome = Outcome(None, start.history, start.log)
+            if start.is_transient or self._is_eventual or start.complaint:
+                outcome = Outcome(start.complaint, start.history, start.log)
 
         undecided = len(trials.undecided)
         if start.fault:
-            await trials.record(_at_fault(take, start), "kill", outcome._replace(start=start))
+            await trials.record(
+                _at_fault(take, start, self._previous.get(start.fault)), "kill", outcome._replace(start=start)
+            )
         else:
             await trials.record(take, "kill", outcome._replace(follows_kill=not start.has_wrong_answer))
         return len(trials.undecided) == undecided
@@ -153,8 +159,8 @@ class Starts:
         return start, outcome
 
     async def _has_wrong_answer(self, take: Take, start: FaultyStart) -> bool:
-        if not start.history:
-            return False
+        if start.complaint or not start.history:
+            return start.complaint is not None
         check = await self.trials.histories.check(take, start.history)
         return check.verdict == "invalid" and not (self._is_eventual and check.anomaly in UNSETTLED)
 
@@ -179,18 +185,22 @@ class Starts:
                 yield from call
 
 
-def _at_fault(take: Take, start: FaultyStart) -> Take:
+def _is_unlikely(fault: StartFault) -> bool:
+    """Few stores mistake the error of a write or a sync for damage."""
+    return fault.error != KILL and fault.kind.partition(" ")[0] in (*WRITTEN_DESCRIPTOR, *SYNCS)
+
+
+def _at_fault(take: Take, start: FaultyStart, previous_kind: str | None) -> Take:
     """Return a take with the moment and the image of ``take``, but with the calls of the start."""
     assert start.fault is not None
     changes = start.trace.changes
-    alike = [fault.kind for fault in start.trace.possible if (fault.error == KILL) == (start.fault.error == KILL)]
     return Take(
         Place(start.fault.kind),
         take.at_ns,
         take.images,
         take.outside,
         calls=changes,
-        recent=tuple(alike[-2:]),
+        recent=tuple(filter(None, (previous_kind, start.fault.kind))),
         last_call=changes[-1] if changes else "",
         next_call=start.trace.hit,
     )

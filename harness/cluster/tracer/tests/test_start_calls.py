@@ -50,7 +50,7 @@ def start(tmp_path):
         def spawn(before_exec):
             return subprocess.Popen(command, cwd=directory, preexec_fn=before_exec, stdout=subprocess.PIPE, text=True)
 
-        disk.watch_start(fault)
+        disk.watch_start(fault, lists_errors=True)
         if is_over:
             disk.end_start()
         disk.begin()

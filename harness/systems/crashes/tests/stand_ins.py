@@ -115,7 +115,7 @@ class Store(Table):
     def for_starts(self):
         return self
 
-    def watch_start(self, fault):
+    def watch_start(self, fault, lists_errors):
         self.aimed.append(fault)
         self.possible = tuple(hit.fault for hit in self.restored[-1].hits)
         hits = (hit for hit in self.restored[-1].hits if hit.fault == fault and self.aimed.count(fault) > hit.misses)

@@ -17,6 +17,7 @@ from harness.systems.params import SystemParams
 
 OPEN = StartFault("openat log", EMFILE)
 STAT = StartFault("stat log", EIO, is_rare=True)
+LOCK = StartFault("openat lock", EMFILE)
 WRITE = StartFault("write version", ENOSPC)
 KILL_AT_WRITE = StartFault("write version", KILL)
 
@@ -87,7 +88,7 @@ async def test_writes_come_last_and_equal_files_share_the_next_start(errors, aut
 
 
 async def test_faults_on_one_file_are_one_finding_with_the_common_error_as_its_example(errors, autojump_clock):
-    result = await errors(*(Hit(fault, after=LOST) for fault in (STAT, OPEN, WRITE)))
+    result = await errors(*(Hit(fault, after=LOST) for fault in (STAT, OPEN)), Hit(LOCK), Hit(WRITE, after=LOST))
     assert [[one.outcome.start.fault for one in bug] for bug in result.found] == [[OPEN, STAT], [WRITE]]
 
 

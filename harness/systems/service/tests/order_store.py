@@ -1,4 +1,7 @@
-"""A stand-in that counts orders and their items in two files. With "repairs", its start completes a torn order."""
+"""A stand-in that counts orders and their items in two files. With "repairs", its start completes a torn order.
+
+With "trusts-stat", it has no items if it cannot look at their file when it starts.
+"""
 
 import os
 import socket
@@ -8,8 +11,11 @@ from contextlib import suppress
 orders, items = (os.open(name, os.O_WRONLY | os.O_CREAT | os.O_APPEND) for name in ("orders", "items"))
 
 
+has_items = "trusts-stat" not in sys.argv or os.path.exists("items")
+
+
 def missing():
-    return os.fstat(orders).st_size - os.fstat(items).st_size
+    return os.fstat(orders).st_size - os.fstat(items).st_size * has_items
 
 
 if "repairs" in sys.argv:

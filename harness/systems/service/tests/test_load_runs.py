@@ -101,3 +101,19 @@ check = "{check}"
         assert "stdout: 1 without items" in finding["check_output"]
     if verdict == "unknown":
         assert codes(record) == ["images-undecided"]
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(("check_always", "verdict"), [("true", "invalid"), ("false", "valid")])
+def test_rows_of_the_check_in_a_faulty_start_count_if_it_must_always_hold(flags, check_always, verdict):
+    text = f"""
+command = "{sys.executable} -I -S {Path(__file__).with_name("order_store.py")} trusts-stat"
+port = 8000
+patience_s = 10
+load = "bash send.sh $HOST $PORT order"
+check = "bash send.sh $HOST $PORT check"
+check_always = {check_always}
+"""
+    record = run_harness(flags(text, "--faults=start-errors", "--nodes=1", "--duration=2"))
+    assert record["verdict"] == verdict, record["reason"]
+    assert ("only during that start" in record["reason"]) == (verdict == "invalid")
