@@ -179,7 +179,7 @@ def method_notes(result: Result, release: object) -> list[str]:
 def progress(images: int, checked: int, places: int, findings: int, waiting_s: float) -> str:
     text = f"checked {plural(images, 'crash image')} and {checked:,} of {plural(places, 'place')}"
     text += f"; {plural(findings, 'finding')}"
-    return f"{text}; waiting about {waiting_s:g} s to see whether an error lasts" if waiting_s else text
+    return f"{text}; waiting about {waiting_s:.0f} s to see whether an error lasts" if waiting_s else text
 
 
 def extent(outcome: CrashOutcome) -> str:

@@ -37,7 +37,7 @@ from harness.cluster.tracer.messages import (
 from harness.cluster.tracer.outside_files import OutsideFiles
 from harness.cluster.tracer.power_loss import PowerLoss
 from harness.cluster.tracer.ptrace import Call
-from harness.cluster.tracer.thread_steps import Step, ThreadSteps
+from harness.cluster.tracer.thread_steps import Step, ThreadSteps, without_accidents
 from harness.cluster.tracer.tree_watcher import TreeWatcher
 
 BETWEEN_READS_S = 0.005
@@ -266,6 +266,11 @@ class CrashImages:
                 self._status.outside_data.add(path)
 
         numbers: dict[Hashable, int] = {}
+        final = without_accidents({place: visits.count for place, visits in self._places.items()})
+        counts: Counter[Place] = Counter()
+        for place, visits in self._places.items():
+            counts[final[place]] += visits.count
+
         takes = []
         for take, images, step in sorted(self._kept(), key=lambda one: one.take.at_ns):
             numbered = {}
@@ -275,8 +280,9 @@ class CrashImages:
                     self._images.append(image)
             if step and step.next_call:
                 take = take._replace(next_call=step.next_call, next_kind=step.next_kind)
-            takes.append(take._replace(images=numbered))
-        return Takes(takes, Counter({place: visits.count for place, visits in self._places.items()}), self._limit)
+            others = frozenset(final.get(place, place) for place in take.other_places)
+            takes.append(take._replace(place=final[take.place], images=numbered, other_places=others))
+        return Takes(takes, counts, self._limit)
 
     @cached_property
     def _watcher(self) -> TreeWatcher:

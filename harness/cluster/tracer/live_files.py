@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -82,11 +83,13 @@ class LiveFiles:
 
 
 def _same_paths(wanted: Image, current: Image) -> dict[FileId, FileId]:
-    """Map each regular file to the one that has its path now, unless either has several names."""
+    """Map each directory and regular file to the one that has its path now, unless either has several names."""
     names = Counter(entry.file for entry in wanted.tree.values())
     kept = {}
     for path, entry in wanted.tree.items():
         now = current.tree.get(path)
+        if now is not None and stat.S_ISDIR(entry.mode) and stat.S_ISDIR(now.mode):
+            kept[entry.file] = now.file  # or else its metadata would be written again at every restore
         if now is None or entry.file not in wanted.contents or now.file not in current.contents:
             continue
         if names[entry.file] == os.lstat(path).st_nlink == 1:  # a user's file may be linked here

@@ -7,8 +7,8 @@ file. The second case keeps together the work of a program that moves between th
 from __future__ import annotations
 
 import os
-from collections import deque
-from collections.abc import Container
+from collections import Counter, deque
+from collections.abc import Container, Mapping
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
@@ -118,6 +118,22 @@ class ThreadSteps:
             return os.lstat(f"{self._directory}/{call.paths[-1]}").st_size if call.paths else None
         except OSError:
             return None
+
+
+def without_accidents(visits: Mapping[Place, int]) -> dict[Place, Place]:
+    """Map each place to the one as which it counts.
+
+    If work moves between threads, a call may follow a change of names by accident. So the change remains part of the
+    place only if at least half of its occurrences led there.
+    """
+    calls: Counter[str] = Counter()
+    for place, number in visits.items():
+        if not place.is_return:
+            calls[place.call] += number
+    return {
+        place: Place(place.call) if place.after != place.call and 2 * number < calls[place.after] else place
+        for place, number in visits.items()
+    }
 
 
 def _closes(coming: Step, step: Step) -> bool:

@@ -242,7 +242,7 @@ class CrashImages(Check):
         trials = search.trials
         while True:
             findings = len(_groups(search, starts))
-            waiting_s = trials.patience_s if trials.evidence.is_waiting else 0
+            waiting_s = trials.wait_s if trials.evidence.is_waiting else 0
             if self._is_at_starts or not self._takes_places:
                 self.run.enter(start_faults.progress(sum(starts.faults.values()), len(starts.faults), findings))
             else:

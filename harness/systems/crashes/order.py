@@ -1,15 +1,15 @@
 """Puts the takes of a run into the order of the search. ``harness.cluster.tracer.places`` defines the terms.
 
-The search goes in *rounds*, each with at most one take of each place. Places with few visits come first, since rare
-code has had the least testing. Among those with similar numbers, the first are after a file was emptied, moved,
-removed or created.
+The search goes in *rounds*, each with at most one take of each place. Places whose call has few visits come first,
+since rare code has had the least testing. Among those with similar numbers, the first are after a file was emptied,
+moved, removed or created. If a call has several places, the most visited goes ahead of all second ones.
 """
 
 from __future__ import annotations
 
 import math
-from collections import defaultdict
-from collections.abc import Iterable
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
 from itertools import zip_longest
 from typing import NamedTuple
 
@@ -36,7 +36,7 @@ def rounds_of(takes: Takes) -> Rounds:
     firsts = []
     other_effects = []
     rests = []
-    for place in sorted(by_place, key=lambda place: _rank(place, takes.visits[place])):
+    for place in _in_order({place: takes.visits[place] for place in by_place}):
         visits = by_place[place]
         first = max(reversed(visits), key=lambda take: take.is_regular)
         latest = {take.effect: take for take in visits} | {first.effect: first}
@@ -49,9 +49,21 @@ def rounds_of(takes: Takes) -> Rounds:
     return Rounds(firsts, cuts_first, _in_turns(rests))
 
 
-def _rank(place: Place, visits: int) -> tuple[int, bool, int, Place]:
-    has_reshaped = place.call.partition(" ")[0] in RESHAPING_CALLS and not place.is_return
-    return int(math.log(visits, SIMILAR_VISITS)), not has_reshaped, visits, place
+def _in_order(visits: Mapping[Place, int]) -> list[Place]:
+    of_call: Counter[str] = Counter()
+    main: dict[str, Place] = {}
+    for place in sorted(visits, key=lambda place: (place.is_return, -visits[place], place)):
+        main.setdefault(place.call, place)
+        if not place.is_return:
+            of_call[place.call] += visits[place]
+
+    def rank(place: Place) -> tuple[bool, int, bool, int, Place]:
+        is_main = place == main[place.call]
+        count = max(of_call[place.call], visits[place]) if is_main else visits[place]
+        has_reshaped = place.call.partition(" ")[0] in RESHAPING_CALLS
+        return not is_main, int(math.log(count, SIMILAR_VISITS)), not has_reshaped, count, place
+
+    return sorted(visits, key=rank)
 
 
 def _in_turns(takes_by_place: Iterable[list[Take]]) -> list[Take]:

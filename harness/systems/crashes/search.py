@@ -33,9 +33,6 @@ EXTRA_AFTER_FINDING_S = 5.0
 SPARE_UNTIL_S = 220.0
 """As a search nears this age, further visits and kills of starts shrink to their minimum, so that it ends soon."""
 
-RESERVED_PATIENCES = 2
-"""With only this much time left, the trials that were put off go first, since they may be findings."""
-
 Choice: TypeAlias = tuple[Take, CrashState]
 
 
@@ -145,7 +142,8 @@ class Search:
     async def _try(self, choices: Callable[[], Iterable[Choice]], is_over: Callable[[], bool]) -> None:
         """Begin no trial once the time ``is_over``, except for those that were put off."""
         trials = self.trials
-        hurry_s = self._ends_s - RESERVED_PATIENCES * trials.patience_s
+        # An error that was put off may be a finding. Its wait and its further starts must fit into the time.
+        hurry_s = self._ends_s - trials.wait_s - trials.patience_s
 
         # A trial that was put off holds back the harsher states of its place. If it passes, they are still to do.
         for is_patient in (False, True):

@@ -62,6 +62,8 @@ class Trials:
         self.evidence = Evidence(recovery, self.histories, context.system.patience_s)
         self.real_kill = takes.takes[-1]
         self.patience_s = context.system.patience_s
+        self.wait_s = self.patience_s * context.run.time_scale
+        """How long an error must last, which is longer on a busy machine."""
         self.slow_s = self.patience_s
         """How long a step may stall unless the trial is patient."""
 

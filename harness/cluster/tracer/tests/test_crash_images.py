@@ -215,3 +215,12 @@ def test_return_of_a_rename_is_a_place(machine):
         take for take in takes_of(machine, set_up, "os.rename('new', 'old'); mapped[0] = 50") if take.place.is_return
     ]
     assert files_at(machine, take) == {"map": b"1", "old": b"n"}
+
+
+@pytest.mark.long
+def test_restore_spares_an_unchanged_directory(machine, home):
+    first, *_, last = takes_of(machine, "os.mkdir('d'); put('d/a', b'a')", "put('b', b'b')")
+    files_at(machine, last)
+    os.utime(home / "d", ns=(5, 5))
+    assert files_at(machine, first) == {"d/a": b"a"}
+    assert (home / "d").stat().st_mtime_ns == 5

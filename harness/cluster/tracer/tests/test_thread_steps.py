@@ -6,7 +6,7 @@ import pytest
 
 from harness.cluster.tracer.messages import Effect, Place
 from harness.cluster.tracer.places import FileCall
-from harness.cluster.tracer.thread_steps import MAX_DISTANCE, THREADS_KEPT, ThreadSteps
+from harness.cluster.tracer.thread_steps import MAX_DISTANCE, THREADS_KEPT, ThreadSteps, without_accidents
 
 REQUEST = ["openat 1.new", "write 1.new", "fsync 1.new", "rename 1.new", "write log", "fsync log"]
 
@@ -85,3 +85,9 @@ def test_idle_threads_are_forgotten(steps):
     for thread in range(THREADS_KEPT + 5):
         made(steps, thread, f"write {thread}")
     assert list(steps.open) == list(range(5, THREADS_KEPT + 5))
+
+
+@pytest.mark.parametrize(("visits", "after"), [(4, ""), (5, "unlink old")])
+def test_call_that_seldom_follows_a_change_has_no_place_of_its_own(visits, after):
+    place = Place("write log", "unlink old", 1)
+    assert without_accidents({Place("unlink old"): 10, place: visits})[place].after == after

@@ -68,6 +68,7 @@ class Store(Table):
     exit_code = 1
     limit = ""
     unsteady = 0
+    time_scale = 1
     hit = None
     move_on_after = staticmethod(trio.move_on_after)
 
@@ -211,7 +212,7 @@ def prepared(folder, takes, *, real=GOOD, model="register", faults=("crash-image
     check = check_of(CrashImages, cluster, store, nodes=1, faults=faults, lose_unsynced=has_power)
     check.context.workload = store.workload()
     check.context.has_read_everything = True
-    vars(check.run).update(time_scale=1, check_deadline_s=60, deadline=math.inf)
+    vars(check.run).update(time_scale=store.time_scale, check_deadline_s=60, deadline=math.inf)
     check.run.display = SimpleNamespace(expect_delay=lambda delay_s: None)
     check.run.folder = SimpleNamespace(path=folder, history=folder / "history.jsonl")
     check.run.recorder.started_ns = 0

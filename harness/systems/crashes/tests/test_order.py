@@ -22,3 +22,9 @@ def test_emptied_file_comes_before_places_with_a_similar_number_of_visits():
     visits = {"write manifest": 2, "ftruncate link": 40, "write link": 20, "unlink journal": 900}
     takes = Takes([take(call) for call in reversed(visits)], Counter({Place(c): n for c, n in visits.items()}), "")
     assert [one.place.call for one in rounds_of(takes).first] == list(visits)
+
+
+def test_every_call_comes_before_a_second_place_of_any():
+    visits = {Place("fsync log"): 50, Place("write log"): 90, Place("fsync log", "unlink old", 2): 1}
+    takes = Takes([take()._replace(place=place) for place in reversed(visits)], Counter(visits), "")
+    assert [one.place for one in rounds_of(takes).first] == list(visits)

@@ -271,9 +271,11 @@ async def test_harsher_state_is_tried_once_the_error_of_a_kill_has_ended(search,
     assert failure.state == "ext4"
 
 
-async def test_error_is_confirmed_before_the_time_ends(search, autojump_clock):
+@pytest.mark.parametrize("time_scale", [1, 4])
+async def test_error_is_confirmed_before_the_time_ends(search, autojump_clock, time_scale):
     others = (take(f"b{n}", kill=Files(loads_s=2, for_s=n)) for n in range(150))
-    assert (await search(take("a", kill=Files(trouble="corrupt")), *others)).verdict == "failed-restart"
+    result = await search(take("a", kill=Files(trouble="corrupt")), *others, time_scale=time_scale)
+    assert result.verdict == "failed-restart"
 
 
 async def test_recovery_that_hangs_keeps_its_image(search, autojump_clock):
