@@ -9,14 +9,12 @@ does not keep the search from the remaining places.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
 import trio
 
 from harness.cluster.tracer.messages import CrashState, Place, Take, Takes
-from harness.systems.crashes.evidence import signature
 from harness.systems.crashes.order import rounds_of
 from harness.systems.crashes.trials import Trial, Trials
 
@@ -167,13 +165,12 @@ class Search:
         return not any(trial.take is take and trial.state == state for trial in (*trials.passes, *undecided))
 
     async def _repeat_put_off(self) -> None:
-        """Only the first errors that last are waited for, so begin with those of the mildest state and most images."""
+        """Only the first errors that last are waited for, so begin with the mildest state and the worst symptom."""
         trials = self.trials
-        images = Counter(signature(trial.outcome.symptom) for trial in trials.put_off if trial.outcome.symptom)
 
-        def rank(trial: Trial) -> tuple[bool, int, int]:
-            assert trial.outcome.symptom is not None
-            return trial.outcome.is_slow, self._states.index(trial.state), -images[signature(trial.outcome.symptom)]
+        def rank(trial: Trial) -> tuple[bool, int, bool]:
+            can_read = trial.outcome.symptom is not None and trial.outcome.symptom.verb == "write"
+            return trial.outcome.is_slow, self._states.index(trial.state), can_read
 
         trials.put_off.sort(key=rank)
         while trials.put_off:

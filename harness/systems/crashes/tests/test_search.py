@@ -348,3 +348,9 @@ async def test_missing_sync_puts_the_kills_first_and_halves_the_time(search, aut
     result = await search(*takes)
     assert [bug[0].state for bug in result.found] == ["kill", "ext4-later"]
     assert trio.current_time() < 0.6 * crash_images.SEARCH_PATIENCES * PATIENCE_S
+
+
+async def test_only_wait_goes_to_data_that_cannot_be_read(search, autojump_clock):
+    result = await search(take("a", "b", kill=Files(trouble="locked")), take("x", "y", kill=Files(trouble="corrupt")))
+    assert [bug[0].outcome.symptom.verb for bug in result.found] == ["read its data"]
+    assert "could not write" in result.doubts
