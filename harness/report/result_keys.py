@@ -340,7 +340,7 @@ class CrashFinding(Keys):
     """The number of places at which it was seen."""
     start_fault: str = ""
     """If a fault hit ``next_call`` during a start, ``kill`` or the error, such as ``EIO``. The image is then what that
-    start has left, and ``lost`` says what it has changed."""
+    start has left, ``lost`` says what it has changed, and its output is in ``faulty-start.log``."""
     lost: str = ""
     """What the power loss has discarded, or empty after a kill."""
     lost_files: list[str] = []

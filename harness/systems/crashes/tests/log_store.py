@@ -104,6 +104,11 @@ class LogStore:
         time.sleep(3600 * self.stalls("silent"))
 
         with self.lock:
+            if f == "dequeue" and "skips-bad-log" in self.traits:  # a replay must not remove what it has skipped
+                reply = self.state.answer(line)
+                if json.loads(reply)["value"] is not None:
+                    self.append(line)
+                return reply
             if f not in ("read", "get"):
                 self.append(line)
             return self.state.answer(line)
