@@ -65,12 +65,12 @@ def group(failures: Sequence[Trial], passes: Sequence[Trial]) -> list[list[Trial
         symptom = _symptom(failure)
         take = cause.take
         own = {take.place.call, take.place.after, take.next_kind, *take.recent[-1:]} - {""}
-        last_sync = next((call for call in reversed(take.recent) if call.partition(" ")[0] in SYNCS), None)
+        to_sync = _up_to_last_sync(take.recent)
         is_kill = True
         if cause.state == "kill":
             near = own
-        elif last_sync and (last_sync, symptom) in failed_kills:
-            near = {last_sync}
+        elif to_sync and (to_sync, symptom) in failed_kills:
+            near = {to_sync[-1]}
         else:  # an unsynced update stays at risk for many calls, at some of which another bug may hide its loss
             is_kill = False
             near = {*own, *take.recent}
@@ -112,11 +112,17 @@ def _symptom(failure: Trial) -> Symptom:
     return Symptom(LOSSES[0] if anomaly in LOSSES else anomaly, error)
 
 
-def _mostly_failed_kills(failures: Sequence[Trial], passes: Sequence[Trial]) -> set[tuple[str, Symptom]]:
-    """Return the kinds of calls after which a kill has failed with a symptom more often than it has passed."""
-    failed = Counter((trial.take.place.call, _symptom(trial)) for trial in failures if trial.state == "kill")
-    passed = Counter(trial.take.place.call for trial in passes if trial.state == "kill")
-    return {(call, symptom) for (call, symptom), count in failed.items() if count > passed[call]}
+def _up_to_last_sync(calls: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the last sync, and the call before it, which tells a compaction's sync from a commit's."""
+    ends = [end for end, call in enumerate(calls, 1) if call.partition(" ")[0] in SYNCS]
+    return calls[: ends[-1]][-2:] if ends else ()
+
+
+def _mostly_failed_kills(failures: Sequence[Trial], passes: Sequence[Trial]) -> set[tuple[tuple[str, ...], Symptom]]:
+    """Return the last two calls after which a kill has failed with a symptom more often than it has passed."""
+    failed = Counter((trial.take.recent[-2:], _symptom(trial)) for trial in failures if trial.state == "kill")
+    passed = Counter(trial.take.recent[-2:] for trial in passes if trial.state == "kill" and trial.take.next_call)
+    return {(calls, symptom) for (calls, symptom), count in failed.items() if count > passed[calls]}
 
 
 def _suspicion(failures: Sequence[Trial], passes: Sequence[Trial]) -> dict[tuple[Place, CrashState], float]:

@@ -354,3 +354,11 @@ async def test_only_wait_goes_to_data_that_cannot_be_read(search, autojump_clock
     result = await search(take("a", "b", kill=Files(trouble="locked")), take("x", "y", kill=Files(trouble="corrupt")))
     assert [bug[0].outcome.symptom.verb for bug in result.found] == ["read its data"]
     assert "could not write" in result.doubts
+
+
+@pytest.mark.parametrize(("before_sync", "findings"), [("ftruncate log", 1), ("write log", 2)])
+async def test_power_loss_returns_to_a_failing_kill_only_after_its_calls(search, autojump_clock, before_sync, findings):
+    commit = take("fsync log", at_ns=45, kill=GOOD)._replace(recent=("write log", "fsync log"))
+    emptied = take("fsync log", "unlink lock", kill=BROKEN)._replace(recent=("ftruncate log", "fsync log"))
+    later = take("unlink lock", kill=GOOD, ext4=BROKEN)._replace(recent=(before_sync, "fsync log", "unlink lock"))
+    assert len((await search(commit, emptied, later)).found) == findings
