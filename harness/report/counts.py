@@ -41,6 +41,8 @@ def checked_places(outcome: CrashOutcome) -> str:
 def crash_facts(outcome: CrashOutcome) -> dict[str, str]:
     """Return how much each search has covered, by label."""
     facts = {"crash images": checked_places(outcome)} if outcome.states else {}
+    if facts and outcome.visits:
+        facts["crash images"] += f", at {plural(outcome.visits, 'visit')}"
     if outcome.start_kills and outcome.start_kills.kinds:
         facts["start kills"] = f"{start_faults.share(outcome.start_kills)} of changes"
     if outcome.start_errors:

@@ -24,9 +24,12 @@ PASSES: tuple[tuple[CrashState, ...], ...] = (("kill", "ext4-later"), ("ext4", "
 SAMPLED_PLACES = 4
 
 EXTRA_S = 10.0
-"""The time for each extra. Further states, and visits with other effects, may take as long as the first round did."""
+"""The time for each extra. Visits with other effects may take as long as the first round did."""
 
 EXTRA_AFTER_FINDING_S = 5.0
+
+EXTRA_STATE_ROUNDS = 3
+"""Further states count only if they reach every place, so they may take this many times as long as the first round."""
 
 SPARE_UNTIL_S = 220.0
 """As a search nears this age, further visits and kills of starts shrink to their minimum, so that it ends soon."""
@@ -114,7 +117,7 @@ class Search:
     async def check_extra_states(self) -> None:
         states = [state for state in self._states if state not in self._required]
         choices = [(take, state) for state in states for take in self.rounds.first]
-        await self._try(lambda: choices, self._timer(self._round_s))
+        await self._try(lambda: choices, self._timer(EXTRA_STATE_ROUNDS * self._round_s))
 
     async def check_further_visits(self) -> None:
         """The same place may leave other states, such as in the middle of a series of writes."""
