@@ -54,7 +54,7 @@ RUST_PANIC = re.compile(r"(thread '.*?')(?: \(\d+\))?( panicked at .*)")
 RUST_FOOTER = re.compile(r"note: .*RUST_BACKTRACE|stack backtrace:")
 
 JVM_FAILURE = "Error occurred during initialization of "
-JVM_REFUSAL = "Error: Could not create the Java Virtual Machine."
+JVM_REFUSAL = "Could not create the Java Virtual Machine."
 
 
 class Form(Enum):
@@ -194,7 +194,7 @@ class _Reader:
         """A JVM that cannot start gives its reason on a line of its own, which mentions no error."""
         if self._text(self._at).startswith(JVM_FAILURE):
             return Entry(f"{self._take(1)}: {self._take(1)}", Form.UNCAUGHT)
-        if self._text(self._at) == JVM_REFUSAL:
+        if self._text(self._at).endswith(JVM_REFUSAL):
             return Entry(f"{self._take(1)} {self._previous.text}".strip(), Form.UNCAUGHT)
         return None
 

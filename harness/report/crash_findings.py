@@ -186,7 +186,7 @@ def extent(outcome: CrashOutcome) -> str:
     """Say how far the search of an invalid run got."""
     found = plural(len(outcome.findings), "distinct finding")
     tried = [f"crash images of {plural(outcome.checked, 'place')} in the node's file calls"] if outcome.states else []
-    text = sentence(f"{' and '.join([*tried, *_start_faults(outcome)])} gave {found}")
+    text = sentence(f"{', and '.join([*tried, *_start_faults(outcome)])} gave {found}")
     if outcome.visits:
         text += f" The search tried {plural(outcome.visits, 'visit')} of those places."
     if left := outcome.places - outcome.checked:

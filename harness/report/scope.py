@@ -88,6 +88,8 @@ def add_crash_images(scope: Scope, images: CrashOutcome) -> None:
         scope.not_tried.append("crashes during the workload, which need --faults crash-images")
     elif not has_power_loss:
         scope.not_tried.append("power loss, which needs --lose-unsynced")
+    elif images.start_kills:
+        scope.not_tried.append("power loss during a start")
 
 
 def faults_left_out(started: Mapping[str, int], not_requested: Sequence[str]) -> list[str]:

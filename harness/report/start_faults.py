@@ -12,8 +12,8 @@ METHOD = (
 )
 
 ERROR_STATE = (
-    "One file call fails, and nothing is discarded. The image has the files that this start has left. Its script "
-    "starts the node on them without the error."
+    "One file call fails, without any crash or power loss. The image has the files that this start has left. Its "
+    "script starts the node on them without the error."
 )
 
 KILL_STATE = "The node is killed, and killed again while it recovers. No write is discarded."

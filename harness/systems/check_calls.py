@@ -75,7 +75,7 @@ NO_ERROR = re.compile(
     r"""
       \b(0|no|none|without)\ (\w+\ |of\ \w+\ |\w+\ ha(s|ve)\ )?(error|exception|fail|invalid|missing|bad)\w*
     | \b(error\w*(\ count)?|exception\w*|fail\w*(\ \w+s)?)["']?\s*[:=]\s*(0|null|none|false)
-      (?=\s*([,;)}\]]|\.?$)|\ \w+[:=])     # unlike in "ERROR: null value in column"
+      (?=\s*([,;)}\]]|\.?$)|\ \w+[:=])     # unlike before "null value in column"
     | \b(checking|verifying|looking|searching)\ (for|that|whether)\ .*?(?=:|\.\.\.|\ failed\W*$|$)
     | \w_error\b | [-/\w]error\.\w+        # a setting such as ON_ERROR_STOP, or a file
     """,

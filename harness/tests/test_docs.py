@@ -34,7 +34,7 @@ OTHER_VARIABLES = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIAB
 """The environment variables that do not set an option of a node."""
 
 OTHER_PROGRAMS = re.compile(
-    r"\b(python|pip|pytest|make|chrome|chromium|curl|jq|tsc|java|elle-cli|dask|docker|kubectl|systemctl|useradd)\b.*"
+    r"\b(python|pip|pytest|make|chrome|chromium|curl|jq|tsc|java|elle-cli|dask|docker|git|kubectl|systemctl|useradd)\b.*"
     r"|\bminio server .*"
     r'|command = """[^"]*'
 )

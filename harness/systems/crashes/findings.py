@@ -27,6 +27,7 @@ from linearizability.report.formatting import shortened
 
 LOG_LINES = 20
 LOG_COLUMNS = 300
+FAULTS_NAMED = 4
 
 
 def save_image(name: str, trial: Trial, context: Context, histories: Histories) -> tuple[Path, list[LostFile], str]:
@@ -67,6 +68,18 @@ def _with_start(reason: str, start: FaultyStart) -> str:
     return ". ".join(sentences)
 
 
+def _other_faults(failures: Sequence[Trial]) -> str:
+    """Faults on one file with one symptom are one finding, but a repair must cover each of them."""
+    faults = [
+        f"{start.fault_name} at `{printable(failure.take.next_call)}`"
+        for failure in failures
+        if (start := failure.outcome.start)
+    ]
+    named = list(dict.fromkeys(faults))
+    more = f", and {len(named) - FAULTS_NAMED} more" if named[FAULTS_NAMED:] else ""
+    return f". The same follows {', '.join(named[:FAULTS_NAMED])}{more}" if named else ""
+
+
 def save(number: int, failures: Sequence[Trial], context: Context, histories: Histories) -> CrashFinding:
     """Blocks. The first of the ``failures`` is the example."""
     take, state, outcome, check = failures[0]
@@ -87,7 +100,7 @@ def save(number: int, failures: Sequence[Trial], context: Context, histories: Hi
     if outcome.follows_kill:
         reason = f"the node recovers and accepts an update, but after a second kill, {reason}"
     if outcome.start:
-        reason = _with_start(reason, outcome.start)
+        reason = _with_start(reason, outcome.start) + _other_faults(failures[1:])
     log = outcome.log.expandtabs(4).splitlines()[-LOG_LINES:] if anomaly == FAILED_RESTART else []
     restart = outcome.symptom if anomaly == FAILED_RESTART else None
     mentions = f"{outcome.symptom.error if outcome.symptom else ''} {outcome.log}"

@@ -256,14 +256,13 @@ class Description(NodeKeys):
     needs a ``check``."""
 
     check: Words = []
-    """A command that passes if it exits with 0, prints nothing to stdout, and reports no error on stderr. It may print
-    as many empty lines as it did before the workload. It runs in the folder of the TOML file, before the workload and
-    after the faults. Like ``load``, it is refused if it has a second command, since no shell runs it."""
+    """A command that passes if it exits with 0, prints nothing to stdout, and reports no error on stderr. It runs in
+    the folder of the TOML file, before the workload and after the faults, and may then print no more empty lines than
+    at first. Like ``load``, it is refused if it has a second command, since no shell runs it."""
 
     check_always: bool = False
     """Whether ``check`` also runs during the workload. Any output with the status 0 is then a violation. Another
-    failure makes the run *unknown*, unless the command could not connect, or a fault or its recovery may explain it. A
-    recovery lasts until a call passes that began 2 s after the fault, and at most ``patience_s``."""
+    failure makes the run *unknown*, unless the command could not connect, or a fault or its recovery may explain it."""
 
     # Attributes of ``System``.
     has_leader: bool | None = None

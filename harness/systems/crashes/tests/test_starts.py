@@ -10,6 +10,7 @@ import typer
 from harness.cluster.tracer.messages import KILL, StartFault
 from harness.report.warnings import StartFailedOnce
 from harness.run.options import check_faults
+from harness.systems.crashes.findings import _other_faults
 from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Hit, take
 from harness.systems.crashes.tests.test_search import LOST
 from harness.systems.crashes.tests.test_search import search as search
@@ -90,6 +91,7 @@ async def test_writes_come_last_and_equal_files_share_the_next_start(errors, aut
 async def test_faults_on_one_file_are_one_finding_with_the_common_error_as_its_example(errors, autojump_clock):
     result = await errors(*(Hit(fault, after=LOST) for fault in (STAT, OPEN)), Hit(LOCK), Hit(WRITE, after=LOST))
     assert [[one.outcome.start.fault for one in bug] for bug in result.found] == [[OPEN, STAT], [WRITE]]
+    assert _other_faults(result.found[0][1:]) == f". The same follows EIO at `{STAT.kind}`"
 
 
 @pytest.mark.parametrize(
