@@ -23,6 +23,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from importlib import metadata
 from pathlib import Path
+from typing import get_args
 
 import msgspec
 import typer
@@ -39,6 +40,7 @@ from harness.campaign.real.suspects import read_timeline, suspects
 from harness.campaign.real.unknown_seeds import cause_of, without_numbers
 from harness.campaign.seeds import FIX_AND_RUN_AGAIN, BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.campaign.shrink import INTERRUPTED
+from harness.cluster.tracer.messages import CrashState
 from harness.faults.ledger import OUTCOMES
 from harness.message import Message, as_message, beginning_with, joined
 from harness.report import start_faults
@@ -191,6 +193,7 @@ class CampaignRun:
     _is_ended_by_control: bool = False
     _messages: dict[int, Message] = field(default_factory=dict)  # why each listed seed is not valid
     _first_with_cause: dict[str, int] = field(default_factory=dict)  # of the unknown seeds
+    _states_left: set[str] = field(default_factory=set)  # those that some run has not tried at every place
     _start_kills: StartFaults = field(default_factory=StartFaults)
     _crash_findings: dict[str, list[ShownFinding]] = field(default_factory=dict)
 
@@ -261,7 +264,7 @@ class CampaignRun:
         summary = self.summary
         places = summary.crash_places + summary.crash_places_left
         return CrashOutcome(
-            states=list(map(str, params.crash_states)) if places else [],
+            states=[state for state in params.crash_states if places and state not in self._states_left],
             places=places,
             checked=summary.crash_places,
             unsteady=summary.crash_places_left,
@@ -386,6 +389,7 @@ class CampaignRun:
             return False
         summary.crash_places += images.checked
         summary.crash_places_left += images.places - images.checked
+        self._states_left.update(state for state in get_args(CrashState) if state not in images.states)
         if kills := images.start_kills:
             self._start_kills.kinds += kills.kinds
             self._start_kills.injected += kills.injected

@@ -82,6 +82,20 @@ def test_valid_campaign_counts_its_places(tmp_path):
     assert "all,power-loss" not in summary.reason
 
 
+def test_campaign_claims_only_the_states_that_every_run_has_covered(tmp_path, monkeypatch):
+    params = fake_system.params_of(1).model_copy(update={"lose_unsynced": True, "file_system": "ext4"})
+    monkeypatch.setattr(fake_system, "params_of", lambda seed: params.model_copy(update={"seed": seed}))
+
+    def covered(seed):
+        result = keys()
+        result["crash_images"]["states"] = ["kill", "ext4", "ext4-later", *["reordered"] * (seed != 2)]
+        return result
+
+    summary = Store(lambda *_: "valid", keys=covered).campaign(tmp_path, range(1, 4))
+    assert "2 states of a power loss" in summary.reason
+    assert "one was tried" not in summary.reason
+
+
 def start_errors(*findings):
     outcome = {"start_errors": {"kinds": 4, "injected": 3}, "findings": findings}
     return {"crash_images": outcome, "core": [], "faults": {"start-errors": 1}}
