@@ -3,7 +3,7 @@
 A new instance would lack what ``set_up`` and ``commands`` have kept, and a deep copy fails on a lock or a socket. So
 each container gets its earlier content back, in place. That covers the attributes of the instance, of its classes and
 of their modules, and the objects of the adapter's own classes. A library's objects are left alone, unless they are
-mappings or caches of ``functools``: a connection pool must not get back a socket that it has closed.
+mappings, parts of those, or caches of ``functools``: a connection pool must not get back a socket that it has closed.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ class AdapterMemory:
         classes = [kind for kind in type(system).__mro__ if issubclass(kind, System) and kind is not System]
         functions = [member for kind in classes for member in vars(kind).values() if isfunction(member)]
         self._modules = {kind.__module__ for kind in classes}
+        self._mapping_modules: set[str] = set()
         self._saved: list[tuple[Any, list[Any]]] = []
 
         # The module of an adapter's file need not be in ``sys.modules``.
@@ -63,7 +64,9 @@ class AdapterMemory:
     def _has_own_attributes(self, holder: object) -> bool:
         if isinstance(holder, SupervisedNode):  # an adapter may have a subclass
             return False
-        if isinstance(holder, SimpleNamespace | MutableMapping):
+        if isinstance(holder, MutableMapping):  # a cache with an expiry also links its keys, in objects of its module
+            self._mapping_modules |= {one.__module__ for one in type(holder).__mro__ if issubclass(one, MutableMapping)}
+        if isinstance(holder, SimpleNamespace) or type(holder).__module__ in self._mapping_modules:
             return True
         return self._is_own((holder if isinstance(holder, type) else type(holder)).__module__)
 
@@ -106,12 +109,17 @@ def _named(holder: Any) -> dict[Any, Any]:
         return {key: value for key, value in list(holder.items()) if key != "__builtins__"}
 
     named = dict(getattr(holder, "__dict__", {}))
-    for kind in () if isinstance(holder, type) else type(holder).__mro__:
-        for name, slot in vars(kind).items():
-            if isinstance(slot, MemberDescriptorType):
-                with suppress(AttributeError):  # it has no value yet
-                    named[name] = slot.__get__(holder)
+    for name, slot in _slots(holder).items():
+        with suppress(AttributeError):  # it has no value yet
+            named[name] = slot.__get__(holder)
     return {name: value for name, value in named.items() if not (name.startswith("__") and name.endswith("__"))}
+
+
+def _slots(holder: Any) -> dict[str, MemberDescriptorType]:
+    """The members of a built-in base class look the same, but may be read-only."""
+    kinds = () if isinstance(holder, dict) else type(holder).__mro__
+    members = (vars(kind) for kind in kinds if "__slots__" in vars(kind))
+    return {name: slot for own in members for name, slot in own.items() if isinstance(slot, MemberDescriptorType)}
 
 
 def _is_unchanged(holder: Any, content: list[Any]) -> bool:
@@ -135,15 +143,22 @@ def _put_back(holder: Any, content: list[Any]) -> None:
 
 
 def _put_back_named(holder: Any, earlier: dict[Any, Any]) -> None:
+    """Bypass the ``__setattr__`` of an instance, since even a frozen one can have a ``cached_property``."""
     now = _named(holder)
+    slots = _slots(holder)
+    items = holder if isinstance(holder, dict) else getattr(holder, "__dict__", {})
     changed = {name: value for name, value in earlier.items() if name not in now or now[name] is not value}
     for name in now.keys() - earlier.keys():
-        if isinstance(holder, dict):
-            del holder[name]
-        else:
+        if isinstance(holder, type):
             delattr(holder, name)
-    for name, value in changed.items():
-        if isinstance(holder, dict):
-            holder[name] = value
+        elif name in slots:
+            slots[name].__delete__(holder)
         else:
+            items.pop(name, None)  # a thread of the adapter may have been first
+    for name, value in changed.items():
+        if isinstance(holder, type):
             setattr(holder, name, value)
+        elif name in slots:
+            slots[name].__set__(holder, value)
+        else:
+            items[name] = value

@@ -2,6 +2,7 @@
 
 from collections import OrderedDict, UserDict
 from dataclasses import dataclass, field
+from datetime import timedelta
 from functools import cache, cached_property
 from queue import Queue
 from threading import Lock
@@ -84,3 +85,39 @@ def test_object_of_a_library_is_left_alone():
     system.pool.get()
     memory.restore()
     assert system.pool.empty()
+
+
+@dataclass(frozen=True)
+class Address:
+    host: str
+
+    @cached_property
+    def url(self):
+        return f"//{self.host}"
+
+
+class Delay(timedelta):
+    """Its inherited members are read-only, and give a new object each time."""
+
+
+def test_objects_that_refuse_assignments_do_not_stop_the_restore():
+    system = Remembering()
+    system.address = Address("node")
+    system.delay = Delay(seconds=1000)
+    memory = AdapterMemory(system)
+    assert not memory.has_changed()
+    system.ids["new"] = system.address.url
+    memory.restore()
+    assert (vars(system.address), system.ids) == ({"host": "node"}, {"old": [1]})
+
+
+def test_mapping_of_a_library_is_restored_with_its_linked_entries():
+    library = {"__name__": "library"}
+    exec("class Link: pass\nclass Cache(base): pass", library | {"base": UserDict}, library)
+    system = Remembering()
+    system.cache = library["Cache"]()
+    system.cache.oldest = library["Link"]()
+    memory = AdapterMemory(system)
+    system.cache["key"] = system.cache.oldest.key = "key"
+    memory.restore()
+    assert (system.cache, vars(system.cache.oldest)) == ({}, {})
