@@ -65,9 +65,13 @@ class Starts:
         """
         self._until_s = until_s
         self._lists_errors = False
+        images: set[int] = set()
         for take in takes:
             if self._is_over:
                 return
+            if take.images["kill"] in images:  # as before and after a sync
+                continue
+            images.add(take.images["kill"])
             listing = await self._list(take)
             if listing.was_healthy:
                 await self._judge(take, listing)

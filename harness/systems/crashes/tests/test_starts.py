@@ -118,3 +118,9 @@ def test_unsuitable_option_is_refused_under_the_name_of_the_family(faults, nodes
     params = SystemParams(seed=1, adapter="table", model="register", operations=("read",), faults=faults, nodes=nodes)
     with pytest.raises(typer.BadParameter, match=f"start-errors .*{reason}"):
         check_faults(params, "--faults")
+
+
+async def test_equal_images_do_not_use_up_the_time_for_second_starts(search, autojump_clock):
+    same = Files(loads_s=1)
+    result = await search(*(take(f"a{n}", kill=same) for n in range(10)), take("b", kill=Files(is_torn=True)))
+    assert [bug[0].outcome.follows_kill for bug in result.found] == [True]

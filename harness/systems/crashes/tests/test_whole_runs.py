@@ -51,6 +51,7 @@ def test_two_bugs_give_two_findings_with_an_image_each(store, tmp_path):
     assert [path.name for path in tmp_path.glob("latest/crash-images/1/data/*")] == ["new"]
 
 
+@pytest.mark.nightly
 def test_failed_call_and_kill_of_a_start_give_findings_with_what_that_start_has_left(store, tmp_path):
     record = run_harness(store("drops-bad-log rewrites-version", model="set", faults="crash-images,start-errors"))
     assert record["verdict"] == "invalid", record["reason"]
