@@ -26,28 +26,30 @@ class RecoveryClients:
         self._system = system
         self._before = None if isinstance(system, DescribedService) else AdapterMemory(system)
         self._after: AdapterMemory | None = None  # the workload
-        self._keeps_programs = True
         self._renewals = 0
+        self.keeps_programs = True
+        """Whether a program that is slow to start serves several recoveries."""
         self.needs_memory = False
-        """Whether the adapter keeps all that it has learned."""
+        """Whether the adapter keeps what it has learned in the workload."""
         self.has_kept_program = False
         """Whether the current recovery has a client program that an earlier one has used."""
+
+    @property
+    def has_adapter(self) -> bool:
+        return self._before is not None
 
     def renew(self) -> None:
         """Call this before each recovery that begins a history."""
         system = self._system
         if isinstance(system, DescribedService):
             is_slow = bool(system.description.client) and system.client_start_s > QUICK_START_S
-            self.has_kept_program = is_slow and self._keeps_programs and self._renewals > 0
+            self.has_kept_program = is_slow and self.keeps_programs and self._renewals > 0
             if not self.has_kept_program:
                 system.replace_clients()
-        elif self._before and not self.needs_memory:
+        elif self._before:
             self._after = self._after or AdapterMemory(system)
-            self._before.restore()
+            (self._after if self.needs_memory else self._before).restore()
         self._renewals += 1
-
-    def stop_keeping_programs(self) -> None:
-        self._keeps_programs = False
 
     def give_memory_back(self) -> bool:
         """Let the adapter keep what it has learned in the workload. Return whether that is anything."""

@@ -12,6 +12,13 @@ from harness.systems.recovery_clients import RecoveryClients
 MISSING_UPDATES = ("lost-write", "stale-read", "undercount")
 """A client that remembers too much does not cause these anomalies."""
 
+REDELIVERY = "duplicate-delivery"
+
+MAY_BE_SKIPPED = (
+    "the node delivered a value again. The adapter skips the values that it has taken before, but it cannot know "
+    "which those were at the time of the crash"
+)
+
 MAY_BE_MEMORY = (
     "the node seems to fail, but the adapter may remember updates from after the crash. It cannot do without what "
     "it has learned during the workload; let it look that up in the node"
@@ -29,13 +36,19 @@ class ClientControl:
         clients = self._clients
         is_real_kill = self._is_first
         self._is_first = False
+        if not clients.needs_memory and await self._is_redelivery(take, outcome):
+            return await self._reconsider_redelivery(take, outcome, repeat, is_real_kill=is_real_kill)
+
         is_in_question = is_real_kill or clients.has_kept_program or clients.needs_memory
         if not is_in_question or await self._passes(take, outcome):
             return outcome
 
         if clients.has_kept_program:
-            clients.stop_keeping_programs()
-            return await repeat()
+            clients.keeps_programs = False
+            fresh = await repeat()
+            # If the node itself needs time, a new program for each further image would only slow the search down.
+            clients.keeps_programs = fresh.is_slow or fresh.is_unproven
+            return fresh
         if clients.needs_memory:
             if await self._may_be_memory(take, outcome):
                 return outcome._replace(symptom=None, history=b"", doubt=MAY_BE_MEMORY)
@@ -48,6 +61,28 @@ class ClientControl:
                 return with_memory
             clients.needs_memory = False
         return outcome
+
+    async def _is_redelivery(self, take: Take, outcome: Outcome) -> bool:
+        """Return whether a Python adapter has seen a value twice, and has missed none."""
+        if not self._clients.has_adapter or outcome.symptom:
+            return False
+        check = await self._histories.check(take, outcome.history)
+        anomalies = {check.anomaly, *check.violations}
+        return REDELIVERY in anomalies and anomalies.isdisjoint(MISSING_UPDATES)
+
+    async def _reconsider_redelivery(
+        self, take: Take, outcome: Outcome, repeat: Callable[[], Awaitable[Outcome]], *, is_real_kill: bool
+    ) -> Outcome:
+        """The adapter of a queue that delivers at least once skips duplicates. With all of its memory, it also skips
+        the values that it has taken only after the image, which then seem lost. So it must not keep that memory."""
+        if not self._clients.give_memory_back():
+            return outcome
+        with_memory = await repeat()
+        self._clients.needs_memory = False
+        check = await self._histories.check(take, with_memory.history)
+        if with_memory.symptom or REDELIVERY in (check.anomaly, *check.violations):
+            return outcome
+        return with_memory if is_real_kill else outcome._replace(history=b"", doubt=MAY_BE_SKIPPED)
 
     async def _passes(self, take: Take, outcome: Outcome) -> bool:
         if outcome.symptom or outcome.doubt:

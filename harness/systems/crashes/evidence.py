@@ -20,7 +20,7 @@ CONFIRMATIONS = 2
 once. After a kill, the same symptom at another place may be another bug."""
 
 WAITING_S = 15.0
-"""Once errors have lasted for this long in all, and so for at least one patience, no others are waited for."""
+"""Once there is a finding, and errors have lasted for this long in all, no others are waited for."""
 
 SHARED_WORDS = 8
 """Many errors are a chain of causes, the outermost first. If one has lasted, so do those that begin with this many of
@@ -56,6 +56,8 @@ class Evidence:
     def __init__(self, recovery: Recovery, histories: Histories, patience_s: float) -> None:
         self.is_waiting = False
         """Whether it is finding out if an error lasts."""
+        self.has_finding = False
+        """An error can last without becoming one, for example if a client has caused it."""
         self._recovery = recovery
         self._histories = histories
         self._patience_s = patience_s
@@ -104,7 +106,7 @@ class Evidence:
         return state != "kill" and self._confirmed[signature(symptom), state] >= CONFIRMATIONS
 
     def _may_wait(self, symptom: Symptom, *, is_patient: bool) -> bool:
-        has_time = len(self._lasting) * self._patience_s < WAITING_S
+        has_time = not self.has_finding or len(self._lasting) * self._patience_s < WAITING_S
         return signature(symptom) in self._passing or (is_patient and has_time)
 
     async def _run(self, take: Take, slow_s: float | None) -> Outcome:

@@ -162,6 +162,7 @@ class Trials:
                 if outcome.failure and outcome.failure.verb == PASS_CHECK:
                     await self._require_check_control()
                 self.failures.append(trial)
+                self.evidence.has_finding = True
         elif outcome.symptom and not is_patient:
             self.put_off.append(trial)
         elif outcome.symptom:

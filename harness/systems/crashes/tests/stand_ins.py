@@ -217,7 +217,7 @@ def prepared(folder, takes, *, real=GOOD, model="register", faults=("crash-image
     check.run.folder = SimpleNamespace(path=folder, history=folder / "history.jsonl")
     check.run.recorder.started_ns = 0
 
-    f = "write" if model == "register" else "add"
+    f = {"register": "write", "unordered-queue": "enqueue"}.get(model, "add")
     with check.run.folder.history.open("w") as file:
         for index, (at_ns, kind, written) in enumerate(HISTORY):
             request = Request(f, "k", written).recorded

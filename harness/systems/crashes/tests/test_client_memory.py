@@ -1,5 +1,6 @@
 """A client that remembers the future of an image causes no violation, and hides none."""
 
+import math
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -7,7 +8,7 @@ import pytest
 
 from harness.systems.checks import crash_images
 from harness.systems.crashes.tests.stand_ins import GOOD, Files, Store, prepared, take
-from harness.systems.recovery_clients import QUICK_START_S
+from harness.systems.recovery_clients import QUICK_START_S, RecoveryClients
 from harness.systems.system import System
 
 pytestmark = pytest.mark.usefixtures("without_threads")
@@ -129,3 +130,69 @@ async def test_adapter_that_needs_its_memory_keeps_it(search, autojump_clock, an
 async def test_loss_at_the_real_kill_is_not_blamed_on_the_fresh_client(search, autojump_clock):
     verdict, _, _ = await search(refusing_the_past, real=EARLY)
     assert verdict == "invalid"
+
+
+def refusing_without_memory(latest, reply):
+    if not latest:
+        raise LookupError("no id for that key")
+    return reply
+
+
+@pytest.mark.parametrize(("for_s", "expected"), [(5, "valid"), (math.inf, "invalid")])
+async def test_error_of_a_client_does_not_use_up_the_wait(search, autojump_clock, for_s, expected):
+    verdict, _, _ = await search(refusing_without_memory, take(kill=Files(trouble="no index", for_s=for_s)))
+    assert verdict == expected
+
+
+async def test_slow_program_is_still_kept_after_a_slow_recovery(search, autojump_clock):
+    slow = take("a", kill=Files(trouble="unhealthy", for_s=10))
+    takes = [take(f"b{n}", kill=replace(GOOD, for_s=n)) for n in range(3)]
+    verdict, client, _ = await search(from_cache, slow, *takes, kind=Program, start_s=2 * QUICK_START_S)
+    assert (verdict, client.replacements) == ("valid", 2)
+
+
+class Consumer(Client):
+    """Has taken the values up to ``latest``. An image's value lists its queue. ``answer`` says whether to skip."""
+
+    def __init__(self, node, answer):
+        super().__init__(node, answer)
+        self.queue = lambda: node.rows.setdefault("queue", list(node.files.value))
+
+    async def ask(self, connection, f, key, value):
+        if key != "k":
+            return await self.node_ask(connection, f, key, value)
+        while queue := self.queue():
+            if not self.answer(self.latest, taken := queue.pop(0)):
+                return taken
+        return None
+
+
+def skipping_taken(latest, value):
+    return value <= (latest or 0)
+
+
+@pytest.mark.parametrize(
+    ("skips", "queue", "expected"),
+    [
+        (skipping_taken, (1, 2), "valid"),
+        (skipping_taken, (1, 1, 2), "unknown"),
+        (skipping_taken, (1, 1), "invalid"),
+        (lambda latest, value: False, (1, 1, 2), "invalid"),
+    ],
+)
+async def test_redelivery_is_no_violation_if_the_adapter_would_skip_it(search, autojump_clock, skips, queue, expected):
+    real = Files(value=(2, 1))
+    traits = {"model": "unordered-queue", "real": real, "copied": real}
+    verdict, _, _ = await search(skips, take(kill=Files(value=queue)), kind=Consumer, **traits)
+    assert verdict == expected
+
+
+def test_adapter_that_needs_its_memory_forgets_earlier_recoveries():
+    client = Client(SimpleNamespace(is_healthy=None, connect=None, ask=None), None)
+    clients = RecoveryClients(client)
+    client.latest = "from the workload"
+    clients.renew()
+    assert clients.give_memory_back()
+    client.latest = "from a recovery"
+    clients.renew()
+    assert client.latest == "from the workload"
