@@ -124,7 +124,7 @@ class Summary(BaseSummary, kw_only=True):
     """The kinds of file calls that ``start-errors`` has failed, summed over the runs."""
     start_errors_left: int = 0
     crash_call_kinds: list[str] = msgspec.field(default_factory=list)
-    """The distinct file calls before which any run took an image."""
+    """The distinct file calls after which any run took an image."""
     crash_findings: list[ShownFinding] = msgspec.field(default_factory=list)
     crash_method: list[str] = msgspec.field(default_factory=list)
 

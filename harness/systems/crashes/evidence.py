@@ -23,8 +23,8 @@ WAITING_S = 15.0
 """Once there is a finding, and errors have lasted for this long in all, no others are waited for."""
 
 SHARED_WORDS = 8
-"""Many errors are a chain of causes, the outermost first. If one has lasted, so do those that begin with this many of
-its words."""
+"""Many errors are a chain of causes, the outermost first. Once there is a finding, those count as lasting that begin
+with this many words of one that has lasted."""
 
 POLL_S = 0.25
 
@@ -61,7 +61,7 @@ class Evidence:
         self._recovery = recovery
         self._histories = histories
         self._patience_s = patience_s
-        self._lasting: set[str] = set()  # the beginnings of the errors that have lasted for all of the patience
+        self._lasting: dict[str, str] = {}  # the errors that have lasted for all of the patience, and their beginnings
         self._passing: set[str] = set()  # those that have ended by themselves
         self._confirmed: Counter[tuple[str, CrashState]] = Counter()
 
@@ -100,7 +100,8 @@ class Evidence:
         return None
 
     def _is_lasting(self, symptom: Symptom) -> bool:
-        return _beginning(symptom) in self._lasting and signature(symptom) not in self._passing
+        is_alike = self.has_finding and _beginning(symptom) in self._lasting.values()
+        return (is_alike or signature(symptom) in self._lasting) and signature(symptom) not in self._passing
 
     def _is_well_known(self, symptom: Symptom, state: CrashState) -> bool:
         return state != "kill" and self._confirmed[signature(symptom), state] >= CONFIRMATIONS
@@ -152,7 +153,7 @@ class Evidence:
                 return latest
             symptom = latest
         self._passing -= {first, signature(symptom)}
-        self._lasting.add(_beginning(symptom))
+        self._lasting[signature(symptom)] = _beginning(symptom)
         return symptom
 
     async def _wait_for_backlog(self, take: Take, slow_s: float) -> Symptom | None:

@@ -2,12 +2,15 @@
 
 import math
 from dataclasses import replace
+from errno import EMFILE
 from types import SimpleNamespace
 
 import pytest
 
+from harness.cluster.tracer.crash_images import END_OF_WORKLOAD
+from harness.cluster.tracer.messages import StartFault
 from harness.systems.checks import crash_images
-from harness.systems.crashes.tests.stand_ins import GOOD, Files, Store, prepared, take
+from harness.systems.crashes.tests.stand_ins import GOOD, Files, Hit, Store, prepared, take
 from harness.systems.recovery_clients import QUICK_START_S, RecoveryClients
 from harness.systems.system import System
 
@@ -132,15 +135,18 @@ async def test_loss_at_the_real_kill_is_not_blamed_on_the_fresh_client(search, a
     assert verdict == "invalid"
 
 
+OUTER = "cannot run the query: cannot open the segment:"
+
+
 def refusing_without_memory(latest, reply):
     if not latest:
-        raise LookupError("no id for that key")
+        raise OSError(f"{OUTER} no id")
     return reply
 
 
 @pytest.mark.parametrize(("for_s", "expected"), [(5, "valid"), (math.inf, "invalid")])
 async def test_error_of_a_client_does_not_use_up_the_wait(search, autojump_clock, for_s, expected):
-    verdict, _, _ = await search(refusing_without_memory, take(kill=Files(trouble="no index", for_s=for_s)))
+    verdict, _, _ = await search(refusing_without_memory, take(kill=Files(trouble=f"{OUTER} no index", for_s=for_s)))
     assert verdict == expected
 
 
@@ -196,3 +202,11 @@ def test_adapter_that_needs_its_memory_forgets_earlier_recoveries():
     client.latest = "from a recovery"
     clients.renew()
     assert client.latest == "from the workload"
+
+
+async def test_start_of_a_queue_gets_its_errors_before_the_final_reads_empty_it(search, autojump_clock):
+    full = Files(value=(1, 2), hits=(Hit(StartFault("openat log", EMFILE), after=Files(value=())),))
+    real = Files(value=(2, 1))
+    traits = {"model": "unordered-queue", "real": real, "copied": real, "faults": ("start-errors",)}
+    verdict, _, _ = await search(skipping_taken, take(END_OF_WORKLOAD.call, kill=full), kind=Consumer, **traits)
+    assert verdict == "invalid"

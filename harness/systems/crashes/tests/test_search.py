@@ -39,6 +39,7 @@ def search(tmp_path, monkeypatch, without_threads):
             store=check.system,
             outcome=check._outcome,
             kept=kept,
+            entries=check._entries,
         )
 
     monkeypatch.setattr(crash_images, "save", lambda number, failures, *rest: failures)
@@ -362,3 +363,12 @@ async def test_power_loss_returns_to_a_failing_kill_only_after_its_calls(search,
     emptied = take("fsync log", "unlink lock", kill=BROKEN)._replace(recent=("ftruncate log", "fsync log"))
     later = take("unlink lock", kill=GOOD, ext4=BROKEN)._replace(recent=(before_sync, "fsync log", "unlink lock"))
     assert len((await search(commit, emptied, later)).found) == findings
+
+
+async def test_error_that_has_ended_before_is_waited_for_despite_its_outer_causes(search, autojump_clock):
+    outer = "cannot run the query: cannot open the segment: cannot read"
+    ending = Files(trouble=f"{outer} cache", for_s=1)
+    later = [take("a", "b", 45, kill=replace(ending, for_s=2)), take("a", "b", kill=ending)]
+    result = await search(take("x", "y", kill=Files(trouble=f"{outer} index")), *later, real=ending)
+    assert [failure.take.place.call for bug in result.found for failure in bug] == ["x"]
+    assert later[0].images["kill"] in result.store.restored

@@ -7,11 +7,12 @@ from errno import EIO, EMFILE, ENOSPC
 import pytest
 import typer
 
+from harness.cluster.fault_interface import FaultUnsupported
 from harness.cluster.tracer.messages import KILL, StartFault
 from harness.report.warnings import StartFailedOnce
 from harness.run.options import check_faults
 from harness.systems.crashes.findings import _other_faults
-from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Hit, take
+from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Hit, Store, take
 from harness.systems.crashes.tests.test_search import LOST
 from harness.systems.crashes.tests.test_search import search as search
 from harness.systems.params import SystemParams
@@ -124,3 +125,33 @@ async def test_equal_images_do_not_use_up_the_time_for_second_starts(search, aut
     same = Files(loads_s=1)
     result = await search(*(take(f"a{n}", kill=same) for n in range(10)), take("b", kill=Files(is_torn=True)))
     assert [bug[0].outcome.follows_kill for bug in result.found] == [True]
+
+
+async def test_errors_need_a_healthy_start_that_lists_the_calls(search, autojump_clock):
+    traced = Files(trouble="unhealthy", hits=(Hit(OPEN),))
+    result = await search(real=Files(repeated=traced), faults=("start-errors",))
+    assert (result.verdict, result.store.aimed) == ("unknown", [None])
+
+
+async def test_start_that_has_answered_shares_no_next_start(errors, autojump_clock):
+    torn = Files(is_torn=True)
+    [[failure]] = (await errors(Hit(OPEN, BROKEN, torn), Hit(STAT, GOOD, torn))).found
+    assert failure.outcome.start.fault == STAT
+
+
+@pytest.mark.parametrize(("misses", "took_effect"), [(0, True), (math.inf, False)])
+async def test_family_takes_effect_only_if_a_call_has_failed(errors, autojump_clock, misses, took_effect):
+    assert (await errors(Hit(OPEN, misses=misses))).entries["start-errors"].took_effect is took_effect
+
+
+async def test_tracer_that_gives_up_midway_leaves_the_run_unknown(errors, autojump_clock, monkeypatch):
+    watch_start = Store.watch_start
+
+    def give_up(store, fault, lists_errors):
+        if fault == STAT:
+            raise FaultUnsupported("the tracer has ended")
+        watch_start(store, fault, lists_errors)
+
+    monkeypatch.setattr(Store, "watch_start", give_up)
+    result = await errors(Hit(OPEN), Hit(STAT))
+    assert (result.doubts, counts(result.outcome.start_errors)) == ("the tracer has ended", (1, 2))
