@@ -100,8 +100,8 @@ def _refuse_load(model: str, run: SavedRun | None) -> None:
     sentences = ["the history has only calls of `load`, and the `check` that judges them needs running nodes"]
     if run is not None and run.own_verdict:
         sentences.append(run.own_verdict)
-    folder = shlex.quote(str(run.folder)) if run else "RUN_FOLDER"
-    raise NothingRecorded(f"{'; '.join(sentences)}. To test again, run: telegraft harness replay {folder}")
+    replay = shlex.join(["telegraft", "harness", "replay", str(run.folder) if run else "RUN_FOLDER"])
+    raise NothingRecorded(f"{'; '.join(sentences)}. To test again, run: {replay}")
 
 
 def resolve_input(arguments: Arguments) -> Input:

@@ -184,4 +184,10 @@ trio.run(main, pathlib.Path(sys.argv[1]))
 def test_nodes_have_default_signals_and_exit_codes_whatever_the_caller_ignores_or_blocks(tmp_path):
     command = [sys.executable, "-P", "-c", CARELESS_CALLER, str(tmp_path)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=True)
-    assert done.stdout.splitlines() == [f"2 SigBlk: {0:016} SigIgn: {0:016}"] * 6
+
+    # The C library reserves two signals, and lets no program change them. `make` leaves one of those ignored.
+    usable = sum(1 << (number - 1) for number in signal.valid_signals())
+    rows = [line.split() for line in done.stdout.splitlines()]
+    assert [(code, int(blocked, 16), int(ignored, 16) & usable) for code, _, blocked, _, ignored in rows] == [
+        ("2", 0, 0)
+    ] * 6

@@ -15,6 +15,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any, ClassVar
 
+import trio
+
 from harness.cluster.node import SupervisedNode
 from harness.systems.adapters import executables, sql
 from harness.systems.adapters.initialized_node import InitializedNode
@@ -71,6 +73,15 @@ exec {server}
 Before version 12, ``recovery.conf`` marks a standby, and the primary knows it only by ``PGAPPNAME``."""
 
 
+class Primary(InitializedNode):
+    async def before_start(self) -> None:
+        """A kill in the first moment of a start leaves an empty lock file. PostgreSQL then waits for an operator."""
+        await super().before_start()
+        lock = trio.Path(self._folder, DATA, "postmaster.pid")
+        if await lock.is_file() and not await lock.read_bytes():
+            await lock.unlink()
+
+
 class PostgreSQL(System):
     name = "postgresql"
     ports: ClassVar[tuple[str, ...]] = ("sql",)
@@ -107,7 +118,7 @@ class PostgreSQL(System):
             return super().supervised_node(site)
         site.directory.mkdir()
         initdb = [*switch_user_command(site.directory), *_initdb(), "--no-sync"]
-        return InitializedNode(self, site, initdb, site.directory)
+        return Primary(self, site, initdb, site.directory)
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         settings = {
