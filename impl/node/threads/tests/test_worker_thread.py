@@ -58,6 +58,8 @@ async def test_worker_that_lacks_pipes_and_threads_at_first_warns_once_and_leaks
     scarce = OSError(errno.EMFILE, "Too many open files")
     system = Mock(wraps=os)
     system.pipe.side_effect = [scarce, scarce, DEFAULT, DEFAULT]
+    closers = []  # The worker of an earlier test may close its own pipe only now.
+    system.close.side_effect = lambda _: closers.append(threading.current_thread()) or DEFAULT
     threads = Mock(wraps=threading)
     threads.Thread.side_effect = [Mock(start=Mock(side_effect=RuntimeError)), DEFAULT]
     monkeypatch.setattr("impl.node.threads.worker_thread.os", system)
@@ -72,7 +74,8 @@ async def test_worker_that_lacks_pipes_and_threads_at_first_warns_once_and_leaks
 
     worker.close()
     thread.join(60)
-    assert system.close.call_count == 4  # both ends of two pipes
+    assert closers.count(threading.current_thread()) == 2  # both ends of the pipe whose thread did not start
+    assert closers.count(thread) == 2
 
 
 @pytest.mark.parametrize("kind", ["pool", "detached", "low priority", "worker"])
