@@ -143,8 +143,9 @@ class Search:
     async def _try(self, choices: Callable[[], Iterable[Choice]], is_over: Callable[[], bool]) -> None:
         """Begin no trial once the time ``is_over``, except for those that were put off."""
         trials = self.trials
-        # An error that was put off may be a finding. Its wait and its further starts must fit into the time.
-        hurry_s = self._ends_s - trials.wait_s - trials.patience_s
+        # An error that was put off may be a finding. Its wait must fit into the time, and so must the starts that
+        # confirm the other errors afterwards. Both take longer on a busy machine.
+        hurry_s = self._ends_s - 2 * trials.wait_s
 
         # A trial that was put off holds back the harsher states of its place. If it passes, they are still to do.
         for is_patient in (False, True):

@@ -279,6 +279,16 @@ async def test_error_is_confirmed_before_the_time_ends(search, autojump_clock, t
     assert result.verdict == "failed-restart"
 
 
+async def test_busy_machine_has_time_to_confirm_the_power_losses_too(search, autojump_clock):
+    def corrupt(n):
+        return Files(value=n, trouble="corrupt", loads_s=2)
+
+    kills = (take(f"a{n}", kill=corrupt(n), ext4=corrupt(n)) for n in range(6))
+    losses = (take(f"b{n}", kill=Files(loads_s=2, for_s=n), ext4=corrupt(n + 6)) for n in range(150))
+    result = await search(*kills, *losses, time_scale=4)
+    assert {failure.state for bug in result.found for failure in bug} >= {"kill", "ext4"}
+
+
 async def test_recovery_that_hangs_keeps_its_image(search, autojump_clock):
     hangs = Files(trouble="unhealthy")
     result = await search(take("a", kill=GOOD), take("b", kill=hangs))
