@@ -73,7 +73,7 @@ exec {server}
 Before version 12, ``recovery.conf`` marks a standby, and the primary knows it only by ``PGAPPNAME``."""
 
 
-class Primary(InitializedNode):
+class _Primary(InitializedNode):
     async def before_start(self) -> None:
         """A kill in the first moment of a start leaves an empty lock file. PostgreSQL then waits for an operator."""
         await super().before_start()
@@ -118,7 +118,7 @@ class PostgreSQL(System):
             return super().supervised_node(site)
         site.directory.mkdir()
         initdb = [*switch_user_command(site.directory), *_initdb(), "--no-sync"]
-        return Primary(self, site, initdb, site.directory)
+        return _Primary(self, site, initdb, site.directory)
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         settings = {

@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness.systems.adapters.postgresql import DATA, Primary
+from harness.systems.adapters.postgresql import DATA, _Primary
 from harness.systems.system import Site
 from harness.systems.tests.table_system import Table
 
@@ -12,7 +12,7 @@ async def test_only_an_empty_lock_file_is_removed(tmp_path, content):
     (tmp_path / DATA).mkdir()
     lock = tmp_path / DATA / "postmaster.pid"
     lock.write_text(content)
-    node = Primary(Table(), Site(1, tmp_path, {}, {}, {}), ["true"], tmp_path)
+    node = _Primary(Table(), Site(1, tmp_path, {}, {}, {}), ["true"], tmp_path)
     node.starts = 1
     await node.before_start()
     assert lock.exists() == bool(content)
