@@ -68,7 +68,8 @@ class RunOutcome(msgspec.Struct, frozen=True):
             file.write_bytes(content)
         if self.crash_images:
             with tarfile.open(fileobj=io.BytesIO(self.crash_images)) as archive:
-                archive.extractall(self.folder, filter="tar")
+                archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian 12's Python has no filters
+                archive.extractall(self.folder)
         return replace(self, files={}, crash_images=b"")
 
     @property
