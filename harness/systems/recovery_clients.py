@@ -16,7 +16,7 @@ from harness.systems.service.adapter import DescribedService
 from harness.systems.system import System
 
 QUICK_START_S = 0.1
-"""A client program that gives its first answer within this time is replaced for every image."""
+"""A client program that gives its first response within this time is replaced for every image."""
 
 
 class RecoveryClients:

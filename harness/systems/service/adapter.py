@@ -208,7 +208,7 @@ class DescribedService(System):
 
     @property
     def client_start_s(self) -> float:
-        """The shortest time that a client program has needed for its first answer."""
+        """The shortest time that a client program has needed for its first response."""
         return min((client.start_s for client in self._clients if isinstance(client, ClientProgram)), default=0)
 
     def replace_clients(self) -> None:

@@ -72,7 +72,7 @@ class ClientProgram:
         self._started_s = 0.0
 
         self.start_s = math.inf
-        """The shortest time from a start of the program to its first answer."""
+        """The shortest time from a start of the program to its first response."""
         self.extra_answer = ""
         """A quotation of an answer without a request, if the history may have other answers that are misplaced."""
 

@@ -54,7 +54,7 @@ COMPOUND_NAME = re.compile(r"\w+[-_.][-.\w]+")
 SCRIPT_SUFFIXES = (".sh", ".bash", ".py", ".js", ".mjs", ".ts", ".rb", ".pl", ".php")
 
 MAX_WORDS = 64
-"""Of a command, only so many words are searched for its program."""
+"""The number of words of a command that are searched for its program."""
 
 
 class SecondCommand(NamedTuple):
