@@ -416,7 +416,8 @@ def run_command(
             model, system=system, has_plugin=state_machine is not None, sessions=sessions, secured=secured, bug=bug
         )
     require_system(system, {"--option": option, "--fault-ports": fault_ports})
-    if schedule and (faults != ALL_FAULTS or targets or fault_duration):
+    adds_images = set(split_names(faults)) - {"kill"} == {"crash-images"}
+    if schedule and ((faults != ALL_FAULTS and not adds_images) or targets or fault_duration):
         message = "the file determines the faults; remove --faults, --targets and --fault-duration"
         raise typer.BadParameter(message, param_hint="--schedule")
 
@@ -455,7 +456,8 @@ def run_command(
     if system:
         params = with_system(params, system, model, option or [], adapter_faults)
     source = context.get_parameter_source("nodes")
-    if params.crash_states and source is not None and source.name == "DEFAULT":
+    has_only_images = params.crash_states and params.faults == params.image_faults and not schedule
+    if has_only_images and source is not None and source.name == "DEFAULT":
         params = params.model_copy(update={"nodes": 1})
     if unsynced_loss is not None:
         implied = params.model_copy(update={"lose_unsynced": True})

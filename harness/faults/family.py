@@ -14,7 +14,7 @@ from __future__ import annotations
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Hashable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar, Literal, Protocol, TypeAlias, get_args
@@ -103,6 +103,10 @@ async def _no_adapter(method: str, node: int, poll: bool) -> Any:
     raise FaultMissed("the run has no adapter")
 
 
+async def _assume_health() -> bool:
+    return True
+
+
 class Jobs(Protocol):
     """The acknowledged adds of an eventual model that no read has shown yet."""
 
@@ -128,6 +132,10 @@ class Target:
     """Calls the named method of the adapter for a node; with True, until it returns true. Raises ``FaultMissed``."""
     topology: Topology = NO_TIERS
     jobs: Jobs | None = None
+    hurrying: Callable[[], AbstractContextManager[None]] = nullcontext
+    """Makes the clients send updates without pauses."""
+    wait_until_healthy: Callable[[], Awaitable[bool]] = _assume_health
+    """Returns whether the cluster has become healthy in time."""
 
 
 @dataclass(frozen=True)

@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.tracer.crash_points import CrashPoint
 from harness.cluster.tracer.traced_disk import TracedDisk
+from harness.faults.episodes import LONG
 from harness.faults.family import PLAIN_KILL, POWER_LOSS, FaultPlan, NodeFamily, Target, describe_kill, format_nodes
 from harness.faults.outage import WHEN_IDLE, is_outage
 from linearizability.report.formatting import visible
@@ -59,6 +60,8 @@ class Kill(NodeFamily):
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         length = f" for {plan.duration_ms / 1000:g} s" if is_outage(plan) else ""
         load = " after a pause in the adds" if length and plan.kind == WHEN_IDLE else ""
+        if plan.kind == LONG:
+            length = " for a long outage"
         return f"{self._describe_crash(_first_point(plan), target)} of {format_nodes(hit, target)}{length}{load}"
 
     def _describe_crash(self, point: CrashPoint, target: Target) -> str:

@@ -12,7 +12,8 @@ With ``--system``, one slot kills all nodes, which exposes writes that were ackn
 If the run has the family ``power-loss``, that slot is one of its faults. Some kills of one node begin a chain
 (``harness.faults.chain``), and may then hit a follower instead of the leader.
 
-A system with tiers needs other faults, which ``harness.faults.tier_schedule`` places.
+A system with tiers needs other faults, which ``harness.faults.tier_schedule`` places. With only ``crash-images``, a
+cluster gets those of ``harness.faults.episodes``.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from dataclasses import asdict, replace
 import msgspec
 
 from harness.faults.chain import draw_chain
+from harness.faults.episodes import plan_episodes
 from harness.faults.family import Draw, FaultPlan, Track
 from harness.faults.journal_timer import with_timers
 from harness.faults.kill import Kill, draw_crashes
@@ -84,7 +86,8 @@ def _total_kill_family(params: ScheduleParams) -> str:
 
 def _place_quorum_faults(params: ScheduleParams) -> list[Placed]:
     """Fill the timeline of the faults that take nodes out of the quorum."""
-    removing = [name for name in params.faults if params.families[name].removes_nodes]
+    families = (params.families[name] for name in params.faults)
+    removing = [family.name for family in families if family.removes_nodes and family.requires != "images"]
     if not removing:
         return []
 
@@ -121,8 +124,8 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
     """Generate the fault schedule from the seed. The same parameters always give the same schedule."""
     if params.schedule is not None:
         return Schedule(params.seed, params.duration_s, params.schedule)
-    if any(params.families[name].requires == "images" for name in params.faults):
-        return Schedule(params.seed, params.duration_s, ())
+    if params.faults and all(params.families[name].requires == "images" for name in params.faults):
+        return Schedule(params.seed, params.duration_s, plan_episodes(params) if params.nodes > 1 else ())
 
     topology = params.topology
     placed = place_tier_faults(params) if topology.tiers else _place_cluster_faults(params)
@@ -176,7 +179,8 @@ def _overlaps(plan: FaultPlan, plans: Iterable[FaultPlan], params: ScheduleParam
 
 
 def _cuts_power(kill: FaultPlan, params: ScheduleParams) -> bool:
-    return params.lose_unsynced or params.families[kill.family].requires == "power"
+    has_images = any(params.families[name].requires == "images" for name in params.faults)  # only they lose power
+    return (params.lose_unsynced and not has_images) or params.families[kill.family].requires == "power"
 
 
 def _with_crashes(plan: FaultPlan, params: ScheduleParams) -> FaultPlan:

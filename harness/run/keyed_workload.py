@@ -7,7 +7,8 @@ At the end every key is read through each node and every queue is drained, which
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import cycle, islice, product
 from typing import Any
@@ -132,7 +133,8 @@ class KeyedWorkload:
         """How the wait ended, if the final reads still lacked acknowledged adds."""
         self._recorder = recorder
         self._ledger = recorder.ledger
-        pool = KeyPool(params.shape, first_generation)
+        self._pool = pool = KeyPool(params.shape, first_generation)
+        self._is_hurrying = False
         self._progress_key = progress_key(pool)
         self._effects = OperationEffects(workload, self._workload.read_request(self._progress_key))
         recorder.effects_of = self._effects
@@ -159,6 +161,22 @@ class KeyedWorkload:
     def stop(self) -> None:
         self._stopping = True
 
+    @contextmanager
+    def hurrying(self) -> Iterator[None]:
+        """Make the clients send updates as fast as the system takes them, and to few keys if the workload allows that.
+
+        Dequeues must keep up with enqueues, so a queue gets the usual mix.
+        """
+        shape = self._pool.shape
+        if not self._workload.read_removes:
+            self._pool.shape = shape.model_copy(update={"read_percent": 0, "key_updates": None})
+        self._is_hurrying = True
+        try:
+            yield
+        finally:
+            self._is_hurrying = False
+            self._pool.shape = shape
+
     async def run_first_updates(self, updates: int, longest_s: float) -> None:
         """Run all clients until this many updates have succeeded, and let their pending operations finish.
 
@@ -179,7 +197,9 @@ class KeyedWorkload:
         async def act() -> bool:
             if self._jobs and not await self._take_turn(lane, self._jobs):
                 return False
-            await self._act(lane)
+            has_succeeded = await self._act(lane)
+            while has_succeeded and self._is_hurrying and not self._stopping and lane.client.number >= self._readers:
+                has_succeeded = await self._act(lane)
             return lane.node is not None and lane.is_unknown
 
         rate = self._params.rate_per_client * (PINNED_SHARE if lane.node else 1)

@@ -127,28 +127,44 @@ def check_faults(params: Params, source: str) -> None:
 
 
 def _check_crash_images(params: Params) -> None:
-    rollback = "an image takes only one node back in time, which even a correct cluster need not survive"
+    others = set(params.faults).difference(params.image_faults)
+    has_kills = Kill.name in others
+    if StartErrors.name in params.image_faults and not params.topology.tiers:
+        _check_start_errors(params, others)
     refusals = [
         (not params.subject.has_adapter, "--faults", "needs --system; for the chat, use --system chat"),
-        (params.topology.tiers, "--faults", f"cannot test tiers: {rollback}. Test the store in a file of its own"),
         (
-            params.faults != params.image_faults,
+            params.topology.tiers,
             "--faults",
-            "allows no other faults: an image must show the effect of one crash. Only crash-images and start-errors "
-            "can be combined",
+            "cannot test tiers: only the front has a health check, so nothing shows when the others have recovered. "
+            "Test the store in a file of its own",
         ),
         (
-            params.nodes > 1,
-            "--nodes",
-            f"needs a single node: {rollback}. Use --nodes 1, or --faults kill for a cluster",
+            others - {Kill.name},
+            "--faults",
+            f"allows no other faults than kill, such as {min(others - {Kill.name}, default='')}: an image is started "
+            "with all nodes and without any fault, so it must not depend on one",
         ),
-        (params.targets, "--targets", "has only one node to hit"),
-        (params.fault_duration_s, "--fault-duration", "has no faults that last"),
+        (
+            params.targets and not has_kills,
+            "--targets",
+            "has only one node to hit" if params.nodes == 1 else f"chooses its own victims; {ADD_KILLS}",
+        ),
+        (params.fault_duration_s and not has_kills, "--fault-duration", f"has no faults of a set length; {ADD_KILLS}"),
         (params.unsynced_loss != "all", "--unsynced-loss", "lists its states, and draws none; use --lose-unsynced"),
     ]
     for applies, option, reason in refusals:
         if applies:
             raise typer.BadParameter(f"{params.image_faults[0]} {reason}", param_hint=option)
+
+
+def _check_start_errors(params: Params, others: Collection[str]) -> None:
+    if others:
+        reason = "allows no other faults than crash-images: a start must show the effect of one failed call"
+        raise typer.BadParameter(f"{StartErrors.name} {reason}", param_hint="--faults")
+    if params.nodes > 1:
+        reason = "needs a single node, since it starts that without its peers. Use --nodes 1"
+        raise typer.BadParameter(f"{StartErrors.name} {reason}", param_hint="--nodes")
 
 
 def _check_targets(params: Params) -> None:

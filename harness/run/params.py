@@ -183,9 +183,13 @@ class Params(BaseModel):
             raise ValueError(f"unknown fault family {unknown[0]!r}; expected one of {', '.join(families)}")
 
     def with_schedule(self, plans: Iterable[FaultPlan]) -> Self:
-        """Return the parameters of a run that injects exactly these faults, and requires each of their families."""
+        """Return the parameters of a run that injects exactly these faults, and requires each of their families.
+
+        Crash images have no place in a schedule, so they stay selected.
+        """
         schedule = tuple(plans)
-        names = tuple(name for name in self.families if any(plan.family == name for plan in schedule))
+        wanted = {*(plan.family for plan in schedule), *self.image_faults}
+        names = tuple(name for name in self.families if name in wanted)
         return self.model_copy(update={"schedule": schedule, "faults": names, "named_faults": names})
 
     def with_seed(self, seed: int, *, draws_all: bool = False) -> Self:
@@ -377,7 +381,7 @@ class Params(BaseModel):
     def command_options(self, faults: Sequence[str], out: Path) -> list[str]:
         """Return this run's options other than its name and seed. ``faults`` are those that select the schedule."""
         parts = ["--duration", f"{self.duration_s:g}"]
-        if self.nodes != DEFAULT_NODES:
+        if self.nodes != DEFAULT_NODES or self.image_faults:  # those have another default
             parts += ["--nodes", str(self.nodes)]
         parts += ["--clients", str(self.clients)]
         for name, value in self._own_load.items():

@@ -33,6 +33,7 @@ from harness.run.backlog import Backlog
 from harness.run.built_in_workloads import Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.client_log import logging_to
+from harness.run.display import CRASH_COLOR
 from harness.run.job_flow import JobFlow
 from harness.run.keyed_workload import BacklogWait, KeyedWorkload
 from harness.run.node_status import StatusObserver
@@ -162,6 +163,7 @@ class SystemRun(Run[SystemCluster]):
     _shown_obstacle = ""
     _quiet_until_s = 0.0  # no obstacle is shown before then
     _unstarted_clients: KeyedWorkload | None = None
+    _clients: KeyedWorkload | None = None
     _jobs: JobFlow | None = None
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
@@ -188,7 +190,7 @@ class SystemRun(Run[SystemCluster]):
 
     @cached_property
     def _check_context(self) -> Context:
-        context = Context(self, self.system, self.params)
+        context = Context(self, self.system, self.params, announce=partial(self._note, color=CRASH_COLOR))
         for kind in checks_of(self.system):
             context.need(kind)
         return context
@@ -263,7 +265,14 @@ class SystemRun(Run[SystemCluster]):
 
     def fault_target(self, cluster: SystemCluster, observer: StatusObserver) -> Target:
         call_adapter = partial(self._call_fault_method, cluster)
-        return replace(super().fault_target(cluster, observer), call_adapter=call_adapter, jobs=self._jobs)
+
+        async def wait_until_healthy() -> bool:
+            return not await self._wait_until_healthy(cluster)
+
+        target = super().fault_target(cluster, observer)
+        if self._clients:
+            target = replace(target, hurrying=self._clients.hurrying)
+        return replace(target, call_adapter=call_adapter, jobs=self._jobs, wait_until_healthy=wait_until_healthy)
 
     async def inject_faults(self, cluster: SystemCluster, observer: StatusObserver) -> None:
         cluster.links.replies_before_workload = cluster.links.reply_bytes()
@@ -355,7 +364,7 @@ class SystemRun(Run[SystemCluster]):
             self._check_context.first_generation,
             self._jobs,
         )
-        self._unstarted_clients = workload
+        self._clients = self._unstarted_clients = workload
         try:
             await self.work(workload, cluster)
             if self._check_context.ends_early:
@@ -447,7 +456,7 @@ class SystemRun(Run[SystemCluster]):
         context = self._check_context
         context.has_read_everything = False  # this runs again after a promotion, and its reads are then the last
         context.shortfall = None
-        has_healed = self.params.faults and not self.params.crash_states
+        has_healed = self.params.faults and (self.schedule.faults or not self.params.crash_states)
         self.enter(f"{'healed; ' if has_healed else ''}waiting for a healthy cluster")
         if why := await self._wait_until_healthy(cluster):
             self.liveness = prefixed("the cluster did not recover", why)
@@ -472,12 +481,10 @@ class SystemRun(Run[SystemCluster]):
         if self.liveness or not self.params.has_leader or not needs_promotion(target):
             return
 
-        async def recover() -> bool:
-            return not await self._wait_until_healthy(cluster)
-
         self.enter("restarting the leader until a damaged node leads")
         self._scheduled_leader_changes = self.observer.leader_changes
         election_s = 2 * self.system.fault_s[1]  # allows for a split vote
+        recover = target.wait_until_healthy
         self._promotion_note = await promote_damaged_node(target, recover, self.machine.move_on_after, election_s)
         self._note(self._promotion_note)
         await self._check_recovery(workload, cluster)

@@ -2,11 +2,10 @@
 
 ``places`` defines the terms. The images stay in the tracer's memory, where they share their blocks. Nobody knows which
 visit of a place is the last, so its *regular* takes are at the visits 1, 2, 4, 8 and so on. *Further* takes are at the
-visits 1, 8, 64 and so on of each effect, and at the earliest visits.
+visits 1, 8, 64 and so on of each effect, at the earliest visits, and at the first visit after each restart. A cut holds
+up all members of a cluster, and takes seconds to try, so a member has fewer takes.
 
-During a take no traced call begins, and no sync returns. But other threads may store into a mapping or finish a write,
-so the files are read twice. If both agree, the image is *steady*: it is the state at a moment between the two reads.
-If a node with mapped files gives none, all its threads are stopped.
+``cuts`` makes sure that an image is steady. If a node with mapped files gives none, all its threads are stopped.
 """
 
 from __future__ import annotations
@@ -20,6 +19,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from harness.cluster.tracer import lost_files, places
+from harness.cluster.tracer.cuts import Cuts
 from harness.cluster.tracer.file_tree import EVENTS_DROPPED, Inotify
 from harness.cluster.tracer.live_files import LiveFiles, write_copy
 from harness.cluster.tracer.lost_files import Image
@@ -40,24 +40,20 @@ from harness.cluster.tracer.ptrace import Call
 from harness.cluster.tracer.thread_steps import Step, ThreadSteps, without_accidents
 from harness.cluster.tracer.tree_watcher import TreeWatcher
 
-BETWEEN_READS_S = 0.005
-"""Also lets a reply that is on its way reach the history, so that a sync which follows the reply is too late."""
-
-ATTEMPTS = 4
 GENTLE_ATTEMPTS = 2
 """These stop no thread, since a stop also holds up replies, and can cut a blocking call short."""
 
 MAX_PLACES = 2000
 REGULAR_KEPT = 3
 
+STARTS_TAKEN = 6
+"""For each place, the first visits after this many restarts are taken."""
+
 MAX_EFFECTS = 8
 """For each place, apart from those that cut a file."""
 
-EFFECT_VISITS = tuple(8**power for power in range(8))
-
-EARLY_VISITS = 30
 EARLY_TAKES_S = 2.0
-"""This many visits of each place are all taken, until that has held the node up for so long."""
+"""The earliest visits of each place are all taken, until that has held the node up for so long."""
 
 TAKES_PER_SIZE_CHECK = 16
 
@@ -68,6 +64,27 @@ FIRST_CALL = Place("the beginning of the workload")
 END_OF_WORKLOAD = Place("the end of the workload")
 REAL_KILL = Place("the end of the run")
 WITHOUT_CALL = (FIRST_CALL, END_OF_WORKLOAD, REAL_KILL)
+
+
+class _Sampling(NamedTuple):
+    """Which visits of a place are taken."""
+
+    regular: frozenset[int]
+    of_effect: frozenset[int]
+    early: int
+
+
+def _powers(base: int) -> frozenset[int]:
+    return frozenset(base**power for power in range(32))
+
+
+OF_SINGLE_NODE = _Sampling(regular=_powers(2), of_effect=_powers(8), early=30)
+OF_MEMBER = _Sampling(regular=_powers(8), of_effect=frozenset([1]), early=4)
+
+
+class _Reading(NamedTuple):
+    live: Image
+    images: dict[CrashState, Image]
 
 
 class _Taken(NamedTuple):
@@ -85,15 +102,19 @@ class _Visits:
     regular: deque[_Taken] = field(default_factory=lambda: deque(maxlen=REGULAR_KEPT))
     by_effect: dict[Effect, _Taken] = field(default_factory=dict)
     early: list[_Taken] = field(default_factory=list)
+    after_starts: list[_Taken] = field(default_factory=list)
+    restarts: int = 0  # of the node, before the latest visit
 
     def kept(self) -> list[_Taken]:
-        return list({id(one): one for one in (*self.early, *self.by_effect.values(), *self.regular)}.values())
+        takes = (*self.after_starts, *self.early, *self.by_effect.values(), *self.regular)
+        return list({id(one): one for one in takes}.values())
 
     def keep_only_one(self) -> None:
         while len(self.regular) > 1:
             self.regular.popleft()
         self.by_effect.clear()
         self.early.clear()
+        del self.after_starts[1:]
 
 
 class CrashImages:
@@ -116,12 +137,18 @@ class CrashImages:
         self._is_taking = settings.takes_places
         outside.follow_names()
 
-        self._steps = ThreadSteps(settings.directory)
+        self.is_down = False
+        self.cuts = Cuts(settings.peers, self._read, self._is_current, self._keep_followed)
+        self._followed: list[_Taken] = []
+        self._restarts = 0
+        self._sampling = OF_MEMBER if settings.peers else OF_SINGLE_NODE
+        self._steps = ThreadSteps(settings.directory, is_member=settings.peers is not None)
         self._places: defaultdict[Place, _Visits] = defaultdict(_Visits)
         self._moment: _Taken | None = None  # shared by the visits during one stop
         self._early_s = 0.0
         self._takes = 0
         self._limit = ""
+        self._is_finishing = False
 
         self._images: list[Image] = []
         self._after_starts: dict[Hashable, int] = {}
@@ -129,6 +156,11 @@ class CrashImages:
         self._watched: dict[int, str] = {}
 
     # --- during the workload ---
+
+    def note_start(self) -> None:
+        self.is_down = False
+        self._restarts += 1
+        self._steps.forget_threads()
 
     def before(self, call: Call, busy: Container[int]) -> None:
         """The calls of the threads in ``busy`` have not yet returned."""
@@ -175,15 +207,20 @@ class CrashImages:
         if effect in visits.effects or effect.cuts_file or len(visits.effects) < MAX_EFFECTS:
             visits.effects[effect] += 1
 
-        is_regular = is_new and visits.count.bit_count() == 1
-        shows_effect = visits.effects[effect] in EFFECT_VISITS
-        is_early = is_new and visits.count <= EARLY_VISITS and self._early_s < EARLY_TAKES_S
-        if not (is_regular or shows_effect or is_early):
+        is_regular = is_new and visits.count in self._sampling.regular
+        shows_effect = visits.effects[effect] in self._sampling.of_effect
+        is_early = is_new and visits.count <= self._sampling.early and self._early_s < EARLY_TAKES_S
+        follows_start = visits.restarts < self._restarts and len(visits.after_starts) < STARTS_TAKEN
+        visits.restarts = self._restarts
+        if not (is_regular or shows_effect or is_early or follows_start):
             return
 
         began_s = time.monotonic()
         if taken := self._take(place, step, coming):
-            taken = taken._replace(take=taken.take._replace(effect=effect, is_regular=is_regular))
+            take = taken.take._replace(effect=effect, is_regular=is_regular, follows_start=follows_start)
+            taken = taken._replace(take=take)
+            if follows_start:
+                visits.after_starts.append(taken)
             if is_regular:
                 visits.regular.append(taken)
             if shows_effect:
@@ -193,15 +230,25 @@ class CrashImages:
         self._check_memory()
         taking_s = time.monotonic() - began_s
         self._status.taking_s += taking_s
-        if not (is_regular or shows_effect):
+        if not (is_regular or shows_effect or follows_start):
             self._early_s += taking_s
 
     def _take(self, place: Place, step: Step | None = None, coming: Step | None = None) -> _Taken | None:
-        self._moment = self._moment or self._steady_images()
-        if self._moment is None:
-            return None
+        if self._moment is None and (cut := self.cuts.lead()):
+            self._moment = self._at_moment(*cut)
+        return self._moment and self._with_calls(self._moment, place, step, coming)
+
+    def _keep_followed(self, reading: _Reading, at_ns: int) -> None:
+        self._followed.append(self._with_calls(self._at_moment(reading, at_ns), Place(""), None, None))
+        self._check_memory()
+
+    def _at_moment(self, reading: _Reading, at_ns: int) -> _Taken:
+        outside = self._outside.visible_state(reading.live.contents)
+        return _Taken(Take(Place(""), at_ns, {}, outside, is_down=self.is_down), reading.images)
+
+    def _with_calls(self, moment: _Taken, place: Place, step: Step | None, coming: Step | None) -> _Taken:
         steps = self._steps.leading_to(step)
-        take = self._moment.take._replace(
+        take = moment.take._replace(
             place=place,
             calls=tuple(one.text for one in steps),
             recent=tuple(one.place.call for one in steps),
@@ -209,22 +256,25 @@ class CrashImages:
             next_call=coming.call.text if coming else "",
             other_places=frozenset(one.place for one in self._steps.open.values() if one is not step),
         )
-        return _Taken(take, self._moment.images, step)
+        return _Taken(take, moment.images, step)
 
-    def _steady_images(self) -> _Taken | None:
-        for attempt in range(ATTEMPTS):
-            if attempt == GENTLE_ATTEMPTS and any(map(self._power.is_mapped, self._power.current_names().files)):
-                self._stop_threads()
-            with suppress(FileNotFoundError, NotADirectoryError):  # another thread is changing a name
-                live = self._live_image()
-                states = self._settings.crash_states
-                images = {state: live if state == "kill" else self._power.after_loss(state, live) for state in states}
-                time.sleep(BETWEEN_READS_S)
-                at_ns = time.monotonic_ns()
-                again = self._live_image()
-                if again.tree is live.tree and again.contents == live.contents:
-                    return _Taken(Take(Place(""), at_ns, {}, self._outside.visible_state(live.contents)), images)
+    def _read(self, attempt: int) -> _Reading | None:
+        if self._limit and not self._is_finishing:
+            return None
+        if attempt == GENTLE_ATTEMPTS and any(map(self._power.is_mapped, self._power.current_names().files)):
+            self._stop_threads()
+        with suppress(FileNotFoundError, NotADirectoryError):  # another thread is changing a name
+            live = self._live_image()
+            states = self._settings.crash_states
+            images = {state: live if state == "kill" else self._power.after_loss(state, live) for state in states}
+            return _Reading(live, images)
         return None
+
+    def _is_current(self, reading: _Reading) -> bool:
+        with suppress(FileNotFoundError, NotADirectoryError):
+            again = self._live_image()
+            return again.tree is reading.live.tree and again.contents == reading.live.contents
+        return False
 
     def _live_image(self) -> Image:
         tree, files = self._power.current_names()
@@ -246,7 +296,7 @@ class CrashImages:
         return (taken for visits in self._places.values() for taken in visits.kept())
 
     def _held_bytes(self) -> int:
-        images = (image for taken in self._kept() for image in taken.images.values())
+        images = (image for taken in (*self._kept(), *self._followed) for image in taken.images.values())
         contents = {id(content): content for image in images for content in image.contents.values()}
         return sum({id(block): len(block) for one in contents.values() for block in one.blocks.values()}.values())
 
@@ -256,6 +306,8 @@ class CrashImages:
         """Take the directory of the killed node, and number the distinct images."""
         self._power.wait_for_writers()
         self._moment = None
+        self._is_finishing = True
+        self.cuts.leave()
         if not (real_kill := self._take(REAL_KILL)):
             raise OSError("its files still change after it was killed")
         self._places[REAL_KILL] = _Visits(count=1, regular=deque([real_kill]))
@@ -271,8 +323,8 @@ class CrashImages:
         for place, visits in self._places.items():
             counts[final[place]] += visits.count
 
-        takes = []
-        for take, images, step in sorted(self._kept(), key=lambda one: one.take.at_ns):
+        def completed(taken: _Taken) -> Take:
+            take, images, step = taken
             numbered = {}
             for state, image in images.items():
                 numbered[state] = numbers.setdefault(_identity(image), len(numbers))
@@ -281,8 +333,10 @@ class CrashImages:
             if step and step.next_call:
                 take = take._replace(next_call=step.next_call, next_kind=step.next_kind)
             others = frozenset(final.get(place, place) for place in take.other_places)
-            takes.append(take._replace(place=final[take.place], images=numbered, other_places=others))
-        return Takes(takes, counts, self._limit)
+            return take._replace(place=final.get(take.place, take.place), images=numbered, other_places=others)
+
+        takes = [completed(taken) for taken in sorted(self._kept(), key=lambda one: one.take.at_ns)]
+        return Takes(takes, counts, self._limit, tuple(map(completed, self._followed)))
 
     @cached_property
     def _watcher(self) -> TreeWatcher:

@@ -81,7 +81,11 @@ class Take(NamedTuple):
     next_kind: str = ""
     effect: Effect = Effect()
     is_regular: bool = True  # the number of its visit is a power of two
-    other_places: frozenset[Place] = frozenset()  # where the other threads were
+    other_places: frozenset[Place] = frozenset()  # where the other threads were, also those of other members
+    follows_start: bool = False  # it is the first visit since a restart
+    is_down: bool = False  # the member had been killed, and had not started again
+    node: int = 0  # in a cluster, the member that was at the place
+    peers: tuple[Take, ...] = ()  # the parts of the other members in that cut, each with its last calls
 
 
 class Takes(NamedTuple):
@@ -90,6 +94,20 @@ class Takes(NamedTuple):
     takes: list[Take]  # oldest first; the last is of the directory after a real kill
     visits: Counter[Place]  # also if it gave no steady image
     limit: str  # describes the limit that left places without an image, if any
+    followed: tuple[Take, ...] = ()  # this member's parts in the cuts of the others, with the same times
+
+
+class Peers(NamedTuple):
+    """The pipes that a tracer shares with those of the other members; see ``harness.cluster.tracer.cuts``."""
+
+    own: int  # its index in ``outboxes``
+    inbox: int
+    outboxes: tuple[int, ...]
+    turn: tuple[int, int]
+
+    @property
+    def descriptors(self) -> tuple[int, ...]:
+        return self.inbox, *self.outboxes, *self.turn
 
 
 KILL = 0
@@ -130,6 +148,7 @@ class TracerSettings:
     stops_at_syncs: bool = True  # False if the node is traced only for its clock or its files
     watches_files: bool = False  # the paths that the node writes are noted; see ``TakeWritten``
     crash_states: tuple[CrashState, ...] = ()  # those of which the workload takes images
+    peers: Peers | None = None  # set if those are images of a whole cluster
     takes_places: bool = True  # False if only the images of the ends of the workload and the run are needed
     disturbs_starts: bool = False  # the tracer does nothing else; see ``WatchStart``
 

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from harness.cluster.tracer.messages import Effect, Place
 from harness.cluster.tracer.places import FileCall, Kinds
+from harness.cluster.tracer.sync_calls import RENAMES
 
 MAX_DISTANCE = 4
 """For this many calls after a change of names, the place includes that change."""
@@ -44,14 +45,22 @@ class Step:
 
 
 class ThreadSteps:
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, is_member: bool = False) -> None:
         self.open: dict[int, Step] = {}
         """By thread."""
         self._directory = directory
+        self._is_member = is_member
+        self._since_rename: tuple[str, ...] = ()  # like ``Step.since_change``, for all threads of a member
         self._kinds = Kinds()
         self._numbers = count()
         self._recent: dict[int, deque[Step]] = {}  # by thread, the idlest first
         self._followers: dict[tuple[str, int], str] = {}  # the kind that was first seen at a distance from a change
+
+    def forget_threads(self) -> None:
+        """Call this when the node starts again."""
+        self.open.clear()
+        self._recent.clear()
+        self._since_rename = ()
 
     def new_step(self, thread: int, call: FileCall) -> Step:
         """Return the step of a call that is about to begin."""
@@ -63,16 +72,22 @@ class ThreadSteps:
 
         if call.changes_names:
             step.since_change = (kind,)
+        elif _may_follow(self._since_rename, kind):
+            self._follow(step, self._since_rename)
         elif last and last.place.call == kind:
             step.place = Place(kind, kind, 1)
             step.since_change = last.since_change
-        elif last and 0 < len(last.since_change) <= MAX_DISTANCE and kind not in last.since_change:
-            step.since_change = (*last.since_change, kind)
-            # In a pool of threads, any call can follow a change. Only one of them gets a place for that.
-            position = (last.since_change[0], len(last.since_change))
-            if self._followers.setdefault(position, kind) == kind:
-                step.place = Place(kind, *position)
+        elif last and _may_follow(last.since_change, kind):
+            self._follow(step, last.since_change)
         return step
+
+    def _follow(self, step: Step, since_change: tuple[str, ...]) -> None:
+        """In a pool of threads, any call can follow a change. Only one of them gets a place for that."""
+        kind = step.place.call
+        step.since_change = (*since_change, kind)
+        position = (since_change[0], len(since_change))
+        if self._followers.setdefault(position, kind) == kind:
+            step.place = Place(kind, *position)
 
     def complete(self, busy: Container[int]) -> list[Step]:
         """Return the open steps whose calls have returned. Those of the threads in ``busy`` have not."""
@@ -93,6 +108,10 @@ class ThreadSteps:
                 step.next_kind = coming.place.call
                 del self.open[step.thread]
         self.open[coming.thread] = coming
+        if self._is_member and coming.call.changes_names:
+            self._since_rename = coming.since_change if coming.call.text.partition(" ")[0] in RENAMES else ()
+        elif coming.since_change[:-1] == self._since_rename != ():
+            self._since_rename = coming.since_change
 
         recent = self._recent.pop(coming.thread, None) or deque(maxlen=CALLS_KEPT)
         if coming.times > 1:
@@ -134,6 +153,10 @@ def without_accidents(visits: Mapping[Place, int]) -> dict[Place, Place]:
         place: Place(place.call) if place.after != place.call and 2 * number < calls[place.after] else place
         for place, number in visits.items()
     }
+
+
+def _may_follow(since_change: tuple[str, ...], kind: str) -> bool:
+    return 0 < len(since_change) <= MAX_DISTANCE and kind not in since_change
 
 
 def _closes(coming: Step, step: Step) -> bool:

@@ -129,12 +129,13 @@ class TracedDisk:
 
     def _start_tracer(self) -> None:
         self._connection, theirs = Pipe()
+        to_peers = self.settings.peers.descriptors if self.settings.peers else ()
         with theirs:
             self.process = subprocess.Popen(
                 [sys.executable, "-P", "-m", f"{__package__}.tracer_main", str(theirs.fileno())],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
-                pass_fds=[theirs.fileno()],
+                pass_fds=[theirs.fileno(), *to_peers],
                 process_group=0,  # it must outlive Ctrl-C, so that the nodes can shut down
             )
         self._connection.send(self.settings)

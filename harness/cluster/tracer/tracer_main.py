@@ -115,7 +115,12 @@ class NodeTracer:
 
         while True:
             timeout_s = POLL_S if self._held else None
-            ready, _, _ = select.select([wakeups, requests], [], [], timeout_s if self._tracer.is_idle else 0)
+            cuts = self._images and self._images.cuts
+            sources = [wakeups, requests, cuts.inbox] if cuts and cuts.inbox is not None else [wakeups, requests]
+            ready, _, _ = select.select(sources, [], [], timeout_s if self._tracer.is_idle else 0)
+            if cuts and cuts.inbox in ready:
+                with self._noting_errors():
+                    cuts.follow()
             if wakeups in ready:
                 os.read(wakeups, WAKEUP_BYTES)
             for event in self._tracer.events():
@@ -200,6 +205,8 @@ class NodeTracer:
         self._is_running = True
         self._counts.note_start()
         self._status.refused_calls.clear()
+        if self._images:
+            self._images.note_start()
         if self._status.problem:
             self._close_power()
         elif self._power is not None:
@@ -263,6 +270,8 @@ class NodeTracer:
         has_cut_sync = self._has_cut_sync
         self._has_cut_sync = False
         self._is_running = False
+        if self._images:
+            self._images.is_down = True
         self._status.has_failed_sync = False
         return has_cut_sync
 

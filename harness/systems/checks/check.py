@@ -49,6 +49,7 @@ class Context:
     recovery_index: int = 0  # the length of the history when the health check was called again
     has_read_everything: bool = False
     shortfall: Shortfall | None = None
+    announce: Callable[[str], None] = lambda text: None  # shows a finding before the verdict
     end_faults: Callable[[], None] = lambda: None  # heals the active faults, and leaves out the others
 
     @property
