@@ -330,6 +330,15 @@ class CrashFinding(Keys):
     """What went wrong."""
     state: str = ""
     """The mildest state that shows it: ``kill``, ``ext4``, ``ext4-later``, ``reordered`` or ``posix``."""
+    node: int = 0
+    """In a cluster, the broken member. It is 0 if the history is wrong, or if the cluster fails as a whole."""
+    place_node: int = 0
+    """In a cluster, the member whose file call gave the image. It need not be the broken one. ``calls``, ``last_call``
+    and ``next_call`` are its calls."""
+    calls_by_node: dict[int, list[str]] = {}
+    """In a cluster, the last file calls of each member."""
+    down: list[int] = []
+    """In a cluster, the members that were already down when the image was taken."""
     calls: list[str] = []
     """The last file calls of the thread that led to it, and of others on its files. Paths are relative."""
     last_call: str = ""
@@ -344,25 +353,26 @@ class CrashFinding(Keys):
     lost: str = ""
     """What the power loss has discarded, or empty after a kill."""
     lost_files: list[str] = []
-    """The same as a list."""
+    """The same as a list. In a cluster, each item begins with its member, as in ``node 2: ``."""
     lost_summary: str = ""
     """The same without sizes."""
     contradiction: list[str] = []
     """One line for each call that proves it, if the node has served."""
     folder: str = ""
-    """The subfolder of the run with the image ``data``, its ``history.jsonl`` and the recovery's ``node.log``."""
+    """The subfolder of the run with the image ``data``, its ``history.jsonl`` and the recovery's ``node.log``.
+    A cluster has ``data/1``, ``node1.log`` and so on."""
     start: str = ""
-    """The shell command that starts the node on a copy of that image."""
+    """The shell command that starts the node, or the whole cluster, on a copy of that image."""
     start_note: str = ""
     """What that command does and needs."""
     check_output: list[str] = []
     """If ``check`` has failed on the image, its status and output."""
     cannot: str = ""
-    """In a ``failed-restart``, what the node cannot do: ``restart``, ``read its data`` or ``write``."""
+    """In a ``failed-restart``, what the node cannot do: ``restart``, ``rejoin``, ``read its data`` or ``write``."""
     error: str = ""
     """In a ``failed-restart``, the node's error."""
     log: list[str] = []
-    """In a ``failed-restart``, the last lines of its ``node.log``."""
+    """In a ``failed-restart``, the last lines of its ``node.log``, or of the broken member's log."""
 
     @property
     def violation(self) -> CrashImage:
@@ -386,6 +396,8 @@ class StartFaults(Keys):
 
 
 class CrashOutcome(Keys):
+    nodes: int = 1
+    """The number of nodes whose files are in each image."""
     states: list[str] = []
     """The states that the search tries at each place. It is empty with only ``start-errors``."""
     places: int = 0
@@ -400,8 +412,12 @@ class CrashOutcome(Keys):
     """How often the node was started on an image."""
     call_kinds: list[str] = []
     """The distinct file calls after which an image was taken, rarest first. ``#`` is the varying part of a name."""
+    rare_calls: list[str] = []
+    """In a cluster, those among them that ran only a few times, rarest first."""
+    missed_updates: int = 0
+    """In a cluster, the most acknowledged updates that one member missed while it was down."""
     start_kills: StartFaults | None = None
-    """The kills before the changes that a recovery makes."""
+    """The kills before the changes that a recovery makes. A cluster has none."""
     start_errors: StartFaults | None = None
     """The failed calls of ``start-errors``."""
     findings: list[CrashFinding] = []
