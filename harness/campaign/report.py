@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from harness.campaign.seeds import BaseSummary, seed_name
+from harness.report.result import without_images
 from linearizability.report import sections
 from linearizability.report.formatting import count, duration, escaped, plural
 from linearizability.report.html_document import (
@@ -39,10 +40,9 @@ def render(
         _failures(summary),
         _coverage(summary, coverage_html),
     ]
-    if not summary.has_crash_images:
-        parts.append(
-            section("faults", "Faults", _counts("kind", summary.faults_by_kind) or note("No fault was injected."))
-        )
+    faults = without_images(summary.faults_by_kind) if summary.has_crash_images else summary.faults_by_kind
+    if faults or not summary.has_crash_images:
+        parts.append(section("faults", "Faults", _counts("kind", faults) or note("No fault was injected.")))
     return document(
         f"{summary.verdict} – {kind} – Telegraft",
         f"Telegraft, {brand}",

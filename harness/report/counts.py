@@ -43,6 +43,8 @@ def crash_facts(outcome: CrashOutcome) -> dict[str, str]:
     facts = {"crash images": checked_places(outcome)} if outcome.states else {}
     if facts and outcome.visits:
         facts["crash images"] += f", at {plural(outcome.visits, 'visit')}"
+    if facts and outcome.nodes > 1:
+        facts["crash images"] += f", of all {outcome.nodes} nodes"
     if outcome.start_kills and outcome.start_kills.kinds:
         facts["start kills"] = f"{start_faults.share(outcome.start_kills)} of changes"
     if outcome.start_errors:
@@ -50,9 +52,22 @@ def crash_facts(outcome: CrashOutcome) -> dict[str, str]:
     return facts
 
 
+def crashes(nodes: int) -> str:
+    return "crashes of all nodes" if nodes > 1 else "crashes"
+
+
+def real_fault_totals(result: Result) -> Counter[str]:
+    """Return ``fault_totals`` without crash images, which are counted in places."""
+    faults = result.real_faults
+    totals = Counter(all=sum(faults.values()))
+    for family in faults:
+        totals.update(result.fault_outcomes.get(family, {}))
+    return totals
+
+
 def survived(outcome: CrashOutcome, where: str = "") -> str:
     """Name the faults of a valid run. ``where`` follows the number of places."""
-    parts = [f"crashes at {checked_places(outcome)}{where}"] if outcome.states else []
+    parts = [f"{crashes(outcome.nodes)} at {checked_places(outcome)}{where}"] if outcome.states else []
     if outcome.start_errors:
         parts.append(start_faults.errors(outcome.start_errors))
     return " and ".join(parts)
@@ -68,6 +83,8 @@ def totals_sentence(result: Result) -> str:
         started = f"crash images of {checked_places(images)}" if images.states else ""
         if images.start_errors:
             started = " and ".join(filter(None, [started, start_faults.errors(images.start_errors)]))
+        if (kills := real_fault_totals(result))["all"]:
+            started += f", beside {with_outcomes(plural(kills['all'], 'fault'), kills)}"
     return f"{plural(operations['all'], 'operation')} ({operation_outcomes(operations)}) and {started}."
 
 

@@ -12,9 +12,9 @@ import msgspec
 from harness.report import start_faults
 from harness.report.result import Result
 from harness.report.result_keys import CrashFinding, CrashOutcome
-from harness.report.violations import FAILED_RESTART, NON_DURABLE_READ
+from harness.report.violations import FAILED_RESTART, NON_DURABLE_READ, CrashImage
 from impl.cli.portable_paths import portable
-from linearizability.report.formatting import plural
+from linearizability.report.formatting import plural, shortened
 from linearizability.report.html_document import sentence
 
 FOLDER = "crash-images"
@@ -26,10 +26,19 @@ METHOD = (
     "the replies against those from before the crash."
 )
 
+CLUSTER_METHOD = (
+    "While clients used a cluster of {nodes} nodes, Telegraft killed and restarted members, and traced their file "
+    "calls. When a member reached a distinct place, it saved the files of all members at one instant, as a crash of "
+    "all nodes would leave them. It then started the whole cluster on each such image, read everything through every "
+    "node, wrote once more, and checked the replies against those from before the crash."
+)
+
 CHECK_METHOD = "The tester's own command `check` ran on each image, before and after that write."
 
+NOTHING_DISCARDED = "No write is discarded, so this can happen on ext4 or any file system."
+
 STATES = {
-    "kill": "Killing the process is enough. No write is discarded, so this can happen on ext4 or any file system.",
+    "kill": f"Killing the process is enough. {NOTHING_DISCARDED}",
     "ext4": "The power fails, and the disk has what ext4 wrote up to its last sync. Real ext4 can leave this state.",
     "ext4-later": (
         "The power fails after the journal's timer has saved the file names, but not their unsynced data. "
@@ -46,12 +55,19 @@ STATES = {
 }
 
 REMINDER = "Check that a compaction or checkpoint is among these calls. Code that did not run was not tested."
+CLUSTER_REMINDER = (
+    "Check that the installation of a snapshot is among these calls. Code that did not run was not tested. If it is "
+    "missing, make snapshots frequent: configure the system to take one every hundred updates or so, and to keep only "
+    "a short log behind it. A member installs a snapshot only if it has missed more updates than that log holds."
+)
 ATTACH = "For a maintainer, attach the run's report.html and the folder that has the finding's start.sh."
 
 POWER_LOSS_NOT_TRIED = "Power loss was not tried, and needs --lose-unsynced."
 
 BRIEF_KINDS = 10
+BRIEF_RARE_KINDS = 40
 BRIEF_LINES = 3
+ANNOUNCEMENT_COLUMNS = 400
 TEXT_COLUMNS = 100
 
 
@@ -74,6 +90,10 @@ class ShownFinding(msgspec.Struct, kw_only=True):
     check_output: list[str] = []
     start_fault: str = ""
     seeds: list[int] = []  # those of a campaign that have shown it
+    node: int = 0
+    place_node: int | None = None  # None unless the image is of a cluster
+    calls_by_node: dict[int, list[str]] = {}
+    down: list[int] = []
 
     @property
     def heading(self) -> str:
@@ -86,21 +106,48 @@ class ShownFinding(msgspec.Struct, kw_only=True):
 
     def listings(self, *, is_brief: bool = False) -> dict[str, list[str]]:
         """Return the lines of evidence, by label."""
-        crash = f"before {self.next_call}" if self.next_call else "at the end of the workload"
-        calls = self.calls[-BRIEF_LINES:] if is_brief else self.calls
+        first_call = -BRIEF_LINES if is_brief else 0
+        calls = self._calls(first_call) if self.place_node is None else self._calls_of_members(first_call)
         lost = list(filter(None, self.lost_files or [self.lost]))  # campaigns of 0.9.0 have only the text
         if is_brief and len(lost) > BRIEF_LINES:
             lost[BRIEF_LINES - 1 :] = ["and more files"]
-        is_error = self.start_fault not in ("", "kill")
-        fault = f"{self.start_fault} in {self.next_call}" if is_error else f"CRASH {crash}"
         listings = {
-            "Last file calls": [*calls, f">>> {fault}"],
+            **calls,
             "Changed by that start" if self.start_fault else "Lost with the power": lost,
             "Client calls that prove it, numbered as in the image's own history.jsonl": self.contradiction,
             "Output of the check": self.check_output,
-            "End of its node.log": [] if is_brief else self.log,
+            f"End of {self._log_name}": [] if is_brief else self.log,
         }
         return {label: lines for label, lines in listings.items() if lines}
+
+    @property
+    def _log_name(self) -> str:
+        if self.place_node is None:
+            return "its node.log"
+        return f"node{self.node}.log" if self.node else "a member's log"
+
+    def _calls(self, first: int) -> dict[str, list[str]]:
+        crash = f"before {self.next_call}" if self.next_call else "at the end of the workload"
+        is_error = self.start_fault not in ("", "kill")
+        fault = f"{self.start_fault} in {self.next_call}" if is_error else f"CRASH {crash}"
+        return {"Last file calls": [*self.calls[first:], f">>> {fault}"]}
+
+    def _calls_of_members(self, first: int) -> dict[str, list[str]]:
+        calls: dict[int, list[str]] = {node: [] for node in self.down}
+        calls |= self.calls_by_node
+        if self.place_node and self.calls:  # those of the thread that reached the place
+            calls[self.place_node] = self.calls
+
+        listings = {}
+        for node in sorted(calls):
+            role = ", the broken member" if node == self.node else ""
+            listings[f"Last file calls of node {node}{role}"] = [*calls[node][first:], f">>> {self._fate_of(node)}"]
+        return listings
+
+    def _fate_of(self, node: int) -> str:
+        if node in self.down:
+            return "ALREADY DOWN after an earlier kill"
+        return f"CRASH before {self.next_call}" if node == self.place_node and self.next_call else "CRASH"
 
 
 def findings_of(result: Result) -> list[CrashFinding]:
@@ -131,6 +178,10 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
                 start_note=finding.start_note,
                 log=finding.log,
                 check_output=finding.check_output,
+                node=finding.node,
+                place_node=finding.violation.place_node,
+                calls_by_node=finding.calls_by_node,
+                down=finding.down,
             )
         )
     return shown
@@ -139,7 +190,27 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
 def _state(finding: CrashFinding) -> str:
     if finding.start_fault:
         return start_faults.ERROR_STATE if finding.violation.has_failed_call else start_faults.KILL_STATE
-    return STATES.get(finding.state, finding.state)
+    state = STATES.get(finding.state, finding.state)
+    return _cluster_state(finding, state) if finding.is_of_cluster else state
+
+
+def _cluster_state(finding: CrashFinding, state_of_node: str) -> str:
+    is_kill = finding.state == "kill"
+    crash = "are killed" if is_kill else "lose power"
+    sentences = [f"All nodes {crash} at one instant, {finding.violation.moment}."]
+    if finding.down:
+        members = " and ".join(map(str, finding.down))
+        sentences.append(
+            f"Nodes {members} are already down." if finding.down[1:] else f"Node {members} is already down."
+        )
+    sentences.append(NOTHING_DISCARDED if is_kill else state_of_node)
+    return " ".join(sentences)
+
+
+def announcement(violation: CrashImage) -> str:
+    """Return one line on a finding, for the display of a search that goes on."""
+    text = violation.claim if violation.reason else violation.opening[0]
+    return shortened(" ".join(f"found {violation.anomaly}: {text}".split()), ANNOUNCEMENT_COLUMNS)
 
 
 def finding_lines(findings: Sequence[ShownFinding], *, is_brief: bool = False) -> Iterator[str]:
@@ -166,13 +237,23 @@ def method_notes(result: Result, release: object) -> list[str]:
     system = result.system
     outcome = result.crash_images
     unknown = "" if system and system.version else " (version not recorded)"
-    commands = " and ".join(f"`{shlex.join(line)}`" for line in result.command_lines.get("1", ()))
-    started = f" The node's command was {commands}." if commands else ""
+    tested = f"Telegraft {release} tested {system or 'the system'}{unknown}."
+    commands = {
+        node: " and ".join(f"`{shlex.join(line)}`" for line in lines)
+        for node, lines in result.command_lines.items()
+        if lines
+    }
+    check = [CHECK_METHOD] if result.check else []
+    if outcome and outcome.nodes > 1:
+        members = [f"The command of node {node} was {command}." for node, command in commands.items()]
+        return [tested, CLUSTER_METHOD.format(nodes=outcome.nodes), *check, *members]
+
+    started = f" The node's command was {commands['1']}." if "1" in commands else ""
     return [
-        f"Telegraft {release} tested {system or 'the system'}{unknown}.{started}",
+        f"{tested}{started}",
         *([METHOD] if outcome and outcome.states else []),
         *([start_faults.METHOD] if outcome and outcome.start_errors else []),
-        *([CHECK_METHOD] if result.check else []),
+        *check,
     ]
 
 
@@ -185,7 +266,8 @@ def progress(images: int, checked: int, places: int, findings: int, waiting_s: f
 def extent(outcome: CrashOutcome) -> str:
     """Say how far the search of an invalid run got."""
     found = plural(len(outcome.findings), "distinct finding")
-    tried = [f"crash images of {plural(outcome.checked, 'place')} in the node's file calls"] if outcome.states else []
+    whose = "the members'" if outcome.nodes > 1 else "the node's"
+    tried = [f"crash images of {plural(outcome.checked, 'place')} in {whose} file calls"] if outcome.states else []
     text = sentence(f"{', and '.join([*tried, *_start_faults(outcome)])} gave {found}")
     if outcome.visits:
         text += f" The search tried {plural(outcome.visits, 'visit')} of those places."
@@ -194,24 +276,56 @@ def extent(outcome: CrashOutcome) -> str:
     return text
 
 
-def covered_calls(result: Result) -> list[str]:
-    """Return the kinds of file calls that a valid verdict covers."""
-    return result.crash_images.call_kinds if result.crash_images and result.verdict == "valid" else []
+def valid_outcome(result: Result) -> CrashOutcome | None:
+    """Return the search that a valid verdict rests on, if there is one."""
+    return result.crash_images if result.verdict == "valid" else None
 
 
-def covered_lines(kinds: Sequence[str]) -> list[str]:
-    """Name the first few kinds of file calls."""
-    more = f", and {len(kinds) - BRIEF_KINDS:,} more in verdict.json" if kinds[BRIEF_KINDS:] else ""
-    return [f"File calls covered: {', '.join(kinds[:BRIEF_KINDS])}{more}.", REMINDER] if kinds else []
+def covered_lines(outcome: CrashOutcome | None) -> list[str]:
+    """Name the first few kinds of file calls that a valid verdict covers, and say what to look for."""
+    if not outcome or not outcome.call_kinds:
+        return []
+    if outcome.rare_calls:
+        calls = f"Rare file calls covered: {_first_kinds(outcome.rare_calls, BRIEF_RARE_KINDS)}."
+    else:
+        calls = f"File calls covered: {_first_kinds(outcome.call_kinds, BRIEF_KINDS)}."
+    return [calls, *reminders(outcome)]
 
 
-def coverage(outcome: CrashOutcome) -> str:
-    """Say what a valid verdict covers."""
+def _first_kinds(kinds: Sequence[str], shown: int) -> str:
+    more = f", and {len(kinds) - shown:,} more in verdict.json" if kinds[shown:] else ""
+    return f"{', '.join(kinds[:shown])}{more}"
+
+
+def reminders(outcome: CrashOutcome) -> list[str]:
+    """Return the paragraphs that help a reader to judge whether the rare code has run."""
+    if outcome.nodes == 1:
+        return [REMINDER]
+    if not outcome.missed_updates:
+        return ["No member missed an acknowledged update while it was down.", CLUSTER_REMINDER]
+    missed = plural(outcome.missed_updates, "acknowledged update")
+    return [f"A member missed {missed} while it was down, and none missed more.", CLUSTER_REMINDER]
+
+
+def cluster_recovery(outcome: CrashOutcome, *, has_history: bool = True) -> str:
+    """Say what a valid verdict on a cluster claims. Without ``has_history``, only ``check`` has judged the images."""
+    crashes = "a kill of all nodes"
+    if losses := len(outcome.states[1:]):
+        crashes += f", and after {losses} states of a power loss on all nodes,"
+    correct = "every node served a correct history" if has_history else "`check` passed"
+    return f"after {crashes} at each of {plural(outcome.checked, 'place')}, the cluster recovered, and {correct}"
+
+
+def coverage(outcome: CrashOutcome, *, has_history: bool = True) -> str:
+    """Say what a valid verdict covers. ``has_history`` is as in ``cluster_recovery``."""
     if not outcome.states:
         return f"the node recovered from {', and from '.join(_start_faults(outcome))}"
     losses = len(outcome.states) - 1
-    crashes = f"a kill and from {losses} states of a power loss" if losses else "a kill"
-    text = f"the node recovered from {crashes} at each of {plural(outcome.checked, 'place')} in its file calls"
+    if outcome.nodes > 1:
+        text = cluster_recovery(outcome, has_history=has_history)
+    else:
+        crashes = f"a kill and from {losses} states of a power loss" if losses else "a kill"
+        text = f"the node recovered from {crashes} at each of {plural(outcome.checked, 'place')} in its file calls"
     if outcome.visits:
         text += f", with {plural(outcome.visits, 'visit')} tried in all"
     if outcome.unsteady:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from harness.report.crash_findings import ATTACH, REMINDER, ShownFinding
+from harness.report.crash_findings import ATTACH, ShownFinding, reminders
+from harness.report.result_keys import CrashOutcome
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, note, section
 from linearizability.report.sections import copyable
@@ -18,10 +19,17 @@ def crash_section(findings: Sequence[ShownFinding], notes: Iterable[str]) -> str
     return html and section("crash-images", "Findings", "".join(map(_paragraph, notes)) + html)
 
 
-def covered_section(kinds: list[str]) -> str:
+def covered_section(outcome: CrashOutcome | None) -> str:
     """Render the kinds of file calls that a valid verdict covers, or return "" without any."""
-    html = _paragraph(REMINDER) + listing("Kinds of calls; # is the varying part of a name", kinds)
-    return section("file-calls", "File calls covered", html) if kinds else ""
+    if not outcome or not outcome.call_kinds:
+        return ""
+    html = "".join(map(_paragraph, reminders(outcome)))
+    if outcome.rare_calls:
+        html += listing("Rare calls, rarest first; # is the varying part of a name", outcome.rare_calls)
+    if others := [kind for kind in outcome.call_kinds if kind not in outcome.rare_calls]:
+        label = "Other calls" if outcome.rare_calls else "Kinds of calls; # is the varying part of a name"
+        html += listing(label, others)
+    return section("file-calls", "File calls covered", html)
 
 
 def _finding(number: int, finding: ShownFinding) -> str:

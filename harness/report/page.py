@@ -14,11 +14,12 @@ from harness.report.counts import (
     OPERATION_LABELS,
     crash_facts,
     operation_totals,
+    real_fault_totals,
     restart_counts,
     survived,
     with_outcomes,
 )
-from harness.report.crash_findings import covered_calls, method_notes, shown_findings
+from harness.report.crash_findings import cluster_recovery, method_notes, shown_findings, valid_outcome
 from harness.report.crash_section import covered_section, crash_section
 from harness.report.hints import FaultsNotTried, MachineBusy, RateLimited
 from harness.report.next_steps import next_steps
@@ -28,6 +29,7 @@ from harness.report.recorded_run import RecordedRun, as_text
 from harness.report.remarks import NO_COMMAND
 from harness.report.result import Result
 from harness.report.result_keys import OperationCounts
+from harness.report.scope import has_history
 from harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
 from harness.shape import format_parts
 from linearizability.history import Operation
@@ -58,7 +60,7 @@ def render(run: RecordedRun) -> str:
         crash_section(
             shown_findings(run.verdict, run.folder), method_notes(run.verdict, run.params.get("telegraft", ""))
         ),
-        covered_section(covered_calls(run.verdict)),
+        covered_section(valid_outcome(run.verdict)),
         examples(run),
         evidence(run),
         check_section(run),
@@ -67,7 +69,7 @@ def render(run: RecordedRun) -> str:
         next_steps(run),
         section("timeline", "Timeline", sections.timeline(run, logs, has_core)),
         section("operations", "Operations", operations(run)),
-        "" if run.verdict.crash_images else section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
+        "" if _has_only_images(run) else section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
         configuration(run),
         unjudged_files(run),
         run.own_sections(),
@@ -80,6 +82,11 @@ def render(run: RecordedRun) -> str:
     return sections.page(title, "Telegraft, fault-injection run", run.name, main, footer, data)
 
 
+def _has_only_images(run: RecordedRun) -> bool:
+    """The images of a cluster come with real kills."""
+    return bool(run.verdict.crash_images) and not run.verdict.real_faults
+
+
 def headline(run: RecordedRun) -> str:
     """Return the verdict as one sentence."""
     if (smoke_test := run.verdict.adapter) and smoke_test.headline:
@@ -89,6 +96,8 @@ def headline(run: RecordedRun) -> str:
             tested = _with_faults(run).fault_totals["tested"]
             despite = f", despite {plural(tested, 'fault')}" if tested else ""
             if images := run.verdict.crash_images:
+                if images.nodes > 1:
+                    return f"Valid: {cluster_recovery(images, has_history=has_history(run.verdict))}."
                 despite = f", despite {survived(images)}"
             if run.verdict.guarantee:
                 return f"Valid: no violation of {run.verdict.guarantee} was found{despite}."
@@ -122,12 +131,12 @@ def banner(run: RecordedRun) -> str:
     totals = operation_totals(_operation_counts(run))
     facts = [("operations", count(totals["all"]))]
     facts += [(label, count(totals[key])) for key, label in OPERATION_LABELS.items()]
-    faults = _with_faults(run).fault_totals
+    faults = real_fault_totals(verdict) if verdict.crash_images else _with_faults(run).fault_totals
     clients = {run.lane_of[op.process] for op in run.operations}
     facts.append(("clients", count(len(clients))))
     if verdict.crash_images:
         facts += crash_facts(verdict.crash_images).items()
-    else:
+    if not _has_only_images(run):
         facts.append(("faults", with_outcomes(count(faults["all"]), faults)))
 
     changes = verdict.leader_changes if verdict.leader_changes is not None else max(len(run.leaders) - 1, 0)
@@ -293,9 +302,10 @@ def differs_from_verdict(run: RecordedRun) -> bool:
 
 def families(run: RecordedRun) -> str:
     """Render an HTML table with the number of faults of each type and their total duration."""
-    if run.verdict.crash_images:
+    if _has_only_images(run):
         return ""
-    present = {fault.family for fault in run.faults} | set(run.verdict.faults)
+    counted = run.verdict.real_faults or run.verdict.faults
+    present = {fault.family for fault in run.faults} | set(counted)
     if not present:
         return note("No fault was injected.")
     rows = []

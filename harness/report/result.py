@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Self
 
 from pydantic import model_validator
@@ -13,10 +13,17 @@ from harness.report import doubts, earlier, hints, warnings
 from harness.report.hints import ProcessingStopped
 from harness.report.remarks import HARNESS_RUN, Command, Hint, Suspicion
 from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
-from harness.report.violations import FAILED_RESTART, Violation
+from harness.report.violations import FAILED_RESTART, CrashImage, Violation
 
 FAILED_SYNCS = "disk-failing"
 """The fault family that makes syncs fail."""
+
+IMAGE_FAMILIES = ("crash-images", "start-errors")
+"""The fault families that have no faults in the schedule. ``faults`` counts each once for the whole run."""
+
+
+def without_images(faults: Mapping[str, int]) -> dict[str, int]:
+    return {family: times for family, times in faults.items() if family not in IMAGE_FAMILIES}
 
 
 class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
@@ -42,7 +49,7 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         if self.rate.harness_limit:
             yield hints.RateLimited(detail=self.rate.harness_limit)
 
-        if self.crash_images:  # it combines with no other fault, and each finding says what was lost
+        if self._rests_on_images:  # they combine only with kills, and each finding says what was lost
             return
         if self.verdict == "valid" and self.faults_not_tried:
             yield hints.FaultsNotTried(families=self.faults_not_tried)
@@ -56,12 +63,19 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         if self.unsynced_writes_lost and self.beyond_ext4 is not None:  # which early releases did not record
             yield hints.FilesLost(files=self.files_lost, beyond_ext4=self.beyond_ext4)
 
+    @property
+    def _rests_on_images(self) -> bool:
+        """Whether the verdict is about crash images. In a cluster, the real kills may give a violation of their own."""
+        if not self.crash_images:
+            return False
+        return self.crash_images.nodes == 1 or self.verdict != "invalid" or isinstance(self.violation, CrashImage)
+
     def suspect_syncs(self) -> None:
         """Add the hint that a sync may be missing. A failed restart and a crash image name what was lost instead."""
         hint = hints.SyncSuspected(
             was_during_sync=self.power_losses_during_sync > 0, has_failed_syncs=bool(self.faults.get(FAILED_SYNCS))
         )
-        is_explained = self.anomaly == FAILED_RESTART or self.crash_images
+        is_explained = self.anomaly == FAILED_RESTART or self._rests_on_images
         if self.unsynced_writes_lost and not is_explained and hint not in self.coded_hints:
             self.coded_hints = [*self.coded_hints, hint]
 
@@ -110,6 +124,17 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
     def processing_stopped_s(self) -> float | None:
         """When an application's workers stopped for good, if they did."""
         return next((hint.at_s for hint in self.coded_hints if isinstance(hint, ProcessingStopped)), None)
+
+    @property
+    def can_shrink(self) -> bool:
+        """Whether ``harness shrink`` takes this kind of run."""
+        has_images = self.crash_images or any(family in self.faults for family in IMAGE_FAMILIES)
+        return self.phases is None and not has_images
+
+    @property
+    def real_faults(self) -> dict[str, int]:
+        """The number of faults by family, apart from crash images."""
+        return without_images(self.faults)
 
     @property
     def has_failed_control(self) -> bool:

@@ -375,9 +375,15 @@ class CrashFinding(Keys):
     """In a ``failed-restart``, the last lines of its ``node.log``, or of the broken member's log."""
 
     @property
+    def is_of_cluster(self) -> bool:
+        return bool(self.node or self.place_node or self.calls_by_node)
+
+    @property
     def violation(self) -> CrashImage:
         return CrashImage(
             anomaly=self.anomaly,
+            node=self.node or None,
+            place_node=self.place_node if self.is_of_cluster else None,
             state=self.state,
             last_call=self.last_call,
             next_call=self.next_call,

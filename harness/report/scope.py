@@ -44,11 +44,16 @@ def scope_of(result: Result) -> Scope:
     return scope
 
 
+def has_history(result: Result) -> bool:
+    """Return whether the run has replies to check. The calls of ``load`` have none."""
+    return result.guarantee != CHECK_COMMAND
+
+
 def scope_of_checks(result: Result) -> Scope:
     """Return the scope of a run without its faults. A check that gave no verdict counts as not checked."""
     scope = Scope()
     verdicts: dict[str, VerdictName | None] = {}
-    if result.guarantee != CHECK_COMMAND:  # the calls of ``load`` have no replies to check
+    if has_history(result):
         verdicts[_history_property(result)] = result.history_verdict
     if result.check:
         verdicts[CHECK_COMMAND] = result.check.verdict
@@ -74,10 +79,14 @@ def _history_property(result: Result) -> str:
 
 def add_crash_images(scope: Scope, images: CrashOutcome) -> None:
     has_power_loss = len(images.states) > 1
+    is_cluster = images.nodes > 1
     if images.checked:
-        scope.checked.append("recovery from kills and power losses" if has_power_loss else "recovery from kills")
+        crashes = "kills and power losses" if has_power_loss else "kills"
+        scope.checked.append(f"recovery from {crashes} of all nodes" if is_cluster else f"recovery from {crashes}")
     if left := images.places - images.checked:
         scope.not_checked.append(f"{left:,} of {plural(images.places, 'place')} in the file calls")
+    if is_cluster:
+        scope.not_checked.append("other visits of the places, and races that have no place of their own")
     if images.start_errors and images.start_errors.injected:
         scope.checked.append("recovery from failed calls during a start")
     for label, faults in (("kills", images.start_kills), ("errors", images.start_errors)):
@@ -90,6 +99,8 @@ def add_crash_images(scope: Scope, images: CrashOutcome) -> None:
         scope.not_tried.append("power loss, which needs --lose-unsynced")
     elif images.start_kills:
         scope.not_tried.append("power loss during a start")
+    if is_cluster:
+        scope.not_tried.append("faults other than crashes")
 
 
 def faults_left_out(started: Mapping[str, int], not_requested: Sequence[str]) -> list[str]:

@@ -32,7 +32,8 @@ def _context(result: Result, command: Command) -> list[str]:
     """Return the count of each anomaly, the faults, the other violations, and the hints on a cause."""
     first, *others = result.coded_violations
     if isinstance(first, CrashImage) and result.crash_images:  # its other findings are listed in full
-        return [extent(result.crash_images)]
+        of_real_kills = [other.summary for other in others if first.is_of_cluster and not isinstance(other, CrashImage)]
+        return [*of_real_kills, extent(result.crash_images)]
 
     found = [] if first.anomaly == FAILED_RESTART else [_counts(result), _faults(result), _coincidence(result)]
     found += [other.summary for other in others if not isinstance(other, InvalidHistory | CrashImage)]
@@ -69,7 +70,7 @@ def _coincidence(result: Result) -> str:
     is_uncertain = bool(result.active_faults)
     if isinstance(first, Loss) and first.faults:  # a single fault between the last sight and the loss is evidence
         is_uncertain = len(first.faults) > 1 or (isinstance(first, LostWrites) and bool(first.during))
-    can_shrink = result.phases is None and not result.failed_control
+    can_shrink = result.can_shrink and not result.failed_control
     return COINCIDENCE if is_uncertain and can_shrink else ""
 
 

@@ -303,7 +303,8 @@ class OtherViolation(Violation, code="violation"):
 
 
 class CrashImage(Violation, code="crash-image"):
-    """The first finding of ``crash_images`` with this anomaly. Its fields are described there."""
+    """The first finding of ``crash_images`` with this anomaly. Its fields are described there. ``place_node`` is null
+    unless the image is of a cluster."""
 
     state: str
     last_call: str
@@ -312,6 +313,11 @@ class CrashImage(Violation, code="crash-image"):
     cannot: str
     reason: str
     start_fault: str = ""
+    place_node: int | None = None
+
+    @property
+    def is_of_cluster(self) -> bool:
+        return self.place_node is not None
 
     @property
     def has_failed_call(self) -> bool:
@@ -321,14 +327,23 @@ class CrashImage(Violation, code="crash-image"):
     def _crash(self) -> str:
         if self.start_fault:
             return f"{'a failed call' if self.has_failed_call else 'a kill'} during a start"
+        if self.is_of_cluster:
+            return "a kill of all nodes" if self.state == "kill" else "a power loss on all nodes"
         return "a kill" if self.state == "kill" else "a power loss"
 
     @property
-    def _moment(self) -> str:
+    def moment(self) -> str:
+        """When the crash struck, as a phrase."""
         if self.has_failed_call:
             return f"({self.start_fault} in `{self.next_call}`)"
-        if not self.next_call:
-            return "at the end of the workload"
+        if self.place_node and self.next_call:
+            return f"while node {self.place_node} was {self._position}"
+        if self.place_node and self.last_call:  # a cluster also has images at the return of a call
+            return f"when the last file call of node {self.place_node} was `{self.last_call}`"
+        return self._position if self.next_call else "at the end of the workload"
+
+    @property
+    def _position(self) -> str:
         if not self.last_call:
             return f"before `{self.next_call}`"
         if self.last_call == self.next_call:
@@ -338,18 +353,25 @@ class CrashImage(Violation, code="crash-image"):
     @property
     def title(self) -> str:
         if self.anomaly == FAILED_RESTART:
-            return f"the node cannot {self.cannot or 'recover'} after {self._crash}"
-        return f"{super().title} after {self._crash}"
+            return f"{self._broken} cannot {self.cannot or 'recover'} after {self._crash}"
+        where = f" on node {self.node}" if self.node else ""
+        return f"{super().title}{where} after {self._crash}"
+
+    @property
+    def _broken(self) -> str:
+        if not self.is_of_cluster:
+            return "the node"
+        return f"node {self.node}" if self.node else "the cluster"
 
     @property
     def claim(self) -> str:
         lost = f" ({self.lost_summary})" if self.lost_summary else ""
-        return f"after {self._crash} {self._moment}{lost}, {self.reason}"
+        return f"after {self._crash} {self.moment}{lost}, {self.reason}"
 
     @property
     def opening(self) -> list[str]:
         """The cause of a power loss's damage is a missing sync, which may be long before the last calls."""
-        lead = f"{self.title}: {self.lost_summary}" if self.lost_summary else f"{self.title} {self._moment}"
+        lead = f"{self.title}: {self.lost_summary}" if self.lost_summary else f"{self.title} {self.moment}"
         return [lead, self.reason]
 
     def undecided(self) -> Doubt:

@@ -79,9 +79,13 @@ class View:
 
     @property
     def shows_only_phases(self) -> bool:
-        """Whether crash images are being checked. The run's own node is then down, and its clients have stopped."""
-        nodes = self.cluster.nodes.values() if self.cluster and self.params.crash_states else ()
-        return any(node.starts and node.state == "down" and not node.crashed for node in nodes)
+        """Whether crash images are being checked. The run's own nodes are then down, and its clients have stopped."""
+        if not (self.cluster and self.params.crash_states):
+            return False
+        if self.nemesis and self.nemesis.active:  # a real kill may hit all members of a cluster
+            return False
+        nodes = self.cluster.nodes.values()
+        return all(node.state == "down" for node in nodes) and any(node.starts and not node.crashed for node in nodes)
 
     def sample(self) -> None:
         """Record the current time and number of completed operations, from which ``rate`` computes the throughput."""
@@ -176,6 +180,8 @@ class LiveDisplay(Display):
         self.refresh(view)
 
     def event(self, view: View, text: str, color: str) -> None:
+        if view.shows_only_phases:  # the view then has no events, and a finding must stay on the screen
+            self._live.console.print(Text.assemble((f"{view.now_s:6.1f} s  ", "dim"), (text, color)), soft_wrap=True)
         self.refresh(view)
 
     def refresh(self, view: View) -> None:

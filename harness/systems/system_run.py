@@ -447,7 +447,7 @@ class SystemRun(Run[SystemCluster]):
         context = self._check_context
         context.has_read_everything = False  # this runs again after a promotion, and its reads are then the last
         context.shortfall = None
-        has_healed = self.params.faults and not self.params.crash_states
+        has_healed = self.params.faults and (self.params.nodes > 1 or not self.params.crash_states)
         self.enter(f"{'healed; ' if has_healed else ''}waiting for a healthy cluster")
         if why := await self._wait_until_healthy(cluster):
             self.liveness = prefixed("the cluster did not recover", why)

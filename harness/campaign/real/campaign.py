@@ -31,7 +31,7 @@ from msgspec.structs import replace
 
 from harness import report as run_report
 from harness.campaign.processes import NoResult, Notice, Results, Runner, RunnerError
-from harness.campaign.real.crash_findings import add_findings
+from harness.campaign.real.crash_findings import Kind, add_findings
 from harness.campaign.real.pace import Pace
 from harness.campaign.real.processes import RunOutcome, RunPlan
 from harness.campaign.real.run_warnings import RunWarning, add_warnings
@@ -44,13 +44,14 @@ from harness.cluster.tracer.messages import CrashState
 from harness.faults.ledger import OUTCOMES
 from harness.message import Message, as_message, beginning_with, joined
 from harness.report import start_faults
-from harness.report.counts import operation_totals, with_outcomes
+from harness.report.counts import crashes, operation_totals, with_outcomes
 from harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
 from harness.report.hints import FaultsLeftOut, FaultsNotTried, FilesLost, StartupNamesLost
 from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
-from harness.report.result import Result
+from harness.report.result import Result, without_images
 from harness.report.result_keys import CrashOutcome, StartFaults
-from harness.report.scope import Scope, add_crash_images, faults_left_out, scope_of_checks
+from harness.report.scope import Scope, add_crash_images, faults_left_out, has_history, scope_of_checks
+from harness.report.violations import CrashImage
 from harness.run.options import schedule_command
 from harness.run.params import Params
 from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, load_schedule, update_symlink
@@ -125,6 +126,12 @@ class Summary(BaseSummary, kw_only=True):
     start_errors_left: int = 0
     crash_call_kinds: list[str] = msgspec.field(default_factory=list)
     """The distinct file calls after which any run took an image."""
+    crash_nodes: int = 1
+    """The most nodes whose files were in one image."""
+    crash_rare_calls: list[str] = msgspec.field(default_factory=list)
+    """In a cluster, those of ``crash_call_kinds`` that were rare in any run."""
+    crash_missed_updates: int = 0
+    """In a cluster, the most acknowledged updates that one member missed in any run while it was down."""
     crash_findings: list[ShownFinding] = msgspec.field(default_factory=list)
     crash_method: list[str] = msgspec.field(default_factory=list)
 
@@ -145,10 +152,14 @@ class Summary(BaseSummary, kw_only=True):
         return self._describe_images("") or super().describe_survived()
 
     def _describe_images(self, left: str) -> str:
-        parts = [f"crashes at {plural(self.crash_places, 'place')}{left}"] if self.crash_places or left else []
+        places = f"{crashes(self.crash_nodes)} at {plural(self.crash_places, 'place')}{left}"
+        parts = [places] if self.crash_places or left else []
         if failed_calls := self.failed_calls:
             parts.append(start_faults.errors(failed_calls))
-        return " and ".join(parts)
+        text = " and ".join(parts)
+        if text and (kills := sum(without_images(self.faults_by_kind).values())):
+            text += f", beside {plural(kills, 'real kill')}"
+        return text
 
     def describe_faults(self, started: str) -> str:
         if self.has_crash_images:
@@ -195,7 +206,8 @@ class CampaignRun:
     _first_with_cause: dict[str, int] = field(default_factory=dict)  # of the unknown seeds
     _states_left: set[str] = field(default_factory=set)  # those that some run has not tried at every place
     _start_kills: StartFaults = field(default_factory=StartFaults)
-    _crash_findings: dict[str, list[ShownFinding]] = field(default_factory=dict)
+    _has_history: bool = True
+    _crash_findings: dict[Kind, list[ShownFinding]] = field(default_factory=dict)
 
     def run(self) -> Summary:
         campaign = self.campaign
@@ -221,7 +233,8 @@ class CampaignRun:
         if summary.verdict is Verdict.VALID and self._left_out:
             summary.reason += f"; {self._describe_left_out(self._left_out)}"
         if summary.verdict is Verdict.VALID and summary.has_crash_images:
-            summary.reason += f"; summed over the runs, {coverage(self._crash_total(params))}"
+            covered = coverage(self._crash_total(params), has_history=self._has_history)
+            summary.reason += f"; summed over the runs, {covered}"
         elif summary.verdict is Verdict.VALID and summary.faults_not_tried:
             command = Command(None, has_schedule=params.schedule is not None)
             summary.reason += f". {FaultsNotTried(families=summary.faults_not_tried).sentence(command)}"
@@ -264,11 +277,12 @@ class CampaignRun:
         summary = self.summary
         places = summary.crash_places + summary.crash_places_left
         return CrashOutcome(
+            nodes=summary.crash_nodes,
             states=[state for state in params.crash_states if places and state not in self._states_left],
             places=places,
             checked=summary.crash_places,
             unsteady=summary.crash_places_left,
-            start_kills=self._start_kills,
+            start_kills=self._start_kills if summary.crash_nodes == 1 else None,
             start_errors=summary.failed_calls,
         )
 
@@ -397,17 +411,21 @@ class CampaignRun:
             summary.start_errors += errors.injected
             summary.start_errors_left += errors.kinds - errors.injected
         summary.crash_call_kinds = list(dict.fromkeys([*summary.crash_call_kinds, *images.call_kinds]))
+        summary.crash_nodes = max(summary.crash_nodes, images.nodes)
+        summary.crash_rare_calls = list(dict.fromkeys([*summary.crash_rare_calls, *images.rare_calls]))
+        summary.crash_missed_updates = max(summary.crash_missed_updates, images.missed_updates)
+        self._has_history = has_history(outcome.result)
         summary.crash_method = summary.crash_method or method_notes(outcome.result, metadata.version("telegraft"))
         new = add_findings(self._crash_findings, outcome, seed)
         summary.crash_findings += new
         return bool(new)
 
     def _explain_unscheduled(self, plan: RunPlan, outcome: RunOutcome) -> Reproduction:
-        """Return the counterexample of a run in which no schedule had a part."""
+        """Return the counterexample of a run that has crash images, or that ended before its faults."""
         example = _reproduction(plan, outcome, outcome.violations[0], original_faults=0)
         example.shrinking = f"Seed {example.seed} ended before its first fault, so there is nothing to shrink."
         if not example.control_failed:
-            example.shrinking = "Crash images have no schedule of faults, so shrinking has nothing to remove."
+            example.shrinking = _why_not_shrunk(outcome.result)
 
         campaign = self.campaign
         example.schedule = ""
@@ -498,6 +516,14 @@ class CampaignRun:
                     path.unlink()
                 elif str(path) not in kept and path.name != self._name:
                     shutil.rmtree(path, ignore_errors=True)
+
+
+def _why_not_shrunk(result: Result) -> str:
+    if not any(result.real_faults.values()):
+        return "Crash images have no schedule of faults, so shrinking has nothing to remove."
+    if isinstance(result.violation, CrashImage):
+        return "Each finding can be started again from its image, so the kills before it are not shrunk."
+    return "This violation needed no crash image. To shrink its kills, search for it with --faults kill."
 
 
 def _prune(folder: Path, *, keep_files: bool) -> None:

@@ -87,6 +87,8 @@ def recorded_campaign(path: Path, finder: CodeFinder, shrink_s: float, *, report
     """Return the campaign that only shrinks the run in ``path``. Raises ``BadParameter``."""
     try:
         params = load_params(path)
+        if params.crash_states and params.nodes > 1:
+            raise ValueError("it takes crash images. If its kills alone gave the violation, search with --faults kill")
         if params.crash_states:
             raise ValueError("each finding of crash images is a single crash, so there is nothing to remove")
         params = params.with_schedule(load_schedule(path, params).faults)

@@ -15,6 +15,7 @@ from harness.campaign.seeds import SeedWithoutResult, load_summary
 from harness.report.counts import restart_counts
 from harness.report.crash_findings import covered_lines, finding_lines, wrapped
 from harness.report.crash_section import covered_section, crash_section
+from harness.report.result_keys import CrashOutcome
 from harness.shape import format_parts
 from impl.cli.portable_paths import portable
 from linearizability.report import sections
@@ -68,8 +69,15 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
     yield from total_lines(summary, rows, report=report)
 
 
-def _covered_calls(summary: Summary) -> list[str]:
-    return summary.crash_call_kinds if summary.verdict == "valid" else []
+def _covered_calls(summary: Summary) -> CrashOutcome | None:
+    if summary.verdict != "valid":
+        return None
+    return CrashOutcome(
+        nodes=summary.crash_nodes,
+        call_kinds=summary.crash_call_kinds,
+        rare_calls=summary.crash_rare_calls,
+        missed_updates=summary.crash_missed_updates,
+    )
 
 
 def _new_detail(example: Reproduction, summary: Summary) -> list[str]:

@@ -199,7 +199,8 @@ class CheckCommand(ServiceCheck):
 
     async def before_faults(self) -> None:
         self._is_under_load.set()
-        if self.system.description.check_always and self.params.faults and not self.params.crash_states:
+        has_real_faults = self.params.faults and (self.params.nodes > 1 or not self.params.crash_states)
+        if self.system.description.check_always and has_real_faults:
             await trio.sleep(CALM_S)
 
     async def during_workload(self) -> None:
