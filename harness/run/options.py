@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
@@ -13,7 +13,9 @@ import typer
 
 from harness.faults.corrupt_file import DamageFamily
 from harness.faults.family import TARGETS, group_sizes
+from harness.faults.kill import Kill
 from harness.faults.registry import FAMILIES
+from harness.faults.start_errors import StartErrors
 from harness.faults.tier_schedule import possible_victims
 from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, KINDS, RUNS, Params
 from harness.shape import Shape, part_name
@@ -21,6 +23,8 @@ from impl.cli.arguments import given_arguments
 from impl.cli.portable_paths import portable
 
 LINK_FAULTS = frozenset({"partition", "partial-partition", "slow-link", "client-link"})
+
+ADD_KILLS = "to choose the kills yourself, use --faults kill,crash-images"
 
 NOT_REPEATED = frozenset({"--seeds", "--minutes", "--scheduler", "--json", "--junit", "--markdown"})
 

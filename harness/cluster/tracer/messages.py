@@ -32,6 +32,7 @@ class LostFile(NamedTuple):
     size_after: int | None
     what: str  # completes a sentence that begins with the path, such as "lost unsynced data"
     ext4_keeps: bool  # whether ext4 would have kept what was lost here, or a part of it
+    node: int = 0  # in the image of a cluster, its member
 
 
 class Loss(NamedTuple):
@@ -85,6 +86,7 @@ class Take(NamedTuple):
     follows_start: bool = False  # it is the first visit since a restart
     is_down: bool = False  # the member had been killed, and had not started again
     node: int = 0  # in a cluster, the member that was at the place
+    own_images: tuple[int, ...] = ()  # of that member alone in each state, with its own numbers
     peers: tuple[Take, ...] = ()  # the parts of the other members in that cut, each with its last calls
 
 

@@ -63,7 +63,7 @@ class UnreadableNodes(Check):
         await node.crash(cuts_power=False)
         if node.step_log:
             node.step_log.seal()
-        recovery = Recovery(self.context, self.cluster, number)
+        recovery = Recovery(self.context, self.cluster, [number])
         symptom = await self._start_again(recovery)
         if symptom is None or not symptom.is_certain or symptom.verb == "restart":
             return

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from harness.cluster.log_errors import exception_line
-from harness.cluster.tracer.messages import LostFile, Restore
+from harness.cluster.tracer.messages import LostFile, Restore, Take
 from harness.report.crash_findings import FOLDER
 from harness.report.result_keys import CrashFinding
 from harness.report.start_faults import RARE
@@ -17,9 +17,8 @@ from harness.systems.checks.check import Context
 from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
 from harness.systems.crashes.faulty_start import FaultyStart
 from harness.systems.crashes.grouping import LOSSES, anomaly_of
-from harness.systems.crashes.histories import Histories
-from harness.systems.crashes.start_script import SCRIPT, launch_of
-from harness.systems.crashes.trials import Trial
+from harness.systems.crashes.start_script import SCRIPT, launch_of, launch_of_cluster
+from harness.systems.crashes.trials import Trial, Trials
 from harness.systems.history_calls import contradiction_lines
 from impl.cli.portable_paths import portable
 from linearizability.explaining.explanation import MAX_CORE_SIZE
@@ -30,26 +29,27 @@ LOG_COLUMNS = 300
 FAULTS_NAMED = 4
 
 
-def save_image(name: str, trial: Trial, context: Context, histories: Histories) -> tuple[Path, list[LostFile], str]:
+def save_image(name: str, trial: Trial, context: Context, trials: Trials) -> tuple[Path, list[LostFile], str]:
     """Blocks. Return the image's history, what it has lost with the power, and a note on its ``start.sh``."""
     take, state, outcome, _ = trial
     cluster = context.run.cluster
     assert cluster is not None
-    node = cluster.nodes[1]
-    assert node.traced_disk is not None
 
     folder = context.run.folder.path.resolve() / FOLDER / name
     folder.mkdir(parents=True)
     start = outcome.start
     image = start.image if start else take.images[state]
     request = Restore(image, copy=folder / "data", since=take.images["kill"], is_after_start=start is not None)
-    lost = node.traced_disk.restore(request)
+    lost = trials.disk.restore(request)
     history = folder / "history.jsonl"
-    histories.write(history, take, outcome.history)
-    (folder / "node.log").write_text(f"{outcome.log}\n", encoding="utf-8")
+    trials.histories.write(history, take, outcome.history)
+    logs = {f"node{node}.log": log for node, log in outcome.logs} if take.peers else {"node.log": outcome.log}
+    for file_name, log in logs.items():
+        (folder / file_name).write_text(f"{log}\n", encoding="utf-8")
     if start:
         (folder / "faulty-start.log").write_text(f"{start.log}\n", encoding="utf-8")
-    launch = launch_of(context.system, cluster.all_sites[1], node)
+    system = context.system
+    launch = launch_of_cluster(system, cluster) if take.peers else launch_of(system, cluster.all_sites[1], cluster.nodes[1])
     launch.write(folder)
     return history, lost, launch.note()
 
@@ -80,48 +80,67 @@ def _other_faults(failures: Sequence[Trial]) -> str:
     return f". The same follows {', '.join(named[:FAULTS_NAMED])}{more}" if named else ""
 
 
-def save(number: int, failures: Sequence[Trial], context: Context, histories: Histories) -> CrashFinding:
-    """Blocks. The first of the ``failures`` is the example."""
-    take, state, outcome, check = failures[0]
-    history, lost, start_note = save_image(str(number), failures[0], context, histories)
+def _of_members(take: Take) -> dict[int, list[str]]:
+    parts = sorted([take, *take.peers], key=lambda part: part.node) if take.peers else ()
+    return {part.node: list(map(printable, part.calls)) for part in parts}
 
+
+def describe(failures: Sequence[Trial], trials: Trials, loss: str = "") -> CrashFinding:
+    """Return what is known without the image. The first of the ``failures`` is the example.
+
+    ``loss`` describes the acknowledged writes that its history lacks.
+    """
+    take, state, outcome, check = failures[0]
     anomaly = anomaly_of(failures[0])
-    reason = check.reason
+    reason = loss or check.reason
     if anomaly == FAILED_RESTART and outcome.symptom:
-        reason = f"the node cannot {outcome.symptom.verb}. Its error: {outcome.symptom.error}"
+        subject = trials.recovery.subject(outcome.symptom)
+        reason = f"{subject} cannot {outcome.symptom.verb}. Its error: {outcome.symptom.error}"
         logged = exception_line(outcome.log)
         if logged not in reason:  # a client gets only the beginning of a long error
             reason += f". Its log: {logged}"
     elif anomaly == FAILED_CHECK and outcome.symptom:
         reason = f"`check` {outcome.symptom.error}"
-    elif anomaly in LOSSES and context.params.model_name in COLLECTIONS and context.params.partition_by == "key":
-        loss = lost_writes(history)
-        reason = loss.summary if loss else reason
     if outcome.follows_kill:
         reason = f"the node recovers and accepts an update, but after a second kill, {reason}"
     if outcome.start:
         reason = _with_start(reason, outcome.start) + _other_faults(failures[1:])
     log = outcome.log.expandtabs(4).splitlines()[-LOG_LINES:] if anomaly == FAILED_RESTART else []
     restart = outcome.symptom if anomaly == FAILED_RESTART else None
-    mentions = f"{outcome.symptom.error if outcome.symptom else ''} {outcome.log}"
     return CrashFinding(
         anomaly=anomaly,
         reason=reason,
         state=state,
+        node=restart.node if restart and take.peers else 0,
+        place_node=take.node,
+        calls_by_node=_of_members(take),
+        down=sorted(part.node for part in take.peers if part.is_down),
         calls=list(map(printable, take.calls)),
         last_call=printable(take.last_call),
         next_call=printable(take.next_call),
         places=len({failure.take.place for failure in failures}),
-        lost=describe_files(lost, mentions),
-        lost_files=name_files(lost, mentions),
         start_fault=outcome.start.fault_name if outcome.start else "",
-        lost_summary="" if outcome.start else "; ".join(name_files(lost, mentions, with_sizes=False)),
-        contradiction=contradiction_lines(history, check.core[:MAX_CORE_SIZE], check.labels),
-        folder=f"{FOLDER}/{number}",
-        start=shlex.join(["sh", portable(context.run.folder.path / FOLDER / str(number) / SCRIPT)]),
-        start_note=start_note,
         log=[shortened(printable(line), LOG_COLUMNS) for line in log],
         check_output=list(outcome.symptom.output) if outcome.symptom else [],
         cannot=restart.verb if restart else "",
         error=restart.error if restart else "",
     )
+
+
+def save(number: int, failures: Sequence[Trial], context: Context, trials: Trials) -> CrashFinding:
+    """Save the image of the first failure, and return the whole finding. Blocks."""
+    _, _, outcome, check = failures[0]
+    history, lost, start_note = save_image(str(number), failures[0], context, trials)
+    has_collections = context.params.model_name in COLLECTIONS and context.params.partition_by == "key"
+    loss = lost_writes(history) if anomaly_of(failures[0]) in LOSSES and has_collections else None
+
+    finding = describe(failures, trials, loss.summary if loss else "")
+    mentions = f"{outcome.symptom.error if outcome.symptom else ''} {outcome.log}"
+    finding.lost = describe_files(lost, mentions)
+    finding.lost_files = name_files(lost, mentions)
+    finding.lost_summary = "" if outcome.start else "; ".join(name_files(lost, mentions, with_sizes=False))
+    finding.contradiction = contradiction_lines(history, check.core[:MAX_CORE_SIZE], check.labels)
+    finding.folder = f"{FOLDER}/{number}"
+    finding.start = shlex.join(["sh", portable(context.run.folder.path / FOLDER / str(number) / SCRIPT)])
+    finding.start_note = start_note
+    return finding

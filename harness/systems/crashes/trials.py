@@ -1,4 +1,4 @@
-"""Tries single crash images: restores one, starts the node on it, has the checker judge that, and records the result.
+"""Tries single crash images: restores one, starts the nodes on it, has the checker judge that, and records the result.
 
 The first start is on what a real kill has left. If that works, the node's command can restart it, which is the control
 of ``harness.systems.recovery``. A second control writes the same files anew, in case the node cannot use a copy.
@@ -22,6 +22,7 @@ from harness.run.disk_findings import FILES_NAMED, printable
 from harness.run.words import words_of
 from harness.systems.checks.check import Context
 from harness.systems.crashes.client_control import ClientControl
+from harness.systems.crashes.cluster_disks import ClusterDisks
 from harness.systems.crashes.evidence import Evidence, Outcome
 from harness.systems.crashes.histories import Histories
 from harness.systems.recovery import PASS_CHECK, Recovery
@@ -50,14 +51,16 @@ class Trials:
     A *patient* trial gives the node all of ``patience_s``. Any other is put off if the node is slow or gives errors.
     """
 
-    def __init__(self, context: Context, recovery: Recovery, disk: TracedDisk, takes: Takes) -> None:
+    def __init__(self, context: Context, recovery: Recovery, disk: TracedDisk | ClusterDisks, takes: Takes) -> None:
         self.passes: list[Trial] = []
         self.failures: list[Trial] = []
         self.put_off: list[Trial] = []
         self.undecided: list[tuple[Trial, str]] = []
         """Each with the reason why it has no verdict."""
 
+        self.on_failure: Callable[[Trial], None] = lambda trial: None
         self.recovery = recovery
+        self.disk = disk
         self.histories = Histories(context, recovery.workload)
         self.evidence = Evidence(recovery, self.histories, context.system.patience_s)
         self.real_kill = takes.takes[-1]
@@ -68,7 +71,6 @@ class Trials:
         """How long a step may stall unless the trial is patient."""
 
         self._longer = words_of(context.system).longer("patience_s")
-        self._disk = disk
         self._latest_use = {image: take for take in takes.takes for image in take.images.values()}
         self._outcomes: dict[int, Outcome] = {}  # by image
         self._restored = Restore(self.real_kill.images["kill"])
@@ -116,9 +118,10 @@ class Trials:
 
     async def restore(self, request: Restore) -> None:
         self._restored = request
-        await trio.to_thread.run_sync(self._disk.restore, request)
-        if machine := self.recovery.node.machine:
-            machine.root.clear_memory()
+        await trio.to_thread.run_sync(self.disk.restore, request)
+        for node in self.recovery.nodes.values():
+            if node.machine:
+                node.machine.root.clear_memory()
 
     async def recover(
         self,
@@ -142,7 +145,7 @@ class Trials:
         outcome = await self.evidence.gather(take, state, slow_s, goes_on=goes_on)
         if self._client_control:
             outcome = await self._client_control.reconsider(take, outcome, repeat)
-        if read := (await trio.to_thread.run_sync(self._disk.query)).outside_data:
+        if read := (await trio.to_thread.run_sync(self.disk.query)).outside_data:
             self.failures.clear()
             raise Undecided(prefixed("a recovery read data from after the crash: ", _outside(read)))
         return outcome
@@ -156,13 +159,14 @@ class Trials:
         if check.verdict == "invalid" or outcome.failure:
             # A recovery can look for a journal or a marker without reading it.
             if changed := {path for path, _ in take.outside ^ self.real_kill.outside}:
-                self.undecided.append((trial, prefixed(f"{when}, the node failed, but ", _outside(changed))))
+                self.undecided.append((trial, prefixed(f"{when}, {self.recovery.subject(outcome.symptom)} failed, but ", _outside(changed))))
             else:
                 await self._require_control()
                 if outcome.failure and outcome.failure.verb == PASS_CHECK:
                     await self._require_check_control()
                 self.failures.append(trial)
                 self.evidence.has_finding = True
+                self.on_failure(trial)
         elif outcome.symptom and not is_patient:
             self.put_off.append(trial)
         elif outcome.symptom:
@@ -179,9 +183,10 @@ class Trials:
         symptom = trial.outcome.symptom
         assert symptom is not None
         if trial.outcome.is_unproven:
-            failed = f"the node could not {symptom.verb} ({symptom.error})"
+            failed = f"{self.recovery.subject(symptom)} could not {symptom.verb} ({symptom.error})"
             return f"{_describe(trial)}, {failed}, but the search did not wait to see whether that lasts"
-        return f"{_describe(trial)}, the node did not {symptom.verb} in time ({symptom.error}); {self._longer}"
+        late = f"{self.recovery.subject(symptom)} did not {symptom.verb} in time ({symptom.error})"
+        return f"{_describe(trial)}, {late}; {self._longer}"
 
     async def _require_control(self) -> None:
         if self._has_control:
@@ -191,15 +196,15 @@ class Trials:
         if real.symptom:
             if symptom := await self.recovery.control():
                 failure = f"cannot {symptom.verb} after a kill even in an empty directory ({symptom.error})"
-                raise Undecided(f"the node {failure}, so the cause may be its command")
+                raise Undecided(f"{self.recovery.subject(symptom)} {failure}, so the cause may be its command")
         elif (await self.histories.check(self.real_kill, real.history)).verdict != "invalid":
             await self.restore(Restore(image, is_fresh=True))
             copied = await self.recover(self.real_kill, "kill")
             check = await self.histories.check(self.real_kill, copied.history)
             if copied.symptom or check.verdict == "invalid":
                 raise Undecided(
-                    "the node recovers from a kill, but not on a copy of its directory, so it depends on more than "
-                    f"those files: {copied.symptom.error if copied.symptom else check.reason}"
+                    f"{self.recovery.subject(copied.symptom)} recovers from a kill, but not on a copy of its directory, so it "
+                    f"depends on more than those files: {copied.symptom.error if copied.symptom else check.reason}"
                 )
         self._has_control = True
 
@@ -208,7 +213,7 @@ class Trials:
         if not self._has_check_control and (symptom := await self.recovery.control()):
             raise Undecided(
                 joined(
-                    f"the node cannot {symptom.verb} even in an empty directory ({symptom.error})",
+                    f"{self.recovery.subject(symptom)} cannot {symptom.verb} even in an empty directory ({symptom.error})",
                     "For crash images, `load` and `check` must not depend on files that earlier calls have written",
                 )
             )
@@ -221,6 +226,8 @@ def _describe(trial: Trial) -> str:
         return f"after {start.describe()}"
     moment = f"before `{printable(take.next_call)}`" if take.next_call else f"at {take.place.call}"
     crash = "a kill" if trial.state == "kill" else "a power loss"
+    if take.peers:
+        moment = f"of all nodes, when node {take.node} was {moment}"
     return f"after {crash} {moment}" + (", a recovery and a second kill" if trial.outcome.follows_kill else "")
 
 
