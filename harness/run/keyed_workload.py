@@ -39,6 +39,9 @@ from impl.runtime.supervisor import TimeLimit
 OPERATIONS_PER_KEY_SET = 40
 """Operations per client before all clients move to new keys."""
 
+HURRIED_WEIGHT = 1 / 8
+"""While the clients hurry, an operation counts as only this much, since each key is read again in every crash image."""
+
 PROGRESS_KEY = "progress"
 
 CONTROL_GENERATION = 999_000
@@ -149,7 +152,7 @@ class KeyedWorkload:
         self._writers = [lane(node - 1, 1 + slot) for node in pinned_nodes(params) for slot in range(pinned_writers)]
         self._readers = min(params.nodes, params.clients // 2)
         self._keys: set[Any] = set()
-        self._operations = 0
+        self._operations = 0.0
         self._stopping = self._is_settling = self._has_settled = False
 
     async def run(self) -> None:
@@ -215,7 +218,7 @@ class KeyedWorkload:
     async def _act(self, lane: Lane) -> bool:
         """Execute a client's next random operation and return whether it succeeded."""
         client = lane.client
-        client.period = self._operations // (OPERATIONS_PER_KEY_SET * len(self._lanes))
+        client.period = int(self._operations // (OPERATIONS_PER_KEY_SET * len(self._lanes)))
         if client.number < self._readers and (read := self._workload.watch(client)):
             return await self.call(lane, read, 1 + client.number)
         succeeded = await self.call(lane, self._workload.generate(client), lane.node)
@@ -231,7 +234,7 @@ class KeyedWorkload:
             await self.call(lane, read, node)
 
         if not lane.is_control:
-            self._operations += 1
+            self._operations += HURRIED_WEIGHT if self._is_hurrying else 1
             self._keys.update(self._workload.keys_of(request))
         f = FINAL_READ if self._has_settled and request.f == "read" else request.f
         backlog = self._wait.backlog if self._wait else None

@@ -20,6 +20,7 @@ import trio
 from harness.cluster.log_errors import LINES_SEARCHED
 from harness.systems import rejoining
 from harness.systems.recovery import HEALTH_POLL_S, Recovery, Symptom, signature
+from harness.systems.service.adapter import DescribedService
 
 FIRST_STALL_S = 5.0
 """With all of the patience, the cluster is examined after a stall of this length, then of twice that, and so on."""
@@ -71,6 +72,11 @@ class ClusterRecovery(Recovery):
             if symptom:
                 return symptom
         return None
+
+    async def _start(self) -> None:
+        await super()._start()
+        if isinstance(self._system, DescribedService):  # or else each program would start once its member serves
+            await self._system.start_clients()
 
     async def _examine_exits(self, attempt: _Attempt) -> Symptom | None:
         """Return the symptom of a broken member, or None to start those again that have exited."""

@@ -70,6 +70,7 @@ class _Sampling(NamedTuple):
     """Which visits of a place are taken."""
 
     regular: frozenset[int]
+    after_change: frozenset[int]  # the regular ones if the call changes a name
     of_effect: frozenset[int]
     early: int
 
@@ -78,8 +79,8 @@ def _powers(base: int) -> frozenset[int]:
     return frozenset(base**power for power in range(32))
 
 
-OF_SINGLE_NODE = _Sampling(regular=_powers(2), of_effect=_powers(8), early=30)
-OF_MEMBER = _Sampling(regular=_powers(8), of_effect=frozenset([1]), early=4)
+OF_SINGLE_NODE = _Sampling(regular=_powers(2), after_change=_powers(2), of_effect=_powers(8), early=30)
+OF_MEMBER = _Sampling(regular=_powers(8), after_change=_powers(2), of_effect=frozenset([1]), early=4)
 
 
 class _Reading(NamedTuple):
@@ -207,7 +208,8 @@ class CrashImages:
         if effect in visits.effects or effect.cuts_file or len(visits.effects) < MAX_EFFECTS:
             visits.effects[effect] += 1
 
-        is_regular = is_new and visits.count in self._sampling.regular
+        regular = self._sampling.after_change if step and step.call.changes_names else self._sampling.regular
+        is_regular = is_new and visits.count in regular
         shows_effect = visits.effects[effect] in self._sampling.of_effect
         is_early = is_new and visits.count <= self._sampling.early and self._early_s < EARLY_TAKES_S
         follows_start = visits.restarts < self._restarts and len(visits.after_starts) < STARTS_TAKEN

@@ -35,6 +35,9 @@ MARKER = b"marker "
 CONNECT_TIMEOUT_S = 0.9
 TIMEOUT_S = 1.8
 
+HEALTH_TIMEOUT_S = 0.5
+"""A request that arrives before an election has ended is never answered, so the health check had better ask again."""
+
 # JetStream's error codes.
 NO_PEERS = 10005  # too few nodes are known for the replicas
 NO_STREAM = 10059  # this node does not know the stream
@@ -87,7 +90,7 @@ cluster {{
     def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         """Return whether JetStream is up on every node and the stream, if it exists, has all replicas current."""
         for site in sites.values():
-            with closing(Connection(site.bind["client"])) as connection:
+            with closing(Connection(site.bind["client"], HEALTH_TIMEOUT_S)) as connection:
                 connection.run(connection.stream.account_info())
                 replicas = self._replicas(connection)
         return replicas is None or sum(bool(replica.current) for replica in replicas) >= len(sites) - 1
@@ -238,7 +241,7 @@ def _exchange(connection: Connection, key: str, changes: Mapping[str, str], *, c
 class Connection:
     """A blocking wrapper for a nats-py connection. All instances share one asyncio loop in a thread."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, request_timeout_s: float = TIMEOUT_S) -> None:
         import nats
 
         options: dict[str, Any] = {
@@ -249,7 +252,7 @@ class Connection:
         # Even without `allow_reconnect`, the library would retry a node that is down until the call times out.
         options |= {"max_reconnect_attempts": 1, "reconnect_time_wait": 0}
         self.client = self.run(nats.connect(f"nats://{HOST}:{port}", **options))
-        self.stream = self.client.jetstream(timeout=TIMEOUT_S)
+        self.stream = self.client.jetstream(timeout=request_timeout_s)
         self.bucket: Any = None
 
     def run(self, coroutine: Coroutine[Any, Any, Any]) -> Any:

@@ -36,7 +36,7 @@ SPARE_UNTIL_S = 220.0
 
 CLUSTER_TRIALS = 100
 """A cut fails only if the other members are in the right state too. So further visits go on until a cluster has been
-started on this many images, or after a finding until ``SPARE_UNTIL_S``."""
+started on this many images, or after a finding for as long as the first round took."""
 
 Choice: TypeAlias = tuple[Take, CrashState]
 
@@ -146,11 +146,12 @@ class Search:
     def _cluster_timer(self) -> Callable[[], bool]:
         trials = self.trials
         is_minimum_over = self._timer()
+        after_finding_s = trio.current_time() + self._round_s
         last_s = self._ends_s - 2 * trials.slow_s  # a trial that is cut off has no verdict
 
         def is_over() -> bool:
-            has_enough = trials.started >= CLUSTER_TRIALS or (bool(trials.failures) and self.spare_s <= 0)
-            return is_minimum_over() and (has_enough or trio.current_time() >= last_s)
+            until_s = min(after_finding_s, last_s) if trials.failures else last_s
+            return is_minimum_over() and (trials.started >= CLUSTER_TRIALS or trio.current_time() >= until_s)
 
         return is_over
 

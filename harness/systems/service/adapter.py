@@ -218,6 +218,11 @@ class DescribedService(System):
         for idle in self._idle.values():
             del idle[1:]
 
+    async def start_clients(self) -> None:
+        """Start the programs that ``replace_clients`` has ended, without waiting for them."""
+        for client in [client for idle in self._idle.values() for client in idle]:
+            await client.prepare()
+
     async def reconnect(self, site: Site) -> None:
         """After a restart, each idle client has a broken connection. Keep one, and let it notice that now."""
         idle = self._idle[site.advertise_host]
