@@ -58,7 +58,8 @@ REMINDER = "Check that a compaction or checkpoint is among these calls. Code tha
 CLUSTER_REMINDER = (
     "Check that the installation of a snapshot is among these calls. Code that did not run was not tested. If it is "
     "missing, make snapshots frequent: configure the system to take one every hundred updates or so, and to keep only "
-    "a short log behind it. A member installs a snapshot only if it has missed more updates than that log holds."
+    "a short log behind it. A member installs a snapshot only if it has missed more updates than that log holds. "
+    "With --faults crash-images alone, a longer --duration lets it miss more."
 )
 ATTACH = "For a maintainer, attach the run's report.html and the folder that has the finding's start.sh."
 

@@ -211,3 +211,22 @@ async def test_progress_names_only_a_running_leader(has_leader: bool, leader: An
     cast("Any", seen.cluster).nodes[2].state = state
     PlainLines(Console(file=stream)).refresh(seen)
     assert stream.getvalue().endswith(f"{ending}\n")
+
+
+@pytest.mark.parametrize(
+    ("states", "active", "is_checking"),
+    [(["down", "up"], {}, False), (["down", "down"], {0: "kill"}, False), (["down", "down"], {}, True)],
+)
+def test_real_kills_are_not_the_check_of_images_whose_findings_stay_on_the_screen(states, active, is_checking):
+    seen = view()
+    seen.params = seen.params.model_copy(update={"faults": ("kill", "crash-images")})
+    nodes = [SimpleNamespace(state=state, starts=1, crashed="") for state in states]
+    seen.cluster = SimpleNamespace(nodes=dict(enumerate(nodes, 1)))
+    seen.nemesis = SimpleNamespace(active={index: SimpleNamespace(nodes=()) for index in active})
+    assert seen.shows_only_phases == is_checking
+
+    stream = io.StringIO()
+    picture = LiveDisplay(Console(file=stream))
+    picture.event(seen, "found [bold]", FAULT_COLOR)
+    picture.close()
+    assert ("found [bold]" in stream.getvalue()) == is_checking
