@@ -86,7 +86,8 @@ def name_files(files: Iterable[LostFile], log: str = "", *, with_sizes: bool = T
     named = []
     for file in ranked[:LOST_FILES_NAMED]:
         sizes = f" ({_size(file.size_before)} before, {_size(file.size_after)} after)" if with_sizes else ""
-        named.append(f"{printable(file.path)} {file.what}{sizes}")
+        member = f"node {file.node}: " if file.node else ""
+        named.append(f"{member}{printable(file.path)} {file.what}{sizes}")
     if more := len(ranked) - len(named):
         named.append(f"and {plural(more, 'more file')}")
     return named

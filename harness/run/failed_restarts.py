@@ -22,7 +22,7 @@ import shutil
 import signal
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -175,7 +175,7 @@ class RestartCheck:
         restart_s = self._watch_s[node.node_id]
         first_s = STARTUP_SLACK * self.startup_s + restart_s
         # Without its peers the node may never serve, so it only has to keep running.
-        error = await run_control(node, directory, partial(_start, node, first_s), partial(_start, node, restart_s))
+        error = await run_control({directory: node}, partial(_start, node, first_s), partial(_start, node, restart_s))
         if not node.starts:
             error = "its program cannot be started"
         if error is None:
@@ -185,21 +185,33 @@ class RestartCheck:
         return "fails in the same way without a power loss" if is_same_error(error, failure.error) else ""
 
 
-async def run_control(node: SupervisedNode, directory: Path, start: Step[E], restart: Step[E]) -> E | None:
-    """Start a stopped node as if for the first time, kill it, and restart it. Return the first error."""
+async def run_control(nodes: Mapping[Path, SupervisedNode], start: Step[E], restart: Step[E]) -> E | None:
+    """Start stopped nodes as if for the first time, kill them, and restart them. Return the first error.
+
+    ``nodes`` has each under its directory.
+    """
+    with ExitStack() as until_end:
+        for directory, node in nodes.items():
+            until_end.enter_context(_never_started(node))
+            until_end.enter_context(_emptied(directory))
+        for step in (start, restart):
+            try:
+                if (error := await step()) is not None:
+                    return error
+            finally:
+                for node in nodes.values():
+                    await stop_quietly(node)
+    return None
+
+
+@contextmanager
+def _never_started(node: SupervisedNode) -> Iterator[None]:
     machine = node.machine
     starts = node.starts
     node.machine = machine and replace(machine)  # which sets up its files again
     node.starts = 0
     try:
-        with _emptied(directory):
-            for step in (start, restart):
-                try:
-                    if (error := await step()) is not None:
-                        return error
-                finally:
-                    await stop_quietly(node)
-        return None
+        yield
     finally:
         node.machine = machine
         node.starts += starts

@@ -1,23 +1,27 @@
-"""Starts a node on the files that a crash has left, reads every key, and writes once more.
+"""Starts nodes on the files that a crash has left, reads every key, and writes once more.
 
 A failure is blamed on those files by the rules of ``harness.run.failed_restarts``: it recurs at another start, and not
 after a kill in an empty directory. A node that runs may only be slow, so it must also call itself healthy, and answer
 with errors for all of ``patience_s``. Timeouts never count, and neither do errors that say to wait.
+
+``harness.systems.cluster_recovery`` adds the rules for several nodes that depend on each other.
 """
 
 from __future__ import annotations
 
 import io
 import re
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import aclosing, suppress
 from functools import partial
-from itertools import count
+from itertools import count, cycle, islice
 from typing import Any, Literal, NamedTuple
 
 import trio
 
 from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.log_errors import LINES_SEARCHED, NUMBER
+from harness.cluster.node import SupervisedNode
 from harness.randomness import substream
 from harness.run.checked_workload import CheckedWorkload
 from harness.run.failed_restarts import exit_error, run_control, stop_quietly
@@ -70,7 +74,7 @@ ASKS_TO_WAIT = re.compile(r"\b(try again|retry|later|please wait|temporarily|bus
 GENERIC_ERROR = re.compile(r"something went wrong|internal (server )?error|unexpected error", re.IGNORECASE)
 """The text of an error page, which a client may quote without its status."""
 
-Verb = Literal["restart", "read its data", "write", "pass `check`"]
+Verb = Literal["restart", "rejoin", "read its data", "write", "pass `check`"]
 
 PASS_CHECK: Verb = "pass `check`"
 
@@ -84,6 +88,13 @@ class Symptom(NamedTuple):
     output: tuple[str, ...] = ()  # of ``check``
     keys: tuple[Any, ...] = ()  # of the operation that the node has refused
     is_wrong_answer: bool = False  # ``check`` has printed rows, although `check_always` promises that it never does
+    node: int = 0  # the one that fails, unless all together are not healthy
+    has_recurred: bool = False  # it has outlasted a further start already
+
+
+def signature(symptom: Symptom) -> str:
+    """Return what the symptoms of one bug have in common."""
+    return f"{symptom.verb} {NUMBER.sub('', symptom.error)}"
 
 
 def is_refusal(failure: Value) -> bool:
@@ -106,13 +117,13 @@ class _Stuck(Exception):
 
 
 class Recovery:
-    """Stands in for one node of a run whose clients have stopped. That node must be down."""
+    """Stands in for some nodes of a run whose clients have stopped. Those nodes must be down."""
 
     def __init__(
         self,
         context: Context,
         cluster: SystemCluster,
-        number: int,
+        numbers: Iterable[int],
         check: CheckCommand | None = None,
         clients: RecoveryClients | None = None,
     ) -> None:
@@ -122,18 +133,43 @@ class Recovery:
         self.clients = clients
         """Needed if the node's files are older than the run's clients."""
         self._system = context.system
-        self._site = cluster.sites[number]
-        self._sites = {number: self._site}
+        self._cluster = cluster
+        self._sites = {number: cluster.sites[number] for number in numbers}
         self._reads = context.workload.reads
         self._timeout_s = context.params.operation_timeout_s * context.run.time_scale
         self._slow_s = 0.0
         self._errors_s = 0.0
-        self.is_supervised = cluster.nodes[number].restart_policy is not None
-        self.has_taken_port = partial(cluster.has_taken_port, number)
+        self.is_supervised = any(cluster.nodes[number].restart_policy for number in self._sites)
         self.workload = CheckedWorkload(context.workload)
-        self.node = cluster.nodes[number].for_recoveries(self._site.directory.with_suffix(".recovery.txt"))
-        self.node.starts = cluster.nodes[number].starts  # a first start may create the database
+        self.nodes: dict[int, SupervisedNode] = {}
+        for number, site in self._sites.items():
+            self.nodes[number] = cluster.nodes[number].for_recoveries(site.directory.with_suffix(".recovery.txt"))
+            self.nodes[number].starts = cluster.nodes[number].starts  # a first start may create the database
+        self.node = self.nodes[min(self.nodes)]
+        """The first, or the only one."""
         self._begin_history()
+
+    @property
+    def has_exited(self) -> bool:
+        """Whether a node has ended by itself since its last start."""
+        return any(node.crashed for node in self.nodes.values())
+
+    def subject(self, symptom: Symptom | None) -> str:
+        """Return how a sentence names what has this symptom."""
+        if len(self.nodes) == 1:
+            return "the node"
+        return self.nodes[symptom.node].label if symptom and symptom.node else "the cluster"
+
+    def has_taken_port(self) -> bool:
+        return any(map(self._cluster.has_taken_port, self.nodes))
+
+    def logs(self) -> dict[int, str]:
+        """Return the end of each node's output."""
+        return {number: node.log_tail(LINES_SEARCHED) for number, node in self.nodes.items()}
+
+    def forget_logs(self) -> None:
+        for node in self.nodes.values():
+            node.log_path.unlink(missing_ok=True)
 
     def forget_calls(self) -> None:
         """Begin a new ``history``, with clients that remember no earlier one."""
@@ -150,7 +186,7 @@ class Recovery:
         self._client = Client(substream(params.seed, "recovery"), number, pool=pool)
 
     async def attempt(self, keys: Collection[Any], *, slow_s: float, errors_s: float) -> Symptom | None:
-        """Start the node unless it runs, and use it. A step may stall for ``slow_s``, or fail for ``errors_s``."""
+        """Start the nodes unless they run, and use them. A step may stall for ``slow_s``, or fail for ``errors_s``."""
         self._slow_s = slow_s
         self._errors_s = errors_s
         try:
@@ -174,15 +210,52 @@ class Recovery:
         return False
 
     async def stop(self) -> None:
-        await stop_quietly(self.node)
+        with trio.CancelScope(shield=True):
+            await self._at_each_node(lambda number: stop_quietly(self.nodes[number]))
+
+    async def serving(self, numbers: Iterable[int]) -> set[int]:
+        """Return those of these nodes through which one operation succeeds."""
+        own_key = progress_key(self._client.pool)
+        read = self.workload.read_request(own_key)
+        changes_data = read is None or self.workload.read_removes
+        serving = set()
+
+        async def ask(caller: Caller, number: int) -> None:
+            self._client.operations += 1
+            request = read or self.workload.update_request(self._client, own_key)
+            done = await caller.call(request.f, request.recorded, node=number, timeout_s=self._timeout_s)
+            if done.outcome == "ok":
+                serving.add(number)
+
+        async with aclosing(SystemCaller(self._system, self._sites, 0, self._reads)) as caller:
+            await self._at_each_node(partial(ask, self._recorded(caller) if changes_data else caller), numbers)
+        return serving
+
+    async def _at_each_node(self, step: Callable[[int], Awaitable[None]], numbers: Iterable[int] | None = None) -> None:
+        """Take a step at all nodes at once, or at these. The first that gets stuck ends the others."""
+        stuck = []
+
+        async def take(number: int) -> None:
+            try:
+                await step(number)
+            except _Stuck as error:
+                stuck.append(error)
+                nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            for number in self.nodes if numbers is None else numbers:
+                nursery.start_soon(take, number)
+        if stuck:
+            raise stuck[0]
 
     async def control(self) -> Symptom | None:
-        """Set the node up in an empty directory, kill it, and return what it cannot do after that."""
+        """Set the nodes up in empty directories, kill them, and return what they cannot do after that."""
         self._slow_s = patience_s = self._system.patience_s
         await self.stop()
         self.forget_calls()
         restart = partial(self.attempt, (), slow_s=patience_s, errors_s=patience_s)
-        return await run_control(self.node, self._site.directory, self._set_up, restart)
+        nodes = {self._sites[number].directory: node for number, node in self.nodes.items()}
+        return await run_control(nodes, self._set_up, restart)
 
     async def _set_up(self) -> Symptom | None:
         try:
@@ -196,33 +269,43 @@ class Recovery:
         return None
 
     async def _start(self) -> None:
-        try:
-            await self.node.start()
-        except NodeFailed as failure:
-            self._require_running("restart")
-            raise _Stuck(Symptom("restart", str(failure), is_certain=False)) from None
+        for number, node in self.nodes.items():
+            try:
+                await node.start()
+            except NodeFailed as failure:
+                if not node.crashed:
+                    raise _Stuck(Symptom("restart", str(failure), is_certain=False, node=number)) from None
+
+    def _exits(self, verb: Verb = "restart") -> dict[int, Symptom]:
+        for node in self.nodes.values():
+            node.note_crash()
+        exited = {number: node for number, node in self.nodes.items() if node.crashed}
+        return {number: Symptom(verb, exit_error(node), node=number) for number, node in exited.items()}
 
     def _require_running(self, verb: Verb) -> None:
-        self.node.note_crash()
-        if self.node.crashed:
-            raise _Stuck(Symptom(verb, exit_error(self.node)))
+        for symptom in self._exits(verb).values():
+            raise _Stuck(symptom)
 
     async def _wait_until_healthy(self) -> None:
         await self._poll(self._system.is_healthy, bool)
-        if isinstance(self._system, DescribedService):
+        if isinstance(system := self._system, DescribedService):
             with trio.move_on_after(self._timeout_s):
-                await self._system.reconnect(self._site)
+                await self._at_each_node(lambda number: system.reconnect(self._sites[number]))
 
     async def _require_pass(self) -> None:
+        for number in self.nodes:
+            await self._require_pass_at(number)
+
+    async def _require_pass_at(self, number: int) -> None:
         if self._check is None:
             return
-        result = await self._check.wait_for_pass(self._site.node, self._errors_s)
+        result = await self._check.wait_for_pass(number, self._errors_s)
         if isinstance(result, Complaint) and result.doubt and self._errors_s < self._slow_s:
-            result = await self._check.wait_for_pass(self._site.node, self._slow_s)
+            result = await self._check.wait_for_pass(number, self._slow_s)
         if isinstance(result, Complaint):
             self._require_running("read its data")
             error = result.doubt or result.last.complaint
-            symptom = Symptom(PASS_CHECK, error, not result.doubt, tuple(evidence_of(result.last)))
+            symptom = Symptom(PASS_CHECK, error, not result.doubt, tuple(evidence_of(result.last)), node=number)
             is_strict = self._check.system.description.check_always
             raise _Stuck(symptom._replace(is_wrong_answer=is_strict and result.last.has_rows and not result.doubt))
 
@@ -237,32 +320,43 @@ class Recovery:
         self._require_running("restart")
         raise _Stuck(Symptom("restart", f"it was not healthy after {self._slow_s:.0f} s", is_certain=False))
 
-    async def _read_and_write(self, caller: Caller, keys: Iterable[Any]) -> None:
+    def _recorded(self, caller: Caller) -> RecordedCaller:
+        return RecordedCaller(caller, self._recorder, FIRST_PROCESS + self._recorder.records)
+
+    def _keys_of(self, node: int, keys: Collection[Any]) -> list[Any]:
+        """Return those that are read through this node."""
+        return list(keys)
+
+    async def _read_and_write(self, caller: Caller, keys: Collection[Any]) -> None:
         """Reads alone would miss a stale lock."""
         workload = self.workload
-        recorded = RecordedCaller(caller, self._recorder, FIRST_PROCESS + self._recorder.records)
+        recorded = self._recorded(caller)
         own_key = progress_key(self._client.pool)
-        for key in dict.fromkeys([*keys, own_key]):  # an earlier start may have written it
-            if key != own_key or not workload.settle_s:
-                await self._read(recorded, key)
+
+        async def read_all(node: int) -> None:
+            for key in dict.fromkeys([*self._keys_of(node, keys), own_key]):  # an earlier start may have written it
+                if key != own_key or not workload.settle_s:
+                    await self._read(recorded, key, node)
+
+        await self._at_each_node(read_all)
         is_examined = workload.read_request(own_key) or self._context.params.has_load
-        for _ in range(0 if is_examined else CLOSING_OPERATIONS):
-            await self._until_done(recorded, "write", partial(workload.generate, self._client))
+        for node in islice(cycle(self.nodes), 0 if is_examined else CLOSING_OPERATIONS):
+            await self._until_done(recorded, "write", partial(workload.generate, self._client), node)
 
         update = partial(workload.update_request, self._client, own_key)
         if workload.settle_s:  # this update may show only later, so it stays out of the history
-            await self._until_done(caller, "write", update)
+            await self._at_each_node(partial(self._until_done, caller, "write", update))
         else:
-            await self._until_done(recorded, "write", update)
-            await self._read(recorded, own_key)
+            await self._at_each_node(partial(self._until_done, recorded, "write", update))
+            await self._at_each_node(partial(self._read, recorded, own_key))
 
-    async def _read(self, caller: Caller, key: Any) -> None:
+    async def _read(self, caller: Caller, key: Any, node: int) -> None:
         if read := self.workload.read_request(key):
             for _ in range(MAX_DEQUEUES if self.workload.read_removes else 1):
-                if await self._until_done(caller, "read its data", lambda: read) is None:
+                if await self._until_done(caller, "read its data", lambda: read, node) is None:
                     return
 
-    async def _until_done(self, caller: Caller, verb: Verb, next_request: Callable[[], Request]) -> Any:
+    async def _until_done(self, caller: Caller, verb: Verb, next_request: Callable[[], Request], node: int) -> Any:
         """Repeat an operation until it succeeds, and return its reply. Raises ``_Stuck``."""
         scale = self._context.run.time_scale
         began_s = errors_began_s = trio.current_time()
@@ -272,7 +366,7 @@ class Recovery:
             self._client.operations += 1
             request = next_request()
             f = FINAL_READ if self.workload.settle_s and request.f == "read" else request.f
-            done = await caller.call(f, request.recorded, node=self._site.node, timeout_s=self._timeout_s)
+            done = await caller.call(f, request.recorded, node=node, timeout_s=self._timeout_s)
             if done.outcome == "ok":
                 self.workload.observe(self._client, request, done.reply)
                 return done.reply
@@ -285,10 +379,10 @@ class Recovery:
             if is_refusal(done.value) and not self._context.params.has_load:  # a script may trip over its own leftovers
                 errors += 1
                 if errors >= MIN_ERRORS and now_s - errors_began_s >= self._errors_s * scale:
-                    raise _Stuck(Symptom(verb, error, keys=tuple(self.workload.keys_of(request))))
+                    raise _Stuck(Symptom(verb, error, keys=tuple(self.workload.keys_of(request)), node=node))
                 continue
 
             errors = 0
             errors_began_s = now_s
             if now_s - began_s >= self._slow_s * scale:
-                raise _Stuck(Symptom(verb, error, is_certain=False))
+                raise _Stuck(Symptom(verb, error, is_certain=False, node=node))

@@ -7,6 +7,9 @@ returns to its state from before the workload, and client programs are started a
 There are two exceptions. A program that is slow to start is kept until an image fails, which is then tried again. And
 an adapter keeps its memory if it cannot work without, for example because only it knows the ids that the node has given
 to the keys. The files of the real kill show that, since they have no future.
+
+A cluster always gets new programs. It takes longer to start than they do, and its members may turn away a client that
+has seen later updates than they have.
 """
 
 from __future__ import annotations
@@ -22,12 +25,12 @@ QUICK_START_S = 0.1
 class RecoveryClients:
     """Create this before the workload."""
 
-    def __init__(self, system: System) -> None:
+    def __init__(self, system: System, *, keeps_programs: bool = True) -> None:
         self._system = system
         self._before = None if isinstance(system, DescribedService) else AdapterMemory(system)
         self._after: AdapterMemory | None = None  # the workload
         self._renewals = 0
-        self.keeps_programs = True
+        self.keeps_programs = keeps_programs
         """Whether a program that is slow to start serves several recoveries."""
         self.needs_memory = False
         """Whether the adapter keeps what it has learned in the workload."""

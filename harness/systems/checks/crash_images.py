@@ -1,4 +1,4 @@
-"""Runs the families ``crash-images`` and ``start-errors``: has the tracer take images, and starts the node on them."""
+"""Runs the families ``crash-images`` and ``start-errors``: has the tracers take images, and starts the nodes on them."""
 
 from __future__ import annotations
 
@@ -7,11 +7,14 @@ import time
 from collections import Counter
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 
 import trio
 
 from harness.cluster.fault_interface import FaultUnsupported
+from harness.cluster.node import SupervisedNode
 from harness.cluster.tracer.crash_images import END_OF_WORKLOAD, WITHOUT_CALL
+from harness.cluster.tracer.cuts import connect_tracers
 from harness.cluster.tracer.messages import Restore, Take, Takes
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.crash_images import CrashImages as Family
@@ -19,7 +22,7 @@ from harness.faults.ledger import Entry
 from harness.faults.start_errors import StartErrors
 from harness.message import as_message, joined
 from harness.report import start_faults
-from harness.report.crash_findings import FOLDER, coverage, progress
+from harness.report.crash_findings import FOLDER, announcement, coverage, progress
 from harness.report.doubts import ImagesLeft, ImagesUndecided, StartErrorsLeft
 from harness.report.remarks import Suspicion
 from harness.report.result_keys import CrashOutcome, SystemKeys
@@ -31,8 +34,10 @@ from harness.run.verdict import MIN_SUCCEEDED, Findings
 from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.check_command import CheckCommand
 from harness.systems.cluster import SystemCluster
+from harness.systems.cluster_recovery import ClusterRecovery
+from harness.systems.crashes.cluster_disks import ClusterDisks
 from harness.systems.crashes.faulty_start import FaultyStarter
-from harness.systems.crashes.findings import save, save_image
+from harness.systems.crashes.findings import describe, save, save_image
 from harness.systems.crashes.grouping import group, group_starts
 from harness.systems.crashes.search import Search
 from harness.systems.crashes.starts import Starts
@@ -44,6 +49,12 @@ from linearizability.report.formatting import plural
 
 SEARCH_PATIENCES = 10
 """The time limit of the search, as a multiple of ``patience_s``. Half of it is enough once there is a finding."""
+
+SEARCH_DURATIONS = 20
+"""A cluster gets at least this multiple of ``--duration``, since users cannot set the patience of a built-in adapter."""
+
+RARE_VISITS = 5
+"""A call is rare if the members have made it no more than this many times each."""
 
 START_KILLS_S = 60.0
 """No kill of a start begins after this time. The verdict does not depend on their end."""
@@ -67,7 +78,10 @@ POLL_S = 0.1
 class CrashImages(Check):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._disk: TracedDisk | None = None  # if the family is selected
+        self._disk: TracedDisk | ClusterDisks | None = None  # if the family is selected
+        self._is_cluster = self.params.nodes > 1
+        self._updates_at_kill: dict[int, int] = {}  # of the nodes that are down
+        self._missed_updates = 0
         self._clients: RecoveryClients | None = None
         self._entries: dict[str, Entry] = {}  # by family
         self._takes_places = Family.name in self.params.image_faults
@@ -80,20 +94,34 @@ class CrashImages(Check):
         self._check = context.need(CheckCommand) if has_check else None
 
     def before_start(self, cluster: SystemCluster, until_end: ExitStack) -> None:
-        if self.params.crash_states and (disk := cluster.nodes[1].traced_disk):
+        disks = {number: node.traced_disk for number, node in cluster.nodes.items() if node.traced_disk}
+        if not (self.params.crash_states and disks):
+            return
+        for disk in disks.values():
             # Losing the files of the first start would fail every image alike, and so hide all else.
             disk.settings = replace(disk.settings, crash_states=self.params.crash_states, keeps_startup_names=True)
             disk.settings = replace(disk.settings, takes_places=self._takes_places)
-            self._disk = disk
+            disk.kills_cut_power = False  # a finding must not depend on an earlier loss
+        if self._is_cluster:
+            for disk, peers in zip(disks.values(), connect_tracers(len(disks), until_end), strict=True):
+                disk.settings = replace(disk.settings, peers=peers)
+        self._disk = ClusterDisks(disks) if self._is_cluster else disks[1]
 
     async def before_clients(self, clients: KeyedWorkload) -> None:
         if self._disk:
-            self._clients = RecoveryClients(self.system)
+            self._clients = RecoveryClients(self.system, keeps_programs=not self._is_cluster)
 
     async def before_faults(self) -> None:
         if self._disk:
             ledger = self.run.recorder.ledger
             self._entries = {name: ledger.start(name, name.replace("-", " ")) for name in self.params.image_faults}
+
+    def node_changed(self, node: SupervisedNode) -> None:
+        updates = self.run.recorder.ledger.updates
+        if node.state == "down":
+            self._updates_at_kill.setdefault(node.node_id, updates)
+        else:
+            self._missed_updates = max(self._missed_updates, updates - self._updates_at_kill.pop(node.node_id, updates))
 
     async def after_faults(self) -> None:
         if not (disk := self._disk):
@@ -105,33 +133,36 @@ class CrashImages(Check):
             while True:
                 status = await trio.to_thread.run_sync(disk.query)
                 has_enough = recorder.counted_successes >= needed
-                if not recorder.ledger.updates or (has_enough and trio.current_time() - began_s >= status.taking_s):
+                has_made_up = self._is_cluster or trio.current_time() - began_s >= status.taking_s
+                if not recorder.ledger.updates or (has_enough and has_made_up):
                     break
                 await trio.sleep(POLL_S)
 
         await trio.to_thread.run_sync(disk.end_workload)
+        held_s = (await trio.to_thread.run_sync(disk.query)).taking_s
         succeeded = recorder.counted_successes
         if succeeded < needed:
             self._doubt(
                 f"only {succeeded} of at least {needed} operations succeeded while the images were "
-                f"taken, which held the node up for {disk.status.taking_s:.0f} s; use a longer --duration, or less data"
+                f"taken, which held {self._subject} up for {held_s:.0f} s; use a longer --duration, or less data"
             )
         for entry in self._entries.values():
             recorder.ledger.healed(entry)
 
+    @property
+    def _subject(self) -> str:
+        return "the cluster" if self._is_cluster else "the node"
+
     async def before_stop(self) -> None:
-        node = self.cluster.nodes[1]
         if not (self._disk and self._entries and self.context.has_read_everything):
             return
         if self._check and self._check.verdict != "valid":  # without any crash
             return
 
-        node.on_state_change = lambda state: None  # this kill is no fault
-        await node.crash(cuts_power=False)
-        if node.step_log:
-            node.step_log.seal()
+        await self._kill_nodes()
         takes = await trio.to_thread.run_sync(self._disk.list_takes)
-        recovery = Recovery(self.context, self.cluster, 1, self._check, self._clients)
+        kind = ClusterRecovery if self._is_cluster else Recovery
+        recovery = kind(self.context, self.cluster, self.cluster.nodes, self._check, self._clients)
         if not self._takes_places and not recovery.workload.read_removes:  # see ``_search_starts``
             takes = takes._replace(takes=takes.takes[-1:])
         trials = Trials(self.context, recovery, self._disk, takes)
@@ -143,30 +174,56 @@ class CrashImages(Check):
         limit_s, advice = self._time_limit()
         search = Search(trials, takes, self.params.crash_states, trio.current_time() + limit_s)
         assert self.context.workload is not None
-        starts = Starts(trials.apart(), FaultyStarter(recovery, self._disk), self.context.workload.reads)
+        starts = None
+        if not isinstance(self._disk, ClusterDisks):
+            starts = Starts(trials.apart(), FaultyStarter(recovery, self._disk), self.context.workload.reads)
+        trials.on_failure = partial(self._announce, trials)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._show_progress, search, starts)
-                if await self._search(search, limit_s, advice):
+                if await self._search(search, limit_s, advice) and starts:
                     await self._search_starts(search, starts)
                 nursery.cancel_scope.cancel()
         finally:
             if self._clients:
                 self._clients.end()
             with trio.CancelScope(shield=True):  # an interrupted run keeps what it has found
-                await trio.to_thread.run_sync(starts.close)
-                await trio.to_thread.run_sync(self._conclude, search, starts, takes, recovery.node.starts - node.starts)
+                if starts:
+                    await trio.to_thread.run_sync(starts.close)
+                started = recovery.node.starts - self.cluster.nodes[1].starts
+                await trio.to_thread.run_sync(self._conclude, search, starts, takes, started)
                 await trio.to_thread.run_sync(self._disk.restore, Restore(trials.real_kill.images["kill"]))
+
+    async def _kill_nodes(self) -> None:
+        async with trio.open_nursery() as nursery:
+            for node in self.cluster.nodes.values():
+                node.on_state_change = lambda state: None  # this kill is no fault
+                nursery.start_soon(partial(node.crash, cuts_power=False))
+        for node in self.cluster.nodes.values():
+            if node.step_log:
+                node.step_log.seal()
+
+    def _announce(self, trials: Trials, failure: Trial) -> None:
+        """A later failure may be a better example, or show that two findings are one."""
+        if any(len(bug) == 1 and bug[0] is failure for bug in group(trials.failures, trials.passes)):
+            self.context.announce(announcement(describe([failure], trials).violation))
 
     def _time_limit(self) -> tuple[float, str]:
         """Return the time for the search, and how to get more."""
         limit_s = SEARCH_PATIENCES * self.system.patience_s
+        advice = f"that time is {SEARCH_PATIENCES} times {self.words.of('patience_s')}, so raise that"
+        if self._is_cluster:
+            limit_s = max(limit_s, SEARCH_DURATIONS * self.params.duration_s)
+            advice = (
+                f"that time is {SEARCH_DURATIONS} times --duration, or {SEARCH_PATIENCES} times "
+                f"{self.words.of('patience_s')} if that is longer, so raise either"
+            )
         left_s = self.run.deadline - time.time() - CLOSING_S
         if left_s < limit_s:
             return max(left_s, 0), "give the campaign more time"
         if left_s == math.inf:
             self.run.display.expect_delay(limit_s)
-        return limit_s, f"that time is {SEARCH_PATIENCES} times {self.words.of('patience_s')}, so raise that"
+        return limit_s, advice
 
     async def _search(self, search: Search, limit_s: float, advice: str) -> bool:
         """Return whether further trials can be judged."""
@@ -238,30 +295,30 @@ class CrashImages(Check):
         except FaultUnsupported as error:
             self._warnings.append(OtherWarning(detail=f"the node was not killed during its starts: {error}"))
 
-    async def _show_progress(self, search: Search, starts: Starts) -> None:
+    async def _show_progress(self, search: Search, starts: Starts | None) -> None:
         trials = search.trials
         while True:
             findings = len(_groups(search, starts))
             waiting_s = trials.wait_s if trials.evidence.is_waiting else 0
-            if self._is_at_starts or not self._takes_places:
+            if starts and (self._is_at_starts or not self._takes_places):
                 self.run.enter(start_faults.progress(sum(starts.faults.values()), len(starts.faults), findings))
             else:
                 self.run.enter(progress(trials.started, search.checked, len(search.rounds.first), findings, waiting_s))
             await trio.sleep(PROGRESS_INTERVAL_S)
 
-    def _conclude(self, search: Search, starts: Starts, takes: Takes, started: int) -> None:
+    def _conclude(self, search: Search, starts: Starts | None, takes: Takes, started: int) -> None:
         trials = search.trials
         groups = _groups(search, starts)
-        self._doubt_open_trials(trials if trials.undecided or trials.put_off else starts.trials)
-        if starts.failed_once:
+        self._doubt_open_trials(trials if trials.undecided or trials.put_off or not starts else starts.trials)
+        if starts and starts.failed_once:
             self._warnings.append(StartFailedOnce(detail=starts.failed_once))
 
         outcome = self._count_places(search, takes, bool(groups)) if self._takes_places else CrashOutcome()
         outcome.starts = started
-        outcome.findings = [save(number, bug, self.context, trials.histories) for number, bug in enumerate(groups, 1)]
-        if self._takes_places:
+        outcome.findings = [save(number, bug, self.context, trials) for number, bug in enumerate(groups, 1)]
+        if starts and self._takes_places:
             outcome.start_kills = starts.count(kills=True)
-        if self._fails_calls:
+        if starts and self._fails_calls:
             outcome.start_errors = starts.count(kills=False)
             self._entries[StartErrors.name].took_effect = outcome.start_errors.injected > 0
         self._outcome = outcome
@@ -272,7 +329,7 @@ class CrashImages(Check):
         if takes.limit:
             self._doubt(f"{takes.limit}, so later ones gave no image; use a shorter --duration")
         if unsteady > places / 2:
-            self._doubt(f"{unsteady:,} of {places:,} places gave no steady image, since the node's files kept changing")
+            self._doubt(f"{unsteady:,} of {places:,} places gave no steady image, since {self._subject}'s files kept changing")
 
         visits: Counter[str] = Counter()
         for take in search.rounds.first:
@@ -280,7 +337,7 @@ class CrashImages(Check):
                 visits[printable(take.place.call)] += takes.visits[take.place]
         if not visits and not has_findings and not self._doubts:
             self._doubt(
-                "no image was taken between the node's writes, since the workload caused no file call in its "
+                f"no image was taken between {self._subject}'s writes, since the workload caused no file call in its "
                 "directory; a store that writes only through a mapping must call `msync` to be tested"
             )
 
@@ -289,13 +346,18 @@ class CrashImages(Check):
         if left and not has_findings and not self._doubts:
             self._doubt(f"the crash images of {left:,} of {plural(places, 'place')} have no verdict")
 
+        kinds = sorted(visits, key=lambda kind: (visits[kind], kind))
+        rare = [kind for kind in kinds if visits[kind] <= RARE_VISITS * self.params.nodes]
         return CrashOutcome(
+            nodes=self.params.nodes,
             states=list(search.covered_states),
             places=places,
             unsteady=unsteady,
             checked=search.checked,
             visits=search.visits,
-            call_kinds=sorted(visits, key=lambda kind: (visits[kind], kind)),
+            call_kinds=kinds,
+            rare_calls=rare if self._is_cluster else [],
+            missed_updates=self._missed_updates if self._is_cluster else 0,
         )
 
     def _doubt_open_trials(self, trials: Trials) -> None:
@@ -305,7 +367,7 @@ class CrashImages(Check):
             return
         trial, reason = max(open_trials, key=lambda one: one[0].outcome.is_slow)
         if trial.outcome.is_slow or trial.outcome.is_unproven:
-            save_image(UNDECIDED_FOLDER, trial, self.context, trials.histories)
+            save_image(UNDECIDED_FOLDER, trial, self.context, trials)
             reason = joined(reason, f"The run's folder has that image in {FOLDER}/{UNDECIDED_FOLDER}")
         self._doubts.insert(0, ImagesUndecided(detail=reason))
 
@@ -321,8 +383,9 @@ class CrashImages(Check):
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
         if self._outcome:
             keys.crash_images = self._outcome
-            findings.cover(coverage(self._outcome))
+            findings.cover(coverage(self._outcome, has_history=not self.params.has_load))
 
 
-def _groups(search: Search, starts: Starts) -> list[list[Trial]]:
-    return [*group(search.trials.failures, search.trials.passes), *group_starts(starts.trials.failures)]
+def _groups(search: Search, starts: Starts | None) -> list[list[Trial]]:
+    at_starts = group_starts(starts.trials.failures) if starts else []
+    return [*group(search.trials.failures, search.trials.passes), *at_starts]

@@ -7,13 +7,13 @@ from typing import NamedTuple
 
 import trio
 
-from harness.cluster.log_errors import LINES_SEARCHED, NUMBER
+from harness.cluster.log_errors import NUMBER
 from harness.cluster.tracer.messages import CrashState, Take
 from harness.run.backlog import RECENT_SHARE
 from harness.systems.checks.merge import UNSETTLED
 from harness.systems.crashes.faulty_start import FaultyStart
 from harness.systems.crashes.histories import Histories, digest
-from harness.systems.recovery import Recovery, Symptom
+from harness.systems.recovery import Recovery, Symptom, signature
 
 CONFIRMATIONS = 2
 """Once a symptom has recurred at a second start of this many images of a power loss, further ones are started only
@@ -34,13 +34,14 @@ class Outcome(NamedTuple):
 
     symptom: Symptom | None
     history: bytes
-    log: str
+    log: str  # in a cluster, that of the member with the symptom
     is_confirmed: bool = True
     doubt: str = ""  # describes a failure that proves nothing against the image
     follows_kill: bool = False  # the node had recovered, made an update, and been killed
     is_unproven: bool = False  # the symptom is an error that was not given the time to end
     has_failed_once: bool = False  # the ``doubt`` is only that the node needed a second start
     start: FaultyStart | None = None  # the previous one, if a fault has hit it
+    logs: tuple[tuple[int, str], ...] = ()  # of each node
 
     @property
     def is_slow(self) -> bool:
@@ -72,14 +73,16 @@ class Evidence:
         """
         if not goes_on:
             self._recovery.forget_calls()
-            self._recovery.node.log_path.unlink(missing_ok=True)
+            self._recovery.forget_logs()
         first = await self._run(take, slow_s)
         if not (failure := first.failure):
             return first
 
-        failed = f"the node could not {failure.verb} ({failure.error})"
+        failed = f"{self._recovery.subject(failure)} could not {failure.verb} ({failure.error})"
         if failure.verb == "restart" and self._recovery.has_taken_port():
             return first._replace(symptom=None, doubt=f"{failed} while another program had one of its ports")
+        if failure.has_recurred:
+            return first
         if self._is_well_known(failure, state):
             return first._replace(is_confirmed=False)
 
@@ -117,8 +120,8 @@ class Evidence:
         is_unproven = False
         try:
             symptom = await recovery.attempt(self._histories.keys_at(take), slow_s=slow_s, errors_s=0)
-            has_ended = recovery.node.crashed and not recovery.is_supervised
-            if symptom and symptom.is_certain and not has_ended and not self._is_lasting(symptom):
+            is_final = (recovery.has_exited and not recovery.is_supervised) or (symptom and symptom.has_recurred)
+            if symptom and symptom.is_certain and not is_final and not self._is_lasting(symptom):
                 if self._may_wait(symptom, is_patient=is_patient):
                     self.is_waiting = True
                     symptom = await self._wait_out(take, symptom)
@@ -128,8 +131,9 @@ class Evidence:
                 symptom = symptom or await self._wait_for_backlog(take, slow_s)
                 if symptom:
                     recovery.forget_calls()  # its reads may have come too early
-            log = recovery.node.log_tail(LINES_SEARCHED)
-            return Outcome(symptom, recovery.history.getvalue(), log, is_unproven=is_unproven)
+            logs = recovery.logs()
+            log = logs[symptom.node if symptom and symptom.node else min(logs)]
+            return Outcome(symptom, recovery.history.getvalue(), log, is_unproven=is_unproven, logs=tuple(logs.items()))
         finally:
             self.is_waiting = False
             await recovery.stop()
@@ -141,7 +145,7 @@ class Evidence:
         first = signature(symptom)
         until_s = trio.current_time() + patience_s
         while trio.current_time() < until_s:
-            if recovery.node.crashed:
+            if recovery.has_exited:
                 if not recovery.is_supervised:
                     return symptom
                 await recovery.stop()
@@ -149,7 +153,7 @@ class Evidence:
             latest = await recovery.attempt(self._histories.keys_at(take), slow_s=patience_s, errors_s=patience_s)
             if latest is None:
                 self._passing.add(first)
-            if latest is None or not latest.is_certain:
+            if latest is None or not latest.is_certain or latest.has_recurred:
                 return latest
             symptom = latest
         self._passing -= {first, signature(symptom)}
@@ -179,8 +183,3 @@ class Evidence:
 
 def _beginning(symptom: Symptom) -> str:
     return " ".join([symptom.verb, *NUMBER.sub("", symptom.error).split()[:SHARED_WORDS]])
-
-
-def signature(symptom: Symptom) -> str:
-    """Return what the symptoms of one bug have in common."""
-    return f"{symptom.verb} {NUMBER.sub('', symptom.error)}"

@@ -60,7 +60,7 @@ class FaultyStarter:
         recovery = self._recovery
         node = recovery.node
         recovery.forget_calls()
-        node.log_path.unlink(missing_ok=True)
+        recovery.forget_logs()
         await trio.to_thread.run_sync(partial(self._tracer.watch_start, fault, lists_errors=lists_errors))
 
         symptom = None

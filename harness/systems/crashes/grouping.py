@@ -1,7 +1,8 @@
 """Groups the failures of crash images by bug, since one bug fails at many neighboring places.
 
 While one thread is between two dangerous calls, the images of all other threads' places fail too. Those failures are
-*incidental*: they belong to the same bug, but are no example of it.
+*incidental*: they belong to the same bug, but are no example of it. The same holds for the cuts that other members
+lead meanwhile.
 """
 
 from __future__ import annotations
@@ -14,9 +15,8 @@ from harness.cluster.tracer.aimed_calls import SYNCS
 from harness.cluster.tracer.messages import KILL, CrashState, Place
 from harness.report.crash_findings import shows_anywhere
 from harness.report.violations import FAILED_CHECK, FAILED_RESTART
-from harness.systems.crashes.evidence import signature
 from harness.systems.crashes.trials import Trial
-from harness.systems.recovery import PASS_CHECK
+from harness.systems.recovery import PASS_CHECK, signature
 
 LOSSES = ("lost-write", "stale-read", "undercount", "lost-update")
 """The anomalies as which a missing update shows, depending on what else its key has had."""
@@ -137,16 +137,22 @@ def _places(trial: Trial) -> set[Place]:
 
 
 def _cause(failure: Trial, failures: Sequence[Trial], suspicion: Mapping[tuple[Place, CrashState], float]) -> Trial:
-    """Return the like failure of a more suspicious place at which another thread was, or else this one."""
-    others = [
-        other
-        for other in failures
-        if other.take.place in failure.take.other_places
-        and other.state == failure.state
-        and _symptom(other) == _symptom(failure)
-        and other.take.place != failure.take.place
-    ]
-    return max([failure, *others], key=lambda one: suspicion[one.take.place, one.state])
+    """Return the like failure of a more suspicious place at which another thread was, or else this one.
+
+    If the broken member has not led the cut, the place says nothing. A failure at its own place is then the cause.
+    """
+    alike = [other for other in failures if other.state == failure.state and _symptom(other) == _symptom(failure)]
+    places = failure.take.other_places - {failure.take.place}
+    candidates = [failure, *(other for other in alike if other.take.place in places)]
+    if _is_at_peer(failure):
+        own = [other for other in alike if not _is_at_peer(other)]
+        candidates = [other for other in own if other.take.place in places] or own or alike[:1]
+    return max(candidates, key=lambda one: suspicion[one.take.place, one.state])
+
+
+def _is_at_peer(failure: Trial) -> bool:
+    symptom = failure.outcome.symptom
+    return bool(failure.take.peers) and symptom is not None and symptom.node not in (0, failure.take.node)
 
 
 def _neighbors(located: Sequence[Located]) -> Iterator[list[Located]]:

@@ -34,6 +34,10 @@ EXTRA_STATE_ROUNDS = 3
 SPARE_UNTIL_S = 220.0
 """As a search nears this age, further visits and kills of starts shrink to their minimum, so that it ends soon."""
 
+CLUSTER_TRIALS = 100
+"""A cut fails only if the other members are in the right state too. So further visits go on until a cluster has been
+started on this many images, or after a finding until ``SPARE_UNTIL_S``."""
+
 Choice: TypeAlias = tuple[Take, CrashState]
 
 
@@ -123,6 +127,8 @@ class Search:
         """The same place may leave other states, such as in the middle of a series of writes."""
         is_rest_over = self._timer()
         are_effects_over = self._timer(min(self._round_s, self.spare_s / 2))
+        if self.trials.real_kill.peers:
+            is_rest_over = are_effects_over = self._cluster_timer()
         await self._try(lambda: self._in_passes(self.rounds.other_effects), are_effects_over)
         await self._try(lambda: self._in_passes(self.rounds.rest), is_rest_over)
 
@@ -136,6 +142,17 @@ class Search:
         now_s = trio.current_time()
         until_s = now_s + min(wanted_s, (self._ends_s - now_s) / 2)
         return lambda: trio.current_time() >= until_s
+
+    def _cluster_timer(self) -> Callable[[], bool]:
+        trials = self.trials
+        is_minimum_over = self._timer()
+        last_s = self._ends_s - 2 * trials.slow_s  # a trial that is cut off has no verdict
+
+        def is_over() -> bool:
+            has_enough = trials.started >= CLUSTER_TRIALS or (bool(trials.failures) and self.spare_s <= 0)
+            return is_minimum_over() and (has_enough or trio.current_time() >= last_s)
+
+        return is_over
 
     def _in_passes(self, takes: Sequence[Take]) -> Iterator[Choice]:
         return ((take, state) for states in PASSES for take in takes for state in states if state in self._states)
@@ -179,9 +196,14 @@ class Search:
         trials.put_off.sort(key=rank)
         while trials.put_off:
             trial = trials.put_off[0]
-            if not (trial.outcome.is_slow and trials.hang):  # others would hang too, and could not make the run valid
+            has_hung = trials.hang or any(map(_cannot_rejoin, trials.failures))
+            if not (trial.outcome.is_slow and has_hung):  # others would hang too, and could not make the run valid
                 await trials.run(trial.take, trial.state, is_patient=True)
             del trials.put_off[0]
+
+
+def _cannot_rejoin(failure: Trial) -> bool:
+    return failure.outcome.symptom is not None and failure.outcome.symptom.verb == "rejoin"
 
 
 def _key(take: Take, state: CrashState) -> tuple[Place, int, CrashState]:
