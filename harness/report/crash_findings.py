@@ -197,14 +197,10 @@ def _state(finding: CrashFinding) -> str:
 
 def _cluster_state(finding: CrashFinding, state_of_node: str) -> str:
     is_kill = finding.state == "kill"
-    crash = "are killed" if is_kill else "lose power"
+    crash = "were killed" if is_kill else "lost power"
     sentences = [f"All nodes {crash} at one instant, {finding.violation.moment}."]
-    if finding.down:
-        members = " and ".join(map(str, finding.down))
-        sentences.append(
-            f"Nodes {members} are already down." if finding.down[1:] else f"Node {members} is already down."
-        )
-    sentences.append(NOTHING_DISCARDED if is_kill else state_of_node)
+    sentences += [f"Node {node} was already down." for node in finding.down]
+    sentences.append(NOTHING_DISCARDED if is_kill else f"Each has this state: {state_of_node}")
     return " ".join(sentences)
 
 

@@ -80,7 +80,7 @@ def test_finding_names_the_broken_member_the_place_and_the_calls_of_all(tmp_path
     texts = every_output(tmp_path, "invalid", keys(BROKEN))
     for text in texts:
         assert "Node 2 cannot rejoin after a kill of all nodes" in text
-        assert "killed at one instant, while node 1 was between `fsync wal` and `write wal`. Node 3 is already" in text
+        assert "killed at one instant, while node 1 was between `fsync wal` and `write wal`. Node 3 was already" in text
         assert "fsync wal >>> CRASH before write wal" in text
         assert "Last file calls of node 2, the broken member" in text
         assert "openat <b> snapshot >>> CRASH" in text
