@@ -28,7 +28,7 @@ METHOD = (
 
 CLUSTER_METHOD = (
     "While clients used a cluster of {nodes} nodes, Telegraft killed and restarted members, and traced their file "
-    "calls. When a member reached a distinct place, it saved the files of all members at one instant, as a crash of "
+    "calls. At each distinct place in those calls, it saved the files of all members at one instant, as a crash of "
     "all nodes would leave them. It then started the whole cluster on each such image, read everything through every "
     "node, wrote once more, and checked the replies against those from before the crash."
 )
@@ -56,7 +56,7 @@ STATES = {
 
 REMINDER = "Check that a compaction or checkpoint is among these calls. Code that did not run was not tested."
 CLUSTER_REMINDER = (
-    "Check that the installation of a snapshot is among these calls. Code that did not run was not tested. If it is "
+    "Code that did not run was not tested. Check that the installation of a snapshot is among these calls. If it is "
     "missing, make snapshots frequent: configure the system to take one every hundred updates or so, and to keep only "
     "a short log behind it. A member installs a snapshot only if it has missed more updates than that log holds. "
     "With --faults crash-images alone, a longer --duration lets it miss more."
@@ -283,15 +283,13 @@ def covered_lines(outcome: CrashOutcome | None) -> list[str]:
     if not outcome or not outcome.call_kinds:
         return []
     if outcome.rare_calls:
-        calls = f"Rare file calls covered: {_first_kinds(outcome.rare_calls, BRIEF_RARE_KINDS)}."
-    else:
-        calls = f"File calls covered: {_first_kinds(outcome.call_kinds, BRIEF_KINDS)}."
-    return [calls, *reminders(outcome)]
+        rare = [f"  {kind}" for kind in _first_kinds(outcome.rare_calls, BRIEF_RARE_KINDS)]
+        return ["Rare file calls covered, rarest first (# is the varying part of a name):", *rare, *reminders(outcome)]
+    return [f"File calls covered: {', '.join(_first_kinds(outcome.call_kinds, BRIEF_KINDS))}.", *reminders(outcome)]
 
 
-def _first_kinds(kinds: Sequence[str], shown: int) -> str:
-    more = f", and {len(kinds) - shown:,} more in verdict.json" if kinds[shown:] else ""
-    return f"{', '.join(kinds[:shown])}{more}"
+def _first_kinds(kinds: list[str], shown: int) -> list[str]:
+    return [*kinds[:shown], f"and {len(kinds) - shown:,} more in verdict.json"] if kinds[shown:] else kinds
 
 
 def reminders(outcome: CrashOutcome) -> list[str]:

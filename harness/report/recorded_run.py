@@ -21,6 +21,7 @@ from pydantic import ValidationError
 from harness.report.result import Result
 from linearizability.formats import jsonl
 from linearizability.formats.files import numbered_lines, open_history
+from linearizability.formats.reader import END_OF_RUN
 from linearizability.history import History, HistoryError, Operation, Outcome, Record
 from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView
@@ -105,10 +106,19 @@ class RecordedRun(HistoryView):
         super().__init__(history, *self.group_operations(history), known)
         if known and verdict.pinned_writers:
             self._separate_pinned_writers(known)
+        if verdict.crash_images and verdict.crash_images.nodes > 1:
+            self._end_before_search()
         named = set(verdict.core) if verdict.verdict == "invalid" else set()  # only an invalid verdict has a core
         self.core = [op for op in self.operations if op.index in named]
         pictured = named | set(verdict.sources) if named else named
         self.pictured = [op for op in self.operations if op.index in pictured]
+
+    def _end_before_search(self) -> None:
+        """The search takes minutes and records nothing, so it would squeeze the real kills into a corner of a chart."""
+        instants = [record.time for record in self.history.faults]
+        instants += [at for op in self.operations for at in (op.call, self.end_time(op)) if at is not None]
+        instants += [record.time for record in self.history.observations if record.f != END_OF_RUN]
+        self.end = max(instants, default=self.end)
 
     def _separate_pinned_writers(self, clients: int) -> None:
         """Give each pinned writer a lane after the clients', because its operations overlap those of its client."""

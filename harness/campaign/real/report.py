@@ -38,10 +38,11 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
         yield from (*map(wrapped, summary.crash_method), "", *finding_lines(summary.crash_findings))
     if example := summary.counterexample:
         yield example.shrinking
-        if not _is_among_findings(example, summary):
+        is_listed = not _is_among_findings(example, summary)
+        if is_listed:
             yield from ("", _heading(example), *(f"  {fault}" for fault in example.faults))
             yield from (*_new_detail(example, summary), *(f"  {call}" for call in example.contradiction))
-        yield from (*([TIMES] if example.faults else []), "")
+        yield from (*([TIMES] if example.faults and is_listed else []), "")
         rows = {"shape": format_parts(example.shape), "schedule": example.schedule}
         rows |= {"replay": example.replay, "test a fix": example.retest}
         rows |= {"shrink": example.shrink, "its report": example.report}
@@ -121,14 +122,15 @@ def write_report(folder: Path) -> Path:
 
     if example := summary.counterexample:
         body = f'<p class="reason">{escaped(example.shrinking)}</p>'
-        if not _is_among_findings(example, summary):
+        is_listed = not _is_among_findings(example, summary)
+        if is_listed:
             body += f"<p>{escaped(_heading(example))}</p>{_list(example.faults)}"
             body += "".join(
                 f'<p class="reason">{escaped(sentence(text))}</p>' for text in _new_detail(example, summary)
             )
         body += _list(example.contradiction)
         body += f"<p>Workload shape: {escaped(format_parts(example.shape, ', '))}.</p>" if example.shape else ""
-        body += note(TIMES) if example.faults else ""
+        body += note(TIMES) if example.faults and is_listed else ""
         body += f"<p>{link('Open this run’s report', example.folder)}</p>"
         for name, label in COPYABLE.items():  # headings, because captions are hidden on a phone
             if text := getattr(example, name):

@@ -15,11 +15,12 @@ from harness.campaign.tests.test_run_evidence import LOST, outputs
 from harness.report import write_report
 from harness.report.crash_findings import announcement, coverage
 from harness.report.hints import SyncSuspected
+from harness.report.recorded_run import read_run
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result import Result
 from harness.report.result_keys import CrashFinding, CrashOutcome
 from harness.report.scope import CHECK_COMMAND
-from harness.report.tests.fixtures import History
+from harness.report.tests.fixtures import MS, History
 from harness.report.violations import OtherViolation, TwoLeaders
 from harness.run.summary import details_text, headline_text, show
 
@@ -61,6 +62,7 @@ def every_output(folder, verdict, record):
     """Return the terminal's summary, the text of CI reports, and the page."""
     history = History()
     history.send(1, 2, 0, "hello", 1)
+    history.add(90_000, "cluster", "info", "end-of-run", {})
     history.write(folder, verdict=verdict)
     result = Result(verdict=verdict, **record)
     (folder / "verdict.json").write_text(json.dumps(result.record()))
@@ -123,6 +125,11 @@ def test_valid_run_lists_the_rare_calls_and_counts_the_real_kills(tmp_path):
     assert 'id="faults"' in page
 
 
+def test_charts_end_before_the_search(tmp_path):
+    every_output(tmp_path, "valid", keys())
+    assert read_run(tmp_path).end == 2 * MS
+
+
 def test_valid_verdict_claims_a_history_and_power_losses_only_if_it_has_checked_them():
     assert "history" not in screen(Result(verdict="valid", guarantee=CHECK_COMMAND, **keys()))
     outcome = CrashOutcome(nodes=3, states=["kill", "ext4", "posix"], checked=2)
@@ -163,6 +170,7 @@ def test_campaign_shows_the_calls_of_each_member(tmp_path):
     for output in outputs(summary):
         assert output.count("node 2, the broken member") == 1
         assert "can be started again from its image" in output
+        assert "Planned times" not in output
 
 
 def test_campaign_says_how_to_shrink_a_violation_of_the_kills_alone(tmp_path):
