@@ -116,6 +116,8 @@ class DatagramProxy:
         link = self._routes.get(route)  # there is none between two clients
         if link is None or not link.admit_datagram(direction, len(data)):
             return
+        if tap := link.taps.get(direction):
+            tap(data)
         if not link.delay_s:
             self._deliver(data, sender, receiver)
         elif self._delayed < MAX_DELAYED:

@@ -220,6 +220,8 @@ class Forwarder(Links):
         lane = self._lane(source, target, *packets.ports_of(packet))
         if packet[packets.PROTOCOL] != TCP:
             if lane.link.admit_datagram(lane.direction, len(packet) - packets.IP_BYTES):
+                if tap := lane.link.taps.get(lane.direction):
+                    tap(packet[packets.IP_BYTES + packets.UDP_BYTES :])
                 self._send(lane, packet, None)
             else:
                 lane.valve.has_blocked = True
@@ -290,6 +292,8 @@ class Forwarder(Links):
         if flow is not None:
             if size := packets.payload_bytes(packet):
                 lane.link.count_bytes(lane.direction, size)
+                if tap := lane.link.taps.get(lane.direction):
+                    tap(packet[-size:])
                 flow.delivery_number = next(self._data_numbers)
             if packet[TCP_FLAGS] & (FIN | RST):
                 self._end(flow, packet)

@@ -10,7 +10,8 @@ A fault affects all ports, or only those named in its ``ports``.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Hashable, Iterable, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import TypeAlias
 
 import trio
@@ -103,6 +104,19 @@ class Links:
         """Return how much these nodes have sent to each other."""
         counts = (link.statistics() for (i, j), link in self.between_nodes() if i in nodes and j in nodes)
         return sum(count.forward_bytes + count.backward_bytes for count in counts)
+
+    @contextmanager
+    def tapping(self, node: int, tap: Callable[[bytes], None]) -> Iterator[None]:
+        """During the ``with`` block, call ``tap`` with the data that this node receives from other nodes."""
+        inbound = [(link, Direction.FORWARD) for (_, target), link in self.between_nodes() if target == node]
+        inbound += [(link, Direction.BACKWARD) for (source, _), link in self.between_nodes() if source == node]
+        for link, direction in inbound:
+            link.taps[direction] = tap
+        try:
+            yield
+        finally:
+            for link, direction in inbound:
+                del link.taps[direction]
 
     @property
     def has_client_traffic(self) -> bool:

@@ -18,6 +18,7 @@ MAX_PACKET_BYTES = 65_535
 PLAIN_IPV4 = 0x45
 """The first byte of a packet without IP options."""
 IP_BYTES = 20
+UDP_BYTES = 8
 
 # Offsets in such a packet.
 TOTAL_LENGTH = slice(2, 4)

@@ -172,6 +172,7 @@ class Link:
         self.wires: dict[Direction, Wire] = {}  # for both directions or none; open connections keep theirs
         self.interceptor: Interceptor | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
+        self.taps: dict[Direction, Callable[[bytes], None]] = {}  # each sees the data that passes in its direction
         self.on_reset: Callable[[bool], None] = lambda cleanly: None  # for the connections that a forwarder carries
         self.reset_s = -math.inf  # ``time.monotonic`` when a fault last reset its connections
         self._connections: set[Connection] = set()
@@ -328,6 +329,8 @@ class Link:
                     return
                 await sink.send_all(chunk)
                 self.count_bytes(direction, len(chunk))
+                if tap := self.taps.get(direction):
+                    tap(bytes(chunk))
                 connection.last_delivery = direction
                 connection.is_reply_held &= direction is Direction.FORWARD
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
