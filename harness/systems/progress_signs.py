@@ -1,0 +1,326 @@
+"""Tells a member that catches up from one that is stuck, without knowing its program.
+
+Activity is no evidence: a stuck member may fetch the same snapshot, write the same temporary file and log the same
+error for ever. Neither is a quiet disk, since a member may catch up in memory. But a loop repeats itself, and progress
+does not. So progress is anything *new* in the member's files, messages, or data from its peers. Work that shows in none
+of these still needs memory or CPU time.
+
+Every rule errs towards progress, which only leaves a run unknown.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from harness.cluster.log_entries import ANSI_COLOR, format_line
+from harness.cluster.log_errors import MAX_COLUMNS, NUMBER
+from harness.run.machine_load import process_cpu_s
+from linearizability.report.formatting import shortened, visible
+
+MAX_REMEMBERED = 200_000
+"""The most lines, file versions or pieces of traffic that are remembered. Any other counts as new."""
+
+MAX_FILES = 20_000
+"""A directory with more files is not examined, and always counts as changed."""
+
+READ_BYTES = 1 << 20
+"""The most that one sample reads of a file. A larger one is compared by its size and its time of modification."""
+
+SAMPLE_BYTES = 32 << 20
+"""The most that one sample reads of all files."""
+
+HEAD_BYTES = 4096
+
+TRAFFIC_BYTES = 8 << 20
+"""How much traffic is kept, to recognize data that arrives again in pieces of other sizes."""
+
+MIN_PIECE_BYTES = 32
+"""A shorter piece may be part of earlier data by chance."""
+
+MESSAGE_BYTES = 2048
+"""A piece of traffic up to this size may be a heartbeat with a timestamp."""
+
+MEMORY_STEP_BYTES = 1 << 20
+
+BUSY_SHARE = 0.2
+BUSY_SPAN_S = 2.0
+"""A member computes if it uses ``BUSY_SHARE`` of a CPU for this long."""
+
+TIMESTAMP = re.compile(
+    r"""
+      \d{4}[-/]\d\d[-/]\d\d | \d\d?:\d\d:\d\d([.,]\d+)?
+    | (?<![\d.])[12]\d{9}(\d{3}){0,3}(\.\d+)?(?!\d)  # Unix time
+    | ^\W*\d+\.\d+                                   # the time since a start
+    """,
+    re.VERBOSE,
+)
+
+INCIDENTAL = re.compile(
+    r"""
+      \d+(\.\d+){3}(:\d+|',\ \d+)?                          # an address, with a port that each connection draws
+    | \b\d+(\.\d+)?\ ?([nuµm]?s|secs?|seconds?)\b           # a duration
+    | \b(attempts?|retry|retries|try|tries)\W{0,3}\d+ | \b\d+\ (attempts|retries|tries|times)\b
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""Numbers that change in a loop too."""
+
+HTTP_DATE = re.compile(rb"\r\ndate: [^\r]*", re.IGNORECASE)
+
+PROSE = re.compile(r"[A-Za-z]{2,}[:,]? [A-Za-z]{2,}[:,]? [A-Za-z]{2,}")
+
+ERROR = re.compile(
+    r"error|exception|fatal|panic|severe|corrupt|\b(err|fail\w*|cannot|can't|could not|unable|invalid|refus\w+)\b",
+    re.IGNORECASE,
+)
+WARNING = re.compile(r"\b(warn\w*|wrn|retry\w*|reject\w*|mismatch\w*|already|missing|giving up)\b", re.IGNORECASE)
+
+POSITION = re.compile(r"appl[iy]|replay|behind|\blag|index|entr[iy]|offset|remain|\bleft\b|\d ?(%|/ ?\d|of \d)", re.I)
+"""Even a complaint may say how far the member has come."""
+
+LOST_CLIENT = re.compile(r"broken ?pipe|connection ?reset|processing of request", re.IGNORECASE)
+"""What a server logs when a client has given up, as those of the harness do."""
+
+
+class _Seen:
+    """A set of bounded size."""
+
+    def __init__(self) -> None:
+        self._hashes: set[int] = set()
+
+    def add(self, value: object) -> bool:
+        """Return whether the value is new."""
+        if hash(value) in self._hashes:
+            return False
+        if len(self._hashes) < MAX_REMEMBERED:
+            self._hashes.add(hash(value))
+        return True
+
+
+class Messages:
+    """The lines of a member's logs, and its errors for clients."""
+
+    def __init__(self) -> None:
+        self._seen = _Seen()
+        self._wordings = _Seen()
+        self._best_rank = (0, False)
+        self.most_telling = ""
+        """An error before a warning before any other line, then one that recurs, and then the latest."""
+
+    def is_new(self, line: str) -> bool:
+        text = INCIDENTAL.sub("", TIMESTAMP.sub("", line))
+        if _is_complaint(text) and not POSITION.search(text):
+            text = NUMBER.sub("", text)
+        return self._seen.add(text)
+
+    def read(self, lines: Iterable[str]) -> bool:
+        """Take note of the lines of a log, and return whether any is new."""
+        has_news = False
+        for line in lines:
+            text = format_line(ANSI_COLOR.sub("", line))[:HEAD_BYTES]
+            has_news |= self.is_new(text)
+            self._rank(text)
+        return has_news
+
+    def _rank(self, line: str) -> None:
+        is_in_stack_trace = line[:1].isspace() or line.startswith("Traceback ")
+        if is_in_stack_trace or LOST_CLIENT.search(line) or not any(map(str.isalpha, line)):
+            return
+        severity = 2 if ERROR.search(line) else int(bool(WARNING.search(line)))
+        recurs = not self._wordings.add(NUMBER.sub("", line))
+        rank = (severity, recurs)
+        if rank >= self._best_rank:
+            self._best_rank = rank
+            self.most_telling = visible(shortened(line.strip(), MAX_COLUMNS))
+
+
+def _is_complaint(line: str) -> bool:
+    return bool(ERROR.search(line) or WARNING.search(line))
+
+
+def _is_message(line: str) -> bool:
+    """A store may keep its data in lines of text too, and two equal ones are then two updates."""
+    has_only_words = bool(line) and not NUMBER.search(line)
+    return has_only_words or _is_complaint(line) or bool(PROSE.search(line) or TIMESTAMP.search(line))
+
+
+class Output:
+    """The file that receives a member's output."""
+
+    def __init__(self, path: Path, messages: Messages) -> None:
+        self._path = path
+        self._messages = messages
+        self._offset = path.stat().st_size if path.exists() else 0
+
+    def has_news(self) -> bool:
+        with suppress(OSError):
+            lines, self._offset = _lines_after(self._path, self._offset)
+            return self._messages.read(lines)
+        return False
+
+
+def _lines_after(path: Path, offset: int) -> tuple[list[str], int]:
+    """Return the last complete lines after an offset, and the offset of their end."""
+    with path.open("rb") as file:
+        start = max(offset, file.seek(0, os.SEEK_END) - READ_BYTES)
+        file.seek(start)
+        text, newline, _ = file.read(READ_BYTES).rpartition(b"\n")
+    lines = text.decode(errors="replace").splitlines()
+    is_first_cut = start > offset
+    return lines[1:] if is_first_cut else lines, start + len(text) + len(newline)
+
+
+class _Version(NamedTuple):
+    size: int
+    head: bytes
+    digest: int
+    modified_ns: int = 0  # of a file that is not read whole
+
+
+class Files:
+    """The files in a member's directory. A change is progress if its content is new and lasts for another sample."""
+
+    def __init__(self, directory: Path, messages: Messages) -> None:
+        self._directory = directory
+        self._messages = messages
+        self._seen = _Seen()
+        self._longest: dict[int, int] = {}  # the size, by the hash of the head
+        self._versions: dict[Path, _Version] = {}
+        self._line_ends: dict[Path, int] = {}  # of the text logs
+        self._unconfirmed: dict[Path, int] = {}  # the digests that were new at the last sample
+        self._has_sample = False
+
+    def changed(self) -> str:
+        """Take a sample, and return the name of a file that shows progress, or "". The first shows none. Blocks."""
+        versions = dict(self._read())
+        if len(versions) > MAX_FILES:
+            return "."
+
+        digests = {version.digest for version in versions.values()}  # a file may have been renamed
+        lasting = [path for path, digest in self._unconfirmed.items() if path in versions or digest in digests]
+        changes = {path: version for path, version in versions.items() if version != self._versions.get(path)}
+        news = {path: version.digest for path, version in changes.items() if self._is_new(path, version)}
+        self._unconfirmed = news if self._has_sample else {}
+        self._has_sample = True
+        self._versions = versions
+        self._line_ends = {path: end for path, end in self._line_ends.items() if path in versions}
+        return str(min(lasting).relative_to(self._directory)) if lasting else ""
+
+    def _is_new(self, path: Path, version: _Version) -> bool:
+        if self._has_sample and (lines := self._appended_messages(path, version)) is not None:
+            return self._messages.read(lines)
+
+        # A sample may catch a file at any point while the member writes it once more.
+        head = hash(version.head)
+        is_partial_copy = version.size < self._longest.get(head, 0)
+        if not is_partial_copy and len(self._longest) < MAX_REMEMBERED:
+            self._longest[head] = version.size
+        return self._seen.add(version.digest) and not is_partial_copy
+
+    def _appended_messages(self, path: Path, version: _Version) -> list[str] | None:
+        """Return the lines that were appended to a text log, or None if this is another change."""
+        before = self._versions.get(path, _Version(0, b"", 0))
+        is_appended = version.size > before.size and version.head.startswith(before.head)
+        offset = self._line_ends.pop(path, before.size)
+        if not is_appended or b"\0" in version.head:
+            return None
+        try:
+            lines, end = _lines_after(path, offset)
+        except OSError:
+            return None
+        if not any(map(_is_message, lines)):
+            return None
+        self._line_ends[path] = end
+        return lines
+
+    def _read(self) -> Iterator[tuple[Path, _Version]]:
+        budget = SAMPLE_BYTES
+        paths = (Path(folder, name) for folder, _, names in os.walk(self._directory) for name in sorted(names))
+        for _, path in zip(range(MAX_FILES + 1), paths, strict=False):
+            with suppress(OSError):  # it has been removed
+                status = path.lstat()
+                if not stat.S_ISREG(status.st_mode):
+                    continue
+                # A write through a mapping need not change the time of modification.
+                is_read_whole = status.st_size <= min(READ_BYTES, budget)
+                with path.open("rb") as file:
+                    content = file.read(READ_BYTES if is_read_whole else HEAD_BYTES)
+                if is_read_whole:
+                    budget -= len(content)
+                    yield path, _Version(len(content), content[:HEAD_BYTES], hash(content))
+                else:
+                    yield path, self._large_version(path, status, content)
+
+    def _large_version(self, path: Path, status: os.stat_result, head: bytes) -> _Version:
+        """A copy is known by its size and its head. Only the time shows a write into a file that keeps its size."""
+        size = status.st_size
+        before = self._versions.get(path)
+        if before is None or before.size != size:
+            return _Version(size, head, hash((size, head)), status.st_mtime_ns)
+        if before.modified_ns == status.st_mtime_ns and before.head == head:
+            return before
+        return _Version(size, head, hash((size, head, status.st_mtime_ns)), status.st_mtime_ns)
+
+
+class Traffic:
+    """The data that a member receives from its peers."""
+
+    def __init__(self) -> None:
+        self._seen = _Seen()
+        self._kept = bytearray()
+        self._has_news = False
+
+    def receive(self, data: bytes) -> None:
+        data = HTTP_DATE.sub(b"", data)
+        if len(data) <= MESSAGE_BYTES:
+            data = TIMESTAMP.sub("", data.decode("latin-1")).encode("latin-1")
+        if not self._seen.add(data):
+            return
+        self._has_news = self._has_news or len(data) < MIN_PIECE_BYTES or data not in self._kept
+        if len(self._kept) < TRAFFIC_BYTES:
+            self._kept += data
+
+    def has_news(self) -> bool:
+        """Return whether anything new has arrived since the last call."""
+        has_news = self._has_news
+        self._has_news = False
+        return has_news
+
+
+class Usage:
+    """The memory and the CPU time of a member's processes, where the OS reports them."""
+
+    def __init__(self) -> None:
+        self._peak_bytes = 0
+        self._cpu_s: dict[int, float] = {}
+        self._measured_s = time.monotonic()
+
+    def has_grown(self, pids: Iterable[int]) -> bool:
+        resident_bytes = sum(map(_resident_bytes, pids))
+        if resident_bytes < self._peak_bytes + MEMORY_STEP_BYTES:
+            return False
+        self._peak_bytes = resident_bytes
+        return True
+
+    def is_busy(self, pids: Iterable[int]) -> bool:
+        span_s = time.monotonic() - self._measured_s
+        if span_s < BUSY_SPAN_S:
+            return False
+        cpu_s = {pid: process_cpu_s(pid) or 0.0 for pid in pids}
+        used_s = sum(total_s - self._cpu_s.get(pid, 0.0) for pid, total_s in cpu_s.items())
+        self._cpu_s = cpu_s
+        self._measured_s += span_s
+        return used_s >= BUSY_SHARE * span_s
+
+
+def _resident_bytes(pid: int) -> int:
+    with suppress(OSError, ValueError, IndexError):
+        return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    return 0
