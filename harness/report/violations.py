@@ -23,6 +23,9 @@ NON_DURABLE_READ = "non-durable-read"
 NOT_DETERMINISTIC = "not-deterministic"
 TWO_LEADERS = "election-safety"
 
+REJOIN = "rejoin"
+"""What a member that stays up, but never serves again, cannot do."""
+
 OPERATIONS_NAMED = 4
 
 
@@ -368,17 +371,20 @@ class TwoLeaders(Violation, code=TWO_LEADERS):
 
 
 class FailedRestart(Violation, code=FAILED_RESTART):
-    """After a crash, the node with the ``name`` gives this ``error``. ``cannot`` is ``restart``, ``read its data`` or
-    ``write``, and ``lost`` names what a power loss has discarded."""
+    """After a crash, the node with the ``name`` gives this ``error``. ``cannot`` is ``restart``, ``read its data``,
+    ``write`` or ``rejoin``, and ``lost`` names what a power loss has discarded. For ``rejoin``, the ``error`` is a line
+    of its log or empty, and ``answer`` is the error that a client gets."""
 
     name: str
     cannot: str
     lost: str
     error: str
+    answer: str = ""
 
     @property
     def title(self) -> str:
-        return f"a node cannot restart after {'a power loss' if self.lost else 'a kill'}"
+        verb = REJOIN if self.cannot == REJOIN else "restart"
+        return f"a node cannot {verb} after {'a power loss' if self.lost else 'a kill'}"
 
     @property
     def claim(self) -> str:
@@ -387,7 +393,13 @@ class FailedRestart(Violation, code=FAILED_RESTART):
 
     @property
     def explanation(self) -> str:
-        return f"Its error: {self.error}"
+        if self.cannot != REJOIN:
+            return f"Its error: {self.error}"
+        return sentences(
+            "While its peers serve, it stays up without serving or making progress, even after another restart",
+            self.answer and f"A client gets: {self.answer}",
+            self.error and f"Its log: {self.error}",
+        )
 
     @property
     def opening(self) -> list[str]:

@@ -13,7 +13,8 @@ A crash alone is only a doubt. It becomes a violation on this evidence:
 If nothing was discarded, there is less evidence against the files. The control must then have no error at all, and the
 run no clock steps, after which a node may rightly refuse files from the future.
 
-``harness.systems.recovery`` asks for the same evidence against a node that starts but does not serve.
+``harness.systems.recovery`` asks for the same evidence against a node that starts but does not serve, and
+``harness.systems.rejoining`` against a member of a cluster that never rejoins.
 """
 
 from __future__ import annotations
@@ -67,10 +68,11 @@ def exit_error(node: SupervisedNode) -> str:
     return f"{describe_exit(code)}, after: {error_line(log)}" if code < 0 else error_line(log)
 
 
-def describe_failure(node: SupervisedNode, verb: str, error: str) -> ViolationText:
+def describe_failure(node: SupervisedNode, verb: str, error: str, answer: str = "") -> ViolationText:
     """Say what a node cannot do, such as ``restart``, and what its last crash has discarded."""
     lost = describe_files(_lost(node), f"{error} {node.log_tail(LINES_SEARCHED)}")
-    return ViolationText.of(FailedRestart(node=node.node_id, name=node.label, cannot=verb, lost=lost, error=error))
+    failure = FailedRestart(node=node.node_id, name=node.label, cannot=verb, lost=lost, error=error, answer=answer)
+    return ViolationText.of(failure)
 
 
 def _lost(node: SupervisedNode) -> list[LostFile]:
@@ -103,6 +105,7 @@ class RestartCheck:
         self._crashed_in_service: set[int] = set()
         self._killed: set[int] = set()
         self._failures: list[_Failure] = []
+        self._has_started_again = False
 
     def node_changed(self, node: SupervisedNode) -> None:
         """Take note of a node's new state."""
@@ -126,7 +129,10 @@ class RestartCheck:
         return bool(_lost(node) or was_only_killed) and not (node.may_exit or has_failed_disk)
 
     async def start_again(self, cluster: SupervisedCluster[Any], excused: Collection[int]) -> None:
-        """Start each suspect once more, while its peers still run."""
+        """Start each suspect once more, while its peers still run. Only the first call does so."""
+        if self._has_started_again:
+            return
+        self._has_started_again = True
         idle = []
         for number, node in cluster.nodes.items():
             is_excused = number in excused or number in self._crashed_in_service

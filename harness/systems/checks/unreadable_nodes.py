@@ -3,26 +3,39 @@
 Many stores open their files only at the first request. ``harness.systems.recovery`` has the rules of evidence.
 
 The control starts the node in an empty directory, because a copy before every power loss would slow all runs.
+
+A member of a cluster may instead wait for ever, without any error. ``stuck_members`` examines those first.
 """
 
 from __future__ import annotations
 
+import time
 from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, aclosing
 from typing import Any
 
 import msgspec
+import trio
 
 from harness.cluster.node import SupervisedNode
+from harness.faults.adapter_fault import AdapterFamily
+from harness.message import joined
 from harness.run.failed_restarts import describe_failure
 from harness.run.workload import FINAL_READ, Request
 from harness.systems.checks.check import Check, Context
-from harness.systems.history_calls import recorded_calls
+from harness.systems.checks.stuck_members import StuckMembers
+from harness.systems.history_calls import recorded_calls, recorded_faults
 from harness.systems.recovery import Recovery, Symptom, is_refusal
 
 UPDATES = None
 """Stands for all updates through a node. They move on to other keys, whereas each key is read again at the end."""
+
+DISK_ERRORS = ("disk", "failed-syncs")
+"""What the families require that make a node's writes or syncs fail."""
+
+CLOSING_S = 15.0
+"""What a campaign's time limit must leave for the check of the history and the verdict."""
 
 
 class UnreadableNodes(Check):
@@ -30,14 +43,20 @@ class UnreadableNodes(Check):
         super().__init__(context)
         self._down_at: dict[int, int] = {}
         self._outages: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)  # as indices of the history
+        self._replies_at_restart: dict[int, int] = {}  # those of the node when its last outage ended
+        self._updates_at_crash: dict[int, int] = {}  # those of the cluster at the first crash since the node has served
 
     def node_changed(self, node: SupervisedNode) -> None:
         now = self.run.recorder.records
+        replies = self.run.recorder.replies_by_node[node.node_id]
         if node.state == "down":
             if not node.has_exited:
                 self._down_at.setdefault(node.node_id, now)
+            if replies > self._replies_at_restart.get(node.node_id, 0):
+                self._updates_at_crash[node.node_id] = self.run.recorder.ledger.updates
         elif node.node_id in self._down_at:
             self._outages[node.node_id].append((self._down_at.pop(node.node_id), now))
+            self._replies_at_restart[node.node_id] = replies
 
     async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
         self.run.restarts.try_requests = self._examine  # a node that exits at its first request may end the run early
@@ -45,11 +64,64 @@ class UnreadableNodes(Check):
     async def before_stop(self) -> None:
         if not self.run.liveness or self.context.workload is None:
             return
-        for number in sorted(self.cluster.sites.keys() - self.run.excused_from_restarting(self.cluster)):
-            node = self.cluster.nodes[number]
-            if self.run.restarts.has_only_crashed(node) and self._fails_since_crash(number):
-                await self._examine(node)
+        excused = self.run.excused_from_restarting(self.cluster)
+        nodes = [self.cluster.nodes[number] for number in sorted(self.cluster.sites.keys() - excused)]
+        crashed = [node for node in nodes if self.run.restarts.has_only_crashed(node)]
+        suspects = self._absent_members(crashed)
+        if suspects and any(node.crashed for node in self.cluster.nodes.values()):
+            await self.run.restarts.start_again(self.cluster, excused)  # the controls leave it without its peers
+        async with aclosing(StuckMembers(self.context, self.cluster, suspects)) as members:
+            if members.suspects:
+                await self._examine_members(members)
+            if members.found:
                 return
+            for node in crashed:
+                if self._fails_since_crash(node.node_id):
+                    await self._examine(node)
+                    return
+
+    def _absent_members(self, crashed: list[SupervisedNode]) -> dict[int, int]:
+        """Return the running members that have served, but not since a crash, and how many updates each has missed."""
+        if len(self.cluster.sites) == 1:
+            return {}
+        recorder = self.run.recorder
+        absent = {}
+        for node in crashed:
+            number = node.node_id
+            has_served_since = recorder.replies_by_node[number] != self._replies_at_restart.get(number)
+            if node.state != "up" or has_served_since:
+                continue
+            if excuse := self._excuse(node):
+                self._add_to_reason(f"Since its last crash, {node.label} has not served, but {excuse}")
+            else:
+                absent[number] = recorder.ledger.updates - self._updates_at_crash[number]
+        return absent
+
+    def _excuse(self, node: SupervisedNode) -> str:
+        """Return what else may keep a member from serving, or ""."""
+        if node.node_id not in self._updates_at_crash:
+            return "it had not served before"
+        if node.clock is not None:
+            return "the run has clock steps"
+        for fault in recorded_faults(self.run.folder.history):
+            family = self.params.families.get(fault.family)
+            is_lasting = isinstance(family, AdapterFamily) or (family and family.requires in DISK_ERRORS)
+            if is_lasting and str(node.node_id) in fault.nodes:
+                return f"the fault {fault.family} has hit it too"
+        return "a fault has not healed" if self.run.nemesis and self.run.nemesis.problems else ""
+
+    async def _examine_members(self, members: StuckMembers) -> None:
+        self.run.display.expect_delay(members.longest_s)
+        with trio.move_on_after(max(self.run.deadline - time.time() - CLOSING_S, 0)) as limit:
+            await members.examine()
+        self.run.restarts.found += members.found
+        for sentence in members.seen:
+            self._add_to_reason(sentence)
+        if limit.cancelled_caught:
+            self._add_to_reason("The time limit did not suffice to check whether a member is stuck for good")
+
+    def _add_to_reason(self, sentence: str) -> None:
+        self.run.liveness = joined(self.run.liveness, sentence)
 
     async def _examine(self, node: SupervisedNode) -> None:
         number = node.node_id
@@ -60,7 +132,7 @@ class UnreadableNodes(Check):
         restarts = self.run.restarts
         node.on_state_change = lambda state: None  # this kill is no fault
         self.run.enter(f"checking whether a crash keeps {node.label} from serving")
-        await node.crash(cuts_power=False)
+        await self.cluster.nodes[number].crash(cuts_power=False)  # which may be its stand-in
         if node.step_log:
             node.step_log.seal()
         recovery = Recovery(self.context, self.cluster, number)

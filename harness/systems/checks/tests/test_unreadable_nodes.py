@@ -27,6 +27,7 @@ def recovery(monkeypatch):
 def check_after(steps, folder, recovery):
     """``wa`` writes the key a and ``ra`` reads it, perhaps with one of ``ERRORS``. ``kill`` and ``exit`` restart."""
     cluster = cluster_of()
+    cluster.sites = {1: cluster.sites[1]}
     cluster.stop = AsyncMock()
     node = cluster.nodes[1]
     vars(node).update(crash=AsyncMock(), step_log=None, traced_disk=None, log_tail=lambda lines: "")
