@@ -58,7 +58,7 @@ class Member(NamedTuple):
 class Rejoining(NamedTuple):
     outcome: Literal["rejoined", "exits", "stuck", "undecided"]
     sentence: str
-    """What was seen, without a subject, such as "still makes progress after 20 s: its memory grows"."""
+    """What was seen, without a subject, such as "may still be catching up after 20 s: its memory grows"."""
     error: str = ""
     """Why it exits. If it is stuck, the most telling line of its logs, if there is one."""
     was_restarted: bool = False
@@ -162,7 +162,7 @@ class _Wait:
                 return Rejoining("stuck", stall, self._messages.most_telling)
             waited_s = trio.current_time() - began_s
             if waited_s >= PROGRESS_PATIENCES * self._patience_s:
-                return Rejoining("undecided", f"may still be catching up after {waited_s:.0f} s more: {sign}")
+                return Rejoining("undecided", f"may still be catching up after {waited_s:.0f} s: {sign}")
 
     async def _next_sign(self) -> str:
         """Wait for a sign of progress and describe it. Return "" if the node exits."""

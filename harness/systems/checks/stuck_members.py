@@ -5,7 +5,8 @@ and not its command, the clients or the harness:
 
 1. A peer that serves is killed, and serves again after its restart.
 2. The member joins from an empty directory. It is killed, misses as many updates as in the run, and serves again.
-   Some systems refuse a member that has lost its files. If it exits at that first start, the first control suffices.
+   Some systems refuse a member that has lost its files. If it exits at that first start, every peer must pass
+   the first control instead, since the initial member often has another command than those that join it.
 
 Each start of a control gets only a part of ``patience_s``, so a system that needs about that long is not blamed. The
 restarted nodes are not traced, and nothing here enters the history.
@@ -42,7 +43,7 @@ CONTROL_SHARE = 0.5
 CONTROL_STEPS = 3
 
 REFUSES_EMPTY = "exits in an empty directory"
-"""The result of the second control that counts neither way."""
+"""The result of the second control that neither excuses nor blames the member."""
 
 
 class StuckMembers:
@@ -74,6 +75,7 @@ class StuckMembers:
         self._timeouts_s = dict.fromkeys(cluster.sites, params.operation_timeout_s * context.run.time_scale)
         self._answers = dict.fromkeys(cluster.sites, "")  # the last error of each node
         self._serving: list[int] = []
+        self._restarted_peers: dict[int, str] = {}  # the result of each one's control
 
     async def aclose(self) -> None:
         for number, original in self._originals.items():
@@ -83,7 +85,7 @@ class StuckMembers:
 
     @property
     def longest_s(self) -> float:
-        controls_s = (2 + CONTROL_STEPS * len(self.suspects)) * self._step_s
+        controls_s = (len(self._cluster.sites) + CONTROL_STEPS * len(self.suspects)) * self._step_s
         return rejoining.LONGEST_PATIENCES * self._system.patience_s + controls_s
 
     async def examine(self) -> None:
@@ -125,9 +127,12 @@ class StuckMembers:
 
     async def _conclude(self, stuck: Mapping[int, Rejoining]) -> None:
         answers = dict(self._answers)
-        excuse_of_all = await self._restart_peer()
+        leader = self._run.observer.leader() if self._run.observer else None
+        peers = sorted(self._serving, key=lambda peer: (self._originals[peer].may_exit, peer == leader))
         for number, result in stuck.items():
-            excuse = excuse_of_all or await self._start_empty(number)
+            excuse = await self._restart_peers(peers[:1]) or await self._start_empty(number)
+            if excuse == REFUSES_EMPTY:
+                excuse = await self._restart_peers(peers)
             if excuse:
                 self._note(number, result._replace(sentence=f"{result.sentence}. But {excuse}"))
             else:
@@ -135,7 +140,7 @@ class StuckMembers:
 
     def _note(self, number: int, result: Rejoining) -> None:
         quotation = f" (its log: {result.error})" if result.error else ""
-        self.seen.append(f"Afterward, {self._originals[number].label} {result.sentence}{quotation}")
+        self.seen.append(f"In a further test, {self._originals[number].label} {result.sentence}{quotation}")
 
     def _stand_in(self, number: int, log_suffix: str) -> SupervisedNode:
         """Replace a node that is down, so that the proxies, the load monitor and a signal find the new processes."""
@@ -149,9 +154,15 @@ class StuckMembers:
 
     # --- controls, which return why the evidence does not count, or "" ---
 
-    async def _restart_peer(self) -> str:
-        leader = self._run.observer.leader() if self._run.observer else None
-        number = min(self._serving, key=lambda peer: (self._originals[peer].may_exit, peer == leader))
+    async def _restart_peers(self, peers: list[int]) -> str:
+        for number in peers:
+            if number not in self._restarted_peers:
+                self._restarted_peers[number] = await self._restart_peer(number)
+            if excuse := self._restarted_peers[number]:
+                return excuse
+        return ""
+
+    async def _restart_peer(self, number: int) -> str:
         peer = self._cluster.nodes[number]
         peer.on_state_change = lambda state: None  # this kill is no fault
         await peer.crash(cuts_power=False)
@@ -181,8 +192,7 @@ class StuckMembers:
                 return None
             return f"{late} of a restart on new files either, {cause}"
 
-        excuse = await run_control(node, self._cluster.sites[number].directory, start, restart)
-        return "" if excuse in (None, REFUSES_EMPTY) else str(excuse)
+        return await run_control(node, self._cluster.sites[number].directory, start, restart) or ""
 
     async def _comes_to_serve(self, node: SupervisedNode) -> bool:
         with suppress(NodeFailed):

@@ -42,6 +42,25 @@ def test_partitions_cut_an_undeclared_port_and_a_volume_survives_kills(flags, tm
     assert not Path("/relay_store").exists()
 
 
+@pytest.mark.parametrize(
+    ("recovery", "verdict", "reason"),
+    [
+        ("fails_in_a_loop", "invalid", "ERROR cannot install the download"),
+        pytest.param("copies_slowly_into_memory", "unknown", "receives new data", marks=pytest.mark.nightly),
+    ],
+)
+def test_a_member_that_loops_cannot_rejoin_unlike_one_that_catches_up(flags, tmp_path, recovery, verdict, reason):
+    command = [sys.executable, "-I", "-S", str(Path(__file__).with_name("follower_store.py")), recovery]
+    text = f"command = {json.dumps(command)}\nport = 8000\npatience_s = 2\n{SERVICE[SERVICE.index('[http]') :]}"
+    schedule = tmp_path / "faults.json"
+    schedule.write_text(json.dumps([{"family": "kill", "nodes": [3], "start_s": 0.5, "duration_s": 0.2}]))
+
+    record = run_harness(flags(text, f"--schedule={schedule}", "--duration=1", "--nodes=3"))
+    assert record["verdict"] == verdict, record["reason"]
+    assert reason in record["reason"]
+    assert (tmp_path / "latest/nodes/3/mark").exists()
+
+
 def test_campaign_finds_stale_reads(flags):
     options = ["--faults=slow-link", "--duration=2", "--seeds=1", "--no-shrink", "--fixed-shape"]
     arguments = [flag for flag in flags(SERVICE.replace("correct", "stale"), *options) if flag != "--seed=1"]
