@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from harness.cluster.topology import FRONT
 from harness.report.remarks import Command, Hint
 from linearizability.report.headline import MAX_FAULTS_LISTED
@@ -70,6 +72,17 @@ class CoverMore(Hint, code="cover-more"):
 
     def sentence(self, command: Command) -> str:
         return f"Try other seeds or a longer --duration{command.redirect('--seed', '--duration')} to cover more faults."
+
+
+class TryCrashImages(Hint, code="try-crash-images"):
+    """A valid run has crashed the nodes at few moments, if any. ``command`` tries every place where they write."""
+
+    command: str
+
+    purpose: ClassVar[str] = "To try a crash at every place where a node writes"
+
+    def sentence(self, command: Command) -> str:
+        return f"{self.purpose}, run `{self.command}`."
 
 
 class TryAgain(Hint, code="try-again"):

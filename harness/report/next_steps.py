@@ -1,4 +1,4 @@
-"""Writes the report section with the next steps after a violation: commands to copy, and where to look in the logs.
+"""Writes the report section with the next steps: commands to copy, and after a violation where to look in the logs.
 
 The history shows what clients saw, not why. A run with ``--trace`` records the nodes' steps, and ``telegraft model
 trace`` finds the first one that the specification does not allow.
@@ -12,10 +12,10 @@ from pathlib import Path, PurePosixPath
 
 from harness.cluster.log_reading import contains
 from harness.report.crash_findings import findings_of
-from harness.report.hints import ProcessingStopped, SyncSuspected
+from harness.report.hints import ProcessingStopped, SyncSuspected, TryCrashImages
 from harness.report.recorded_run import RecordedRun
 from harness.report.result import FAILED_SYNCS
-from harness.report.violations import FAILED_RESTART, FailedRestart, MissingJobs
+from harness.report.violations import FAILED_RESTART, REJOIN, FailedRestart, MissingJobs
 from impl.cli.portable_paths import portable
 from linearizability.history import Operation
 from linearizability.report.formatting import escaped
@@ -30,13 +30,38 @@ DATE_END = len("2026-08-01T")
 
 
 def next_steps(run: RecordedRun) -> str:
-    """Render the "Next steps" section as HTML, or return "" unless the verdict is invalid."""
+    """Render the "Next steps" section as HTML, or return "" if there are none."""
     if run.verdict.verdict != "invalid":
-        return ""
+        return _section(_crash_images(run))
     if findings_of(run.verdict) and not run.core:  # each finding ends with its own
         return ""
-    steps = _set_up(run) + _syncs(run) + run.own_steps() + _traces(run) + (_jobs(run) or _logs(run))
-    return section("next-steps", "Next steps", f'<ol class="steps">{steps}</ol>')
+    steps = _set_up(run) + _stuck_members(run) + _syncs(run) + run.own_steps() + _traces(run)
+    return _section(steps + (_jobs(run) or _logs(run)))
+
+
+def _section(steps: str) -> str:
+    return section("next-steps", "Next steps", f'<ol class="steps">{steps}</ol>') if steps else ""
+
+
+def _crash_images(run: RecordedRun) -> str:
+    """Render the command that searches further after a valid run."""
+    hints = (hint for hint in run.verdict.coded_hints if isinstance(hint, TryCrashImages))
+    return "".join(f"<li><p>{hint.purpose}:</p>{copyable('', 'crash-images', hint.command)}</li>" for hint in hints)
+
+
+def _stuck_members(run: RecordedRun) -> str:
+    """Render where to find the files and the output of each member that cannot rejoin."""
+    folder = PurePosixPath(portable(run.verdict.run_dir)) / "nodes"
+    steps = ""
+    for violation in run.verdict.coded_violations:
+        if isinstance(violation, FailedRestart) and violation.cannot == REJOIN:
+            files = escaped(str(folder / str(violation.node)))
+            steps += (
+                f"<li><p>Look for what the crash has left in <code>{files}/</code>, such as a temporary file or a "
+                f"marker. The output of {escaped(violation.name)} after its last restart is in "
+                f"<code>{files}.recovery.txt</code>.</p></li>"
+            )
+    return steps
 
 
 def _set_up(run: RecordedRun) -> str:

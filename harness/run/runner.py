@@ -48,6 +48,7 @@ from harness.faults.family import Family, FaultPlan, Target
 from harness.faults.kill import PowerCut
 from harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
+from harness.faults.start_errors import StartErrors
 from harness.faults.tier_links import calling_nodes
 from harness.message import as_message
 from harness.report import doubts
@@ -304,7 +305,8 @@ class Run(ABC, Generic[C]):
         topology = self.params.topology
         nodes = max(map(len, topology.members.values())) if family.exclusive else topology.size
         if family.requires == "images":
-            return nodes == 1 and self.params.subject.has_adapter
+            has_suitable_size = nodes == 1 or not isinstance(family, StartErrors)
+            return has_suitable_size and self.params.subject.has_adapter and not topology.tiers
         return nodes >= family.min_nodes
 
     def verdict_extras(self) -> dict[str, Any]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import math
 import shutil
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -22,9 +23,11 @@ import trio
 from harness.cluster.log_errors import LINES_READ, LINES_SEARCHED, error_line
 from harness.cluster.node import NodeState, SupervisedNode
 from harness.faults import outage
+from harness.faults.crash_images import CrashImages
 from harness.faults.family import Family, FaultMissed, Target
 from harness.faults.schedule import UNAIMED_EVERY
 from harness.message import Message, joined, prefixed, suffixed, with_log
+from harness.report.hints import TryCrashImages
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import Example, SystemDescription, SystemKeys
 from harness.report.warnings import AboutHistory
@@ -54,6 +57,7 @@ from harness.systems.canary import data_survives
 from harness.systems.checks.check import Check, Context
 from harness.systems.checks.merge import Comment, merge
 from harness.systems.checks.registry import checks_of
+from harness.systems.checks.smoke_test import next_command
 from harness.systems.cluster import SystemCluster, prepare
 from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
 from harness.systems.history_calls import contradiction_lines, recorded_faults
@@ -563,6 +567,7 @@ class SystemRun(Run[SystemCluster]):
         if self._promotion_note:
             findings.fault_notes.append(self._promotion_note)
             findings.leader_changes = self._scheduled_leader_changes  # later ones do not show that a fault worked
+        findings.hints += self._further_searches()
         findings.leader_problem = self._leader_problem() if findings.operations else ""
 
         for check in self._run_checks:
@@ -571,6 +576,16 @@ class SystemRun(Run[SystemCluster]):
         if findings.warnings:
             self._keys.warnings = [warning.sentence(HARNESS_RUN) for warning in findings.warnings]
         return findings
+
+    def _further_searches(self) -> list[TryCrashImages]:
+        params = self.params
+        family = params.families[CrashImages.name]  # an adapter's own fault may have that name
+        has_ordinary_faults = bool(params.faults) and not params.image_faults
+        if not (has_ordinary_faults and isinstance(family, CrashImages) and self.supports(family)):
+            return []
+        if sys.platform != "linux":  # only there can the nodes be traced
+            return []
+        return [TryCrashImages(command=next_command(params, self.system, self.folder.root, family.name))]
 
     def _describe_history(self, history: HistoryCheck, keys: SystemKeys) -> None:
         if history.verdict == "invalid":

@@ -70,8 +70,8 @@ def format_successes(tallies: Mapping[str, Tally]) -> str:
     )
 
 
-def next_command(params: SystemParams, system: System, root: Path) -> str:
-    """Return the shortest command that tests the same system with the default faults."""
+def next_command(params: SystemParams, system: System, root: Path, faults: str = "") -> str:
+    """Return the shortest command that tests the same system with these faults, or else with the default ones."""
     adapter = portable(params.adapter, params.workdir)
     if adapter.endswith(SYSTEM_FILES):
         adapter = os.path.join(os.curdir, adapter)
@@ -80,7 +80,9 @@ def next_command(params: SystemParams, system: System, root: Path) -> str:
         parts += ["--model", params.model]
     for name, value in params.options.items():
         parts += ["--option", f"{name}={value}"]
-    if params.nodes != DEFAULT_NODES:
+    if faults:
+        parts += ["--faults", faults]
+    if faults or params.nodes != DEFAULT_NODES:  # a family may have a default of its own
         parts += ["--nodes", str(params.nodes)]
     if params.lose_unsynced:
         parts += ["--lose-unsynced"]

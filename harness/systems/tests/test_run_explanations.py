@@ -1,7 +1,9 @@
 """A run says what it waited for, what it did not try, and how the system was set up."""
 
+import html
 import io
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -10,12 +12,15 @@ import pytest
 
 from harness.faults.tests.support import target
 from harness.report import contradiction_text, write_report
+from harness.report.hints import TryCrashImages
 from harness.report.recorded_run import read_run
+from harness.report.result import Result
 from harness.report.tests.fixtures import History
 from harness.run.checker_process import check_history
 from harness.run.runner import Run
 from harness.run.tests.records import headline_text, verdict_record
 from harness.run.tests.sample_findings import PARAMS, findings
+from harness.run.tests.test_last_screen import screen
 from harness.systems.tests.table_system import VALID, Table, system_run
 
 NEVER_SET_UP = """
@@ -78,6 +83,41 @@ def test_a_valid_verdict_names_the_possible_families_that_were_not_tried(changes
     for text in (headline_text(record), write_report(history.write(tmp_path, **record)).read_text()):
         assert f"Faults that were not tried: {', '.join(not_tried)}." in text
         assert ("--faults all,power-loss" in text) == omits_power
+
+
+@pytest.mark.parametrize(
+    ("changes", "families"),
+    [({"nodes": 1}, {"crash-images", "start-errors"}), ({"nodes": 3}, {"crash-images"}), ({"tiers": {"db": 1}}, set())],
+)
+def test_images_suit_any_number_of_nodes_without_tiers(changes, families, tmp_path):
+    run = system_run(Table(), tmp_path, io.BytesIO(), **changes)
+    assert set(Run.findings(run, VALID).faults_not_tried) & {"crash-images", "start-errors"} == families
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the tracer")
+@pytest.mark.parametrize(
+    ("changes", "options"),
+    [
+        ({}, "--faults crash-images --nodes 3"),
+        ({"nodes": 1, "lose_unsynced": True}, "--faults crash-images --nodes 1 --lose-unsynced"),
+        ({"faults": ()}, ""),
+        ({"faults": ("crash-images",), "nodes": 1}, ""),
+        ({"tiers": {"db": 1}}, ""),
+    ],
+)
+def test_a_valid_run_with_ordinary_faults_names_crash_images_as_a_next_step(changes, options, tmp_path):
+    run = system_run(Table(), tmp_path, io.BytesIO(), **changes)
+    hints = [hint for hint in run.findings(VALID).hints if isinstance(hint, TryCrashImages)]
+    assert len(hints) == bool(options)
+
+    for problems in ([], ["a doubt"]) if options else ():
+        found = findings(hints=hints, problems=problems)
+        record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
+        history = History()
+        history.send(1, 2, 0, "hello", 1)
+        page = html.unescape(re.sub("<[^>]*>", "", write_report(history.write(tmp_path, **record)).read_text()))
+        for text in (page, headline_text(record), "".join(screen(Result.model_validate(record)))):
+            assert (f"small_system.py {options}" in text) == (not problems)
 
 
 def test_the_report_draws_the_write_that_a_stale_read_saw(tmp_path):
