@@ -1,4 +1,4 @@
-"""Runs the families ``crash-images`` and ``start-errors``: has the tracers take images, and starts the nodes on them."""
+"""Runs the families ``crash-images`` and ``start-errors``: has tracers take images, and starts the nodes on them."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ SEARCH_PATIENCES = 10
 """The time limit of the search, as a multiple of ``patience_s``. Half of it is enough once there is a finding."""
 
 SEARCH_DURATIONS = 20
-"""A cluster gets at least this multiple of ``--duration``, since users cannot set the patience of a built-in adapter."""
+"""A cluster gets at least this multiple of ``--duration``, since no option sets the patience of a built-in adapter."""
 
 RARE_VISITS = 5
 """A call is rare if the members have made it no more than this many times each."""
@@ -329,7 +329,9 @@ class CrashImages(Check):
         if takes.limit:
             self._doubt(f"{takes.limit}, so later ones gave no image; use a shorter --duration")
         if unsteady > places / 2:
-            self._doubt(f"{unsteady:,} of {places:,} places gave no steady image, since {self._subject}'s files kept changing")
+            self._doubt(
+                f"{unsteady:,} of {places:,} places gave no steady image, since {self._subject}'s files kept changing"
+            )
 
         visits: Counter[str] = Counter()
         for take in search.rounds.first:

@@ -52,7 +52,9 @@ class ClusterDisks:
         """The first of the parts is that of the member which has led the cut."""
         leader, *peers = (take._replace(node=node) for node, take in parts.items())
         return leader._replace(
-            images={state: self._number([parts[node].images[state] for node in self._disks]) for state in leader.images},
+            images={
+                state: self._number([parts[node].images[state] for node in self._disks]) for state in leader.images
+            },
             outside=leader.outside.union(*(peer.outside for peer in peers)),
             other_places=leader.other_places.union(*(peer.other_places for peer in peers)),
             own_images=tuple(leader.images.values()),

@@ -49,7 +49,9 @@ def save_image(name: str, trial: Trial, context: Context, trials: Trials) -> tup
     if start:
         (folder / "faulty-start.log").write_text(f"{start.log}\n", encoding="utf-8")
     system = context.system
-    launch = launch_of_cluster(system, cluster) if take.peers else launch_of(system, cluster.all_sites[1], cluster.nodes[1])
+    launch = (
+        launch_of_cluster(system, cluster) if take.peers else launch_of(system, cluster.all_sites[1], cluster.nodes[1])
+    )
     launch.write(folder)
     return history, lost, launch.note()
 

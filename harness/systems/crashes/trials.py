@@ -159,7 +159,12 @@ class Trials:
         if check.verdict == "invalid" or outcome.failure:
             # A recovery can look for a journal or a marker without reading it.
             if changed := {path for path, _ in take.outside ^ self.real_kill.outside}:
-                self.undecided.append((trial, prefixed(f"{when}, {self.recovery.subject(outcome.symptom)} failed, but ", _outside(changed))))
+                self.undecided.append(
+                    (
+                        trial,
+                        prefixed(f"{when}, {self.recovery.subject(outcome.symptom)} failed, but ", _outside(changed)),
+                    )
+                )
             else:
                 await self._require_control()
                 if outcome.failure and outcome.failure.verb == PASS_CHECK:
@@ -202,8 +207,9 @@ class Trials:
             copied = await self.recover(self.real_kill, "kill")
             check = await self.histories.check(self.real_kill, copied.history)
             if copied.symptom or check.verdict == "invalid":
+                subject = self.recovery.subject(copied.symptom)
                 raise Undecided(
-                    f"{self.recovery.subject(copied.symptom)} recovers from a kill, but not on a copy of its directory, so it "
+                    f"{subject} recovers from a kill, but not on a copy of its directory, so it "
                     f"depends on more than those files: {copied.symptom.error if copied.symptom else check.reason}"
                 )
         self._has_control = True
@@ -211,9 +217,10 @@ class Trials:
     async def _require_check_control(self) -> None:
         """A ``check`` that compares the node with the load's own records would miss all later updates in any image."""
         if not self._has_check_control and (symptom := await self.recovery.control()):
+            subject = self.recovery.subject(symptom)
             raise Undecided(
                 joined(
-                    f"{self.recovery.subject(symptom)} cannot {symptom.verb} even in an empty directory ({symptom.error})",
+                    f"{subject} cannot {symptom.verb} even in an empty directory ({symptom.error})",
                     "For crash images, `load` and `check` must not depend on files that earlier calls have written",
                 )
             )

@@ -195,7 +195,9 @@ async def test_workload_makes_up_for_the_takes_and_must_not_starve(tmp_path, aut
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        ({"nodes": 2}, "single node"),
+        ({"nodes": 2, "faults": ("crash-images", "start-errors")}, "single node"),
+        ({"faults": ("kill", "start-errors")}, "no other faults"),
+        ({"nodes": 3, "targets": ("leader",)}, "kill,crash-images"),
         ({"tiers": {"db": 1}}, "tiers"),
         ({"faults": ("crash-images", "pause")}, "no other faults"),
         ({"targets": ("leader",)}, "only one node"),
