@@ -154,7 +154,7 @@ def _check_crash_images(params: Params) -> None:
             "--targets",
             "has only one node to hit" if params.nodes == 1 else f"chooses its own victims; {ADD_KILLS}",
         ),
-        (params.fault_duration_s and not has_kills, "--fault-duration", f"has no faults that last a set time; {ADD_KILLS}"),
+        (params.fault_duration_s and not has_kills, "--fault-duration", f"has no faults that last; {ADD_KILLS}"),
         (params.unsynced_loss != "all", "--unsynced-loss", "lists its states, and draws none; use --lose-unsynced"),
     ]
     for applies, option, reason in refusals:
