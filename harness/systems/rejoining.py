@@ -44,8 +44,8 @@ Question: TypeAlias = Callable[[], Awaitable[bool]]
 class Member(NamedTuple):
     """``serves`` and ``peers_serve`` each make one attempt with a time limit, and are polled.
 
-    ``serves`` should send the same read each time, since an update is news that would pass for progress. ``answer``
-    returns the error of its last attempt.
+    ``serves`` should send the same read each time, since an update is news that would pass for progress. So should
+    ``peers_serve`` if several members are examined at once. ``answer`` returns the last error of ``serves``.
     """
 
     node: SupervisedNode
@@ -116,6 +116,7 @@ class _Wait:
         self._files = Files(member.directory, self._messages)
         self._traffic = Traffic()
         self._usage = Usage()
+        self._is_overdue = False
 
     async def run(self, *, starts: bool = False) -> Rejoining:
         result = Rejoining("rejoined", "serves again")
@@ -130,6 +131,7 @@ class _Wait:
 
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._cancel_once_serving, nursery.cancel_scope)
+                nursery.start_soon(self._become_overdue)
                 result = await self._failure()
                 nursery.cancel_scope.cancel()
         return result
@@ -138,6 +140,11 @@ class _Wait:
         while self._node.state == "down" or not await self._member.serves():  # noqa: ASYNC110
             await trio.sleep(POLL_S)
         scope.cancel()
+
+    async def _become_overdue(self) -> None:
+        with self._node.move_on_after(PROGRESS_PATIENCES * self._patience_s):  # which is longer on a busy machine
+            await trio.sleep_forever()
+        self._is_overdue = True
 
     async def _failure(self) -> Rejoining:
         failure = await self._watch()
@@ -160,8 +167,8 @@ class _Wait:
             if not sign:
                 stall = f"neither serves nor makes progress for {self._patience_s:g} s"
                 return Rejoining("stuck", stall, self._messages.most_telling)
-            waited_s = trio.current_time() - began_s
-            if waited_s >= PROGRESS_PATIENCES * self._patience_s:
+            if self._is_overdue:
+                waited_s = trio.current_time() - began_s
                 return Rejoining("undecided", f"may still be catching up after {waited_s:.0f} s: {sign}")
 
     async def _next_sign(self) -> str:

@@ -14,7 +14,7 @@ restarted nodes are not traced, and nothing here enters the history.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import aclosing, suppress
 from functools import partial
 
@@ -93,7 +93,7 @@ class StuckMembers:
         self._run.enter(f"checking whether a crash keeps {labels} from rejoining")
         if isinstance(self._system, DescribedService):
             self._system.replace_clients()  # the crash may have broken a client program for good
-        if not await self._peers_serve():
+        if not await self._peers_serve(self._update):
             self.seen.append(f"No majority of the nodes serves, so {labels} may only lack peers")
             return
 
@@ -112,16 +112,21 @@ class StuckMembers:
                 stuck[number] = result
             else:
                 self._note(number, result)
-        if stuck:
+        if not stuck:
+            return
+        if await self._peers_serve(self._update):
             self._run.enter("checking whether a member can rejoin at all")
             await self._conclude(stuck)
+        else:
+            self.seen.append(f"In a further test, the peers of {labels} stopped accepting updates")
 
     async def _examine(self, number: int) -> Rejoining:
         node = self._originals[number]
         node.on_state_change = lambda state: None  # this kill is no fault
         directory = self._cluster.sites[number].directory
         answer = partial(self._answers.__getitem__, number)
-        member = Member(node, directory, partial(self._serves, number), self._peers_serve, answer)
+        peers_serve = partial(self._peers_serve, self._read)  # an update would be news for another suspect
+        member = Member(node, directory, partial(self._serves, number), peers_serve, answer)
         successor = partial(self._stand_in, number, ".recovery.txt")
         return await rejoining.examine(member, self._system.patience_s, self._cluster.links, successor)
 
@@ -211,23 +216,23 @@ class StuckMembers:
 
     async def _serves(self, number: int) -> bool:
         async with aclosing(self._caller(number)) as caller:
-            return await self._succeeds(caller, number, self._workload.read_request(self._key) or self._update())
+            return await self._succeeds(caller, number, self._read())
 
-    async def _peers_serve(self) -> bool:
-        """Return whether a majority of the nodes accept updates, or one node of two."""
+    async def _peers_serve(self, next_request: Callable[[], Request]) -> bool:
+        """Return whether a majority of the nodes serve such a request, or one node of two."""
         serving = []
 
-        async def try_update(number: int) -> None:
+        async def try_node(number: int) -> None:
             async with aclosing(self._caller(number)) as caller:
                 for _ in range(2):  # the first attempt may fail only because of an old connection
-                    if await self._succeeds(caller, number, self._update()):
+                    if await self._succeeds(caller, number, next_request()):
                         serving.append(number)
                         return
 
         async with trio.open_nursery() as nursery:
             for number in self._cluster.sites:
                 if self._cluster.nodes[number].state == "up" and number not in self.suspects:
-                    nursery.start_soon(try_update, number)
+                    nursery.start_soon(try_node, number)
         size = len(self._cluster.sites)
         has_majority = len(serving) >= min(size // 2 + 1, size - 1)
         if has_majority:
@@ -236,6 +241,9 @@ class StuckMembers:
 
     def _caller(self, number: int) -> SystemCaller:
         return SystemCaller(self._system, {number: self._cluster.sites[number]}, 0, self._reads)
+
+    def _read(self) -> Request:
+        return self._workload.read_request(self._key) or self._update()
 
     def _update(self) -> Request:
         self._client.operations += 1

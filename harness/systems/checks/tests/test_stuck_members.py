@@ -58,7 +58,7 @@ class Store(Table):
     async def ask(self, connection, f, key, value):
         await trio.sleep(0.01)
         node = self.nodes[connection]
-        if node.state != "up" or trio.current_time() < node.ready_s:
+        if node.state != "up" or trio.current_time() < node.ready_s or f in self.refuses:
             await trio.sleep(math.inf if self.hangs else 0)
             raise NotDone("status 503")
         self.updates += f == "write"
@@ -147,15 +147,31 @@ async def test_members_are_blamed_only_while_a_majority_serves(size, victims, fo
     assert ("No majority" in check.run.liveness) == (not found)
 
 
-async def test_peers_must_serve_until_the_end(crashed, autojump_clock):
+async def test_no_update_is_sent_while_members_are_watched(crashed, autojump_clock):
+    updates = []
+
+    def delay(node):
+        if "recovery" in node.log_path.name:
+            updates.append(check.system.updates)
+        return stuck_if_marked(node)
+
+    check = await crashed(delay, victims=(4, 5), size=5)
+    await check.before_stop()
+    assert updates == [3, 3]  # one through each peer, before the first wait
+
+
+@pytest.mark.parametrize(
+    ("refuses", "reason"), [(("read", "write"), "its peers do not serve either"), (("write",), "stopped accept")]
+)
+async def test_peers_must_serve_until_the_end(refuses, reason, crashed, autojump_clock):
     def delay(node):
         if node.starts > 2:
-            check.cluster.nodes[1].ready_s = NEVER
+            check.system.refuses = refuses
         return stuck_if_marked(node)
 
     check = await crashed(delay)
     assert await blamed(check) == []
-    assert "its peers do not serve either" in check.run.liveness
+    assert reason in check.run.liveness
 
 
 DELAYS = {
