@@ -55,7 +55,7 @@ def test_a_member_that_loops_cannot_rejoin_unlike_one_that_catches_up(flags, tmp
     schedule = tmp_path / "faults.json"
     schedule.write_text(json.dumps([{"family": "kill", "nodes": [3], "start_s": 0.5, "duration_s": 0.2}]))
 
-    record = run_harness(flags(text, f"--schedule={schedule}", "--duration=1", "--nodes=3"))
+    record = run_harness(flags(text, f"--schedule={schedule}", "--duration=2", "--nodes=3"))
     assert record["verdict"] == verdict, record["reason"]
     assert reason in record["reason"]
     assert (tmp_path / "latest/nodes/3/mark").exists()
