@@ -6,17 +6,22 @@ member that stays up.
 
 The peers cannot serve without a majority, or without a leader that is never replaced. A member is then blamed only if
 it exits again, after they have had all of ``patience_s`` or if too few of them run.
+
+A member that has lost an acknowledged update does no harm if one that still has it wins the election. So some members
+can be started late, which any cluster must survive.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
 import trio
 
+from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.log_errors import LINES_SEARCHED
 from harness.systems import rejoining
 from harness.systems.recovery import HEALTH_POLL_S, Recovery, Symptom, signature
@@ -44,6 +49,8 @@ class ClusterRecovery(Recovery):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
+        self.late_members: Collection[int] = ()
+        """Those that start only once the others serve, or have had half of the time for a stall."""
         self._first_logs: dict[int, str] = {}  # of the members that have exited, since a start may do further damage
         self._recurred: set[str] = set()  # the signatures of exits
 
@@ -60,6 +67,9 @@ class ClusterRecovery(Recovery):
         """Errors are normal during an election, so they must last as long as a stall."""
         self._first_logs.clear()
         attempt = _Attempt(slow_s, is_patient=slow_s >= self._system.patience_s)
+        if self.late_members and all(node.state == "down" for node in self.nodes.values()):
+            await self._start_early_members(slow_s / 2)
+
         stall_s = min(slow_s, FIRST_STALL_S) if attempt.is_patient else slow_s
         stalled_s = 0.0
         while symptom := await super().attempt(keys, slow_s=stall_s, errors_s=max(errors_s, stall_s)):
@@ -72,6 +82,15 @@ class ClusterRecovery(Recovery):
             if symptom:
                 return symptom
         return None
+
+    async def _start_early_members(self, limit_s: float) -> None:
+        """Some systems start only with all members, so nothing that happens here is a symptom."""
+        early = [number for number in self.nodes if number not in self.late_members]
+        with suppress(NodeFailed), self.node.move_on_after(limit_s):
+            for number in early:
+                await self.nodes[number].start()
+            while not await self._do_all_serve(early) and not self._exits().keys() & early:  # noqa: ASYNC110
+                await trio.sleep(HEALTH_POLL_S)
 
     async def _start(self) -> None:
         await super()._start()
@@ -120,13 +139,13 @@ class ClusterRecovery(Recovery):
         )
         result = await rejoining.examine(member, self._system.patience_s, self._cluster.links)
         match result.outcome:
-            case "rejoined":
+            case "rejoined" if not result.was_restarted:
                 return None
             case "exits":
                 return Symptom("restart", result.error, node=number, has_recurred=not self.is_supervised)
             case "stuck":
                 return Symptom("rejoin", result.error or f"it {result.sentence}", node=number, has_recurred=True)
-            case "undecided":
+            case _:
                 return Symptom("rejoin", f"it {result.sentence}", is_certain=False, node=number)
 
     async def _do_all_serve(self, members: Collection[int]) -> bool:

@@ -29,7 +29,7 @@ from harness.cluster.tracer.sync_calls import NAME_CALLS, O_CREAT, O_TRUNC, OPEN
 VARYING = re.compile(
     r"""
       [0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}             # a UUID, of which a part may have no digit
-    | (?<=/)[a-f]{2}(?![^/\ ])                              # a folder that is named after a hash
+    | (?<=/)(?!db)[a-f]{2}(?![^/\ ])                        # a folder that is named after a hash
     | tmp\w{6,}                                             # from Python's or Rust's tempfile
     | (?<![A-Za-z])(?=[A-Z]*[a-z]+[A-Z]|[A-Z]{2,}[a-z])[A-Za-z]{6}(?![A-Za-z0-9])  # from mkstemp(3)
     | (?<![A-Za-z])[A-Za-z]*[0-9][A-Za-z0-9]*               # any word with a digit

@@ -13,6 +13,18 @@ from harness.cluster.tracer.messages import LostFile, Place, Restore, Take, Take
 from harness.cluster.tracer.traced_disk import TracedDisk
 
 
+def late_members(take: Take) -> list[int]:
+    """Return the members that a recovery starts last, so that the others must elect a leader among themselves.
+
+    While a member is down, the one at the place is needed for every acknowledgment. If it has lost an update, the two
+    together show that. So they start first, with as few others as a majority needs.
+    """
+    intact = [peer.node for peer in take.peers if not peer.is_down]
+    if take.is_down or len(intact) == len(take.peers):
+        return []
+    return intact[: len(take.peers) // 2]
+
+
 class ClusterDisks:
     """Has those methods of ``TracedDisk`` that crash images need. They block, and raise ``FaultUnsupported``."""
 

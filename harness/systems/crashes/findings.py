@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from harness.cluster.log_errors import exception_line
+from harness.cluster.topology import list_nodes
 from harness.cluster.tracer.messages import LostFile, Restore, Take
 from harness.report.crash_findings import FOLDER
 from harness.report.result_keys import CrashFinding
@@ -15,6 +16,7 @@ from harness.report.violations import FAILED_CHECK, FAILED_RESTART
 from harness.run.disk_findings import describe_files, name_files, printable
 from harness.systems.checks.check import Context
 from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
+from harness.systems.crashes.cluster_disks import late_members
 from harness.systems.crashes.faulty_start import FaultyStart
 from harness.systems.crashes.grouping import LOSSES, anomaly_of
 from harness.systems.crashes.start_script import SCRIPT, launch_of, launch_of_cluster
@@ -103,6 +105,8 @@ def describe(failures: Sequence[Trial], trials: Trials, loss: str = "") -> Crash
             reason += f". Its log: {logged}"
     elif anomaly == FAILED_CHECK and outcome.symptom:
         reason = f"`check` {outcome.symptom.error}"
+    if late := late_members(take):
+        reason = f"{reason.removesuffix('.')}. The recovery started {list_nodes(late, {})} only after the others"
     if outcome.follows_kill:
         reason = f"the node recovers and accepts an update, but after a second kill, {reason}"
     if outcome.start:

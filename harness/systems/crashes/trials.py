@@ -21,8 +21,9 @@ from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import FILES_NAMED, printable
 from harness.run.words import words_of
 from harness.systems.checks.check import Context
+from harness.systems.cluster_recovery import ClusterRecovery
 from harness.systems.crashes.client_control import ClientControl
-from harness.systems.crashes.cluster_disks import ClusterDisks
+from harness.systems.crashes.cluster_disks import ClusterDisks, late_members
 from harness.systems.crashes.evidence import Evidence, Outcome
 from harness.systems.crashes.histories import Histories
 from harness.systems.recovery import PASS_CHECK, Recovery
@@ -137,6 +138,8 @@ class Trials:
         The trial may have to be repeated. ``prepare`` makes those files again, unless they are the last image.
         """
         slow_s = None if is_patient else self.slow_s
+        if isinstance(self.recovery, ClusterRecovery):
+            self.recovery.late_members = late_members(take)
 
         async def repeat() -> Outcome:
             await (prepare() if prepare else self.restore(self._restored))
