@@ -10,7 +10,7 @@
 - An *image* is the node's directory in one state, and a *take* has the images of one visit.
 - In a cluster, a take is a *cut*: it has the directories of all members at one instant. Equal places of different
   members are one place. A member often receives a file in one thread, and installs it in another. So there, the first
-  few calls after a rename are places of their own whichever thread makes them.
+  few calls after a rename are places of their own whichever thread makes them, unless they have become routine.
 """
 
 from __future__ import annotations

@@ -20,6 +20,9 @@ from harness.cluster.tracer.sync_calls import RENAMES
 MAX_DISTANCE = 4
 """For this many calls after a change of names, the place includes that change."""
 
+ROUTINE_CALLS = 32
+"""Once a member has made a call this often since its start, another thread's rename precedes it only by accident."""
+
 CALLS_KEPT = 8
 
 THREADS_KEPT = 64
@@ -51,6 +54,7 @@ class ThreadSteps:
         self._directory = directory
         self._is_member = is_member
         self._since_rename: tuple[str, ...] = ()  # like ``Step.since_change``, for all threads of a member
+        self._since_start: Counter[str] = Counter()  # the calls, by kind
         self._kinds = Kinds()
         self._numbers = count()
         self._recent: dict[int, deque[Step]] = {}  # by thread, the idlest first
@@ -60,6 +64,7 @@ class ThreadSteps:
         """Call this when the node starts again."""
         self.open.clear()
         self._recent.clear()
+        self._since_start.clear()
         self._since_rename = ()
 
     def new_step(self, thread: int, call: FileCall) -> Step:
@@ -72,7 +77,7 @@ class ThreadSteps:
 
         if call.changes_names:
             step.since_change = (kind,)
-        elif _may_follow(self._since_rename, kind):
+        elif _may_follow(self._since_rename, kind) and self._since_start[kind] < ROUTINE_CALLS:
             self._follow(step, self._since_rename)
         elif last and last.place.call == kind:
             step.place = Place(kind, kind, 1)
@@ -108,6 +113,7 @@ class ThreadSteps:
                 step.next_kind = coming.place.call
                 del self.open[step.thread]
         self.open[coming.thread] = coming
+        self._since_start[coming.place.call] += 1
         if self._is_member and coming.call.changes_names:
             self._since_rename = coming.since_change if coming.call.text.partition(" ")[0] in RENAMES else ()
         elif coming.since_change[:-1] == self._since_rename != ():

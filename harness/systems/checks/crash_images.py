@@ -53,6 +53,9 @@ SEARCH_PATIENCES = 10
 SEARCH_DURATIONS = 20
 """A cluster gets at least this multiple of ``--duration``, since no option sets the patience of a built-in adapter."""
 
+POWER_LOSS_FACTOR = 3
+"""With ``--lose-unsynced``, a place of a cluster has about this many distinct images, so it gets as much more time."""
+
 RARE_VISITS = 5
 """A call is rare if the members have made it no more than this many times each."""
 
@@ -213,9 +216,10 @@ class CrashImages(Check):
         limit_s = SEARCH_PATIENCES * self.system.patience_s
         advice = f"that time is {SEARCH_PATIENCES} times {self.words.of('patience_s')}, so raise that"
         if self._is_cluster:
-            limit_s = max(limit_s, SEARCH_DURATIONS * self.params.duration_s)
+            durations = SEARCH_DURATIONS * (POWER_LOSS_FACTOR if self.params.lose_unsynced else 1)
+            limit_s = max(limit_s, durations * self.params.duration_s)
             advice = (
-                f"that time is {SEARCH_DURATIONS} times --duration, or {SEARCH_PATIENCES} times "
+                f"that time is {durations} times --duration, or {SEARCH_PATIENCES} times "
                 f"{self.words.of('patience_s')} if that is longer, so raise either"
             )
         left_s = self.run.deadline - time.time() - CLOSING_S

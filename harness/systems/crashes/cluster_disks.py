@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from harness.cluster.tracer.messages import LostFile, Place, Restore, Take, Takes, TracerStatus
+from harness.cluster.tracer.thread_steps import without_accidents
 from harness.cluster.tracer.traced_disk import TracedDisk
 
 
@@ -23,6 +24,20 @@ def late_members(take: Take) -> list[int]:
     if take.is_down or len(intact) == len(take.peers):
         return []
     return intact[: len(take.peers) // 2]
+
+
+def _without_accidents(takes: Takes) -> Takes:
+    """Each member has judged its places by its own visits, which may be too few to tell."""
+    final = without_accidents(takes.visits)
+    visits: Counter[Place] = Counter()
+    for place, number in takes.visits.items():
+        visits[final[place]] += number
+
+    cuts = []
+    for cut in takes.takes:
+        others = frozenset(final.get(place, place) for place in cut.other_places)
+        cuts.append(cut._replace(place=final[cut.place], other_places=others))
+    return Takes(cuts, visits, takes.limit)
 
 
 class ClusterDisks:
@@ -58,7 +73,7 @@ class ClusterDisks:
 
         real_kill = self._joined({node: takes.takes[-1] for node, takes in listed.items()})
         limit = next((takes.limit for takes in listed.values() if takes.limit), "")
-        return Takes([*cuts, real_kill], visits, limit)
+        return _without_accidents(Takes([*cuts, real_kill], visits, limit))
 
     def _joined(self, parts: Mapping[int, Take]) -> Take:
         """The first of the parts is that of the member which has led the cut."""
