@@ -5,7 +5,7 @@ only if it fails again when it is restarted while its peers serve. ``harness.sys
 member that stays up.
 
 The peers cannot serve without a majority, or without a leader that is never replaced. A member is then blamed only if
-it exits again, after they have had all of ``patience_s`` or if too few of them run.
+it exits again, after they have had all of ``patience_s`` or if none of them runs.
 
 A member that has lost an acknowledged update does no harm if one that still has it wins the election. So some members
 can be started late, which any cluster must survive.
@@ -28,7 +28,8 @@ from harness.systems.recovery import HEALTH_POLL_S, Recovery, Symptom, signature
 from harness.systems.service.adapter import DescribedService
 
 FIRST_STALL_S = 5.0
-"""With all of the patience, the cluster is examined after a stall of this length, then of twice that, and so on."""
+FIRST_STALL_SHARE = 0.25
+"""A patient attempt examines the cluster after the shorter of these two stalls, then after twice that, and so on."""
 
 KEYS_READ = 48
 """Each member reads this many of the latest keys, and as many of the earlier ones. The members read different ones."""
@@ -70,7 +71,7 @@ class ClusterRecovery(Recovery):
         if self.late_members and all(node.state == "down" for node in self.nodes.values()):
             await self._start_early_members(slow_s / 2)
 
-        stall_s = min(slow_s, FIRST_STALL_S) if attempt.is_patient else slow_s
+        stall_s = min(slow_s * FIRST_STALL_SHARE, FIRST_STALL_S) if attempt.is_patient else slow_s
         stalled_s = 0.0
         while symptom := await super().attempt(keys, slow_s=stall_s, errors_s=max(errors_s, stall_s)):
             if self.has_exited:
@@ -121,7 +122,7 @@ class ClusterRecovery(Recovery):
         exits = self._exits()
         running = self.nodes.keys() - exits.keys()
         is_known = all(signature(symptom) in self._recurred for symptom in exits.values())
-        return is_known or not self._is_majority(running) or await self._do_all_serve(running)
+        return is_known or await self._do_all_serve(running)
 
     async def _examine_stall(self, attempt: _Attempt) -> Symptom | None:
         """Return the symptom of a member that does not rejoin, or None to go on waiting."""

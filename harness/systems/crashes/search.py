@@ -15,6 +15,7 @@ from typing import TypeAlias
 import trio
 
 from harness.cluster.tracer.messages import CrashState, Place, Take, Takes
+from harness.report.violations import REJOIN
 from harness.systems.crashes.order import rounds_of
 from harness.systems.crashes.trials import Trial, Trials
 
@@ -168,13 +169,19 @@ class Search:
         # A trial that was put off holds back the harsher states of its place. If it passes, they are still to do.
         for is_patient in (False, True):
             for take, state in choices():
-                if is_over() or (is_patient and trials.hang):
+                if is_over() or (is_patient and self._has_hung):
                     break
                 if self._is_open(take, state):
                     await trials.run(take, state, is_patient=is_patient)
                 if trio.current_time() >= hurry_s and any(trial.outcome.is_unproven for trial in trials.put_off):
                     await self._repeat_put_off()
             await self._repeat_put_off()
+
+    @property
+    def _has_hung(self) -> bool:
+        """Whether a recovery has never ended. Other slow ones would hang too, and could not make the run valid."""
+        symptoms = (failure.outcome.symptom for failure in self.trials.failures)
+        return self.trials.hang is not None or any(symptom and symptom.verb == REJOIN for symptom in symptoms)
 
     def _is_open(self, take: Take, state: CrashState) -> bool:
         """Return whether the image has yet to be tried, and could show something new."""
@@ -197,14 +204,9 @@ class Search:
         trials.put_off.sort(key=rank)
         while trials.put_off:
             trial = trials.put_off[0]
-            has_hung = trials.hang or any(map(_cannot_rejoin, trials.failures))
-            if not (trial.outcome.is_slow and has_hung):  # others would hang too, and could not make the run valid
+            if not (trial.outcome.is_slow and self._has_hung):
                 await trials.run(trial.take, trial.state, is_patient=True)
             del trials.put_off[0]
-
-
-def _cannot_rejoin(failure: Trial) -> bool:
-    return failure.outcome.symptom is not None and failure.outcome.symptom.verb == "rejoin"
 
 
 def _key(take: Take, state: CrashState) -> tuple[Place, int, CrashState]:
