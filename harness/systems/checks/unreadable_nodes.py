@@ -4,7 +4,7 @@ Many stores open their files only at the first request. ``harness.systems.recove
 
 The control starts the node in an empty directory, because a copy before every power loss would slow all runs.
 
-A member of a cluster may instead wait for ever, without any error. ``stuck_members`` examines those first.
+A member of a cluster may instead wait for ever. ``harness.systems.stuck_members`` examines those first.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from harness.message import joined
 from harness.run.failed_restarts import describe_failure
 from harness.run.workload import FINAL_READ, Request
 from harness.systems.checks.check import Check, Context
-from harness.systems.checks.stuck_members import StuckMembers
 from harness.systems.history_calls import recorded_calls, recorded_faults
 from harness.systems.recovery import Recovery, Symptom, is_refusal
+from harness.systems.stuck_members import StuckMembers
 
 UPDATES = None
 """Stands for all updates through a node. They move on to other keys, whereas each key is read again at the end."""

@@ -240,9 +240,14 @@ def hit_by(family):
     return lambda check: check.run.recorder.nemesis(family, {"phase": "start", "nodes": [3], "description": family})
 
 
+def step_clock_and_lose_power(check):
+    check.cluster.nodes[3].clock = object()
+    check.run.restarts.has_only_crashed = lambda node: True  # as it is for a node that has lost files
+
+
 EXCUSES = {
     "damaged": lambda check: setattr(check.cluster.nodes[3], "may_exit", True),
-    "clock": lambda check: setattr(check.cluster.nodes[3], "clock", object()),
+    "clock": step_clock_and_lose_power,
     "served since": lambda check: check.run.recorder.replies_by_node.update([3]),
     "not healed": lambda check: setattr(check.run, "nemesis", SimpleNamespace(problems=["a link stays cut"])),
     "no time": lambda check: setattr(check.run, "deadline", time.time()),

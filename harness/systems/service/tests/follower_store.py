@@ -62,12 +62,12 @@ def follow(recover):
         time.sleep(0.1)
 
 
-def lead(first, second=None):
+def lead(first, second):
     if first == "updates":
         return updates[int(second) :]
     if first == "update":
         return [int(second), *updates[int(second) % len(updates)]]
-    if second is not None:
+    if second:
         return store([first, int(second)])
     return next((value for key, value in reversed(updates) if key == first), None)
 
