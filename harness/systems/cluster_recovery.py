@@ -13,8 +13,8 @@ can be started late, which any cluster must survive.
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -137,17 +137,30 @@ class ClusterRecovery(Recovery):
             self._sites[number].directory,
             serves=partial(self._do_all_serve, [number]),
             peers_serve=partial(self._do_all_serve, serving),
+            answer=lambda: self.answers.get(number, ""),
         )
-        result = await rejoining.examine(member, self._system.patience_s, self._cluster.links)
+        with self._standing_in():
+            result = await rejoining.examine(member, self._system.patience_s, self._cluster.links)
         match result.outcome:
             case "rejoined" if not result.was_restarted:
                 return None
             case "exits":
                 return Symptom("restart", result.error, node=number, has_recurred=not self.is_supervised)
             case "stuck":
-                return Symptom("rejoin", result.error or f"it {result.sentence}", node=number, has_recurred=True)
+                error = result.error or self.answers.get(number) or f"it {result.sentence}"
+                return Symptom("rejoin", error, node=number, has_recurred=True)
             case _:
                 return Symptom("rejoin", f"it {result.sentence}", is_certain=False, node=number)
+
+    @contextmanager
+    def _standing_in(self) -> Iterator[None]:
+        """Shared proxies tell a member's traffic from a client's by the processes of the cluster's nodes."""
+        originals = dict(self._cluster.nodes)
+        self._cluster.nodes.update(self.nodes)
+        try:
+            yield
+        finally:
+            self._cluster.nodes.update(originals)
 
     async def _do_all_serve(self, members: Collection[int]) -> bool:
         return len(await self.serving(members)) == len(members)

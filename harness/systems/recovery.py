@@ -147,6 +147,8 @@ class Recovery:
             self.nodes[number].starts = cluster.nodes[number].starts  # a first start may create the database
         self.node = self.nodes[min(self.nodes)]
         """The first, or the only one."""
+        self.answers: dict[int, str] = {}
+        """The last error of each node in ``serving``."""
         self._begin_history()
 
     @property
@@ -226,6 +228,8 @@ class Recovery:
             done = await caller.call(request.f, request.recorded, node=number, timeout_s=self._timeout_s)
             if done.outcome == "ok":
                 serving.add(number)
+            else:
+                self.answers[number] = visible(str(done.value["detail"]))
 
         async with aclosing(SystemCaller(self._system, self._sites, 0, self._reads)) as caller:
             await self._at_each_node(partial(ask, self._recorded(caller) if changes_data else caller), numbers)
