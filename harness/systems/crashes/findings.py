@@ -141,6 +141,7 @@ def save(number: int, failures: Sequence[Trial], context: Context, trials: Trial
     loss = lost_writes(history) if anomaly_of(failures[0]) in LOSSES and has_collections else None
 
     finding = describe(failures, trials, loss.summary if loss else "")
+    lost = [file for file in lost if file.node == finding.node] or lost  # the peers of a broken member have recovered
     mentions = f"{outcome.symptom.error if outcome.symptom else ''} {outcome.log}"
     finding.lost = describe_files(lost, mentions)
     finding.lost_files = name_files(lost, mentions)
