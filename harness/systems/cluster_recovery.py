@@ -69,7 +69,9 @@ class ClusterRecovery(Recovery):
         self._first_logs.clear()
         attempt = _Attempt(slow_s, is_patient=slow_s >= self._system.patience_s)
         if self.late_members and all(node.state == "down" for node in self.nodes.values()):
-            await self._start_early_members(slow_s / 2)
+            await self._start_in_two_steps(slow_s / 2)
+            if self.has_exited and (symptom := await self._examine_exits(attempt)):
+                return symptom
 
         stall_s = min(slow_s * FIRST_STALL_SHARE, FIRST_STALL_S) if attempt.is_patient else slow_s
         stalled_s = 0.0
@@ -84,14 +86,17 @@ class ClusterRecovery(Recovery):
                 return symptom
         return None
 
-    async def _start_early_members(self, limit_s: float) -> None:
-        """Some systems start only with all members, so nothing that happens here is a symptom."""
+    async def _start_in_two_steps(self, limit_s: float) -> None:
+        """Some systems serve only with all members, so the wait for the early ones may be in vain."""
         early = [number for number in self.nodes if number not in self.late_members]
         with suppress(NodeFailed), self.node.move_on_after(limit_s):
             for number in early:
                 await self.nodes[number].start()
             while not await self._do_all_serve(early) and not self._exits().keys() & early:  # noqa: ASYNC110
                 await trio.sleep(HEALTH_POLL_S)
+        for number in self.late_members:
+            with suppress(NodeFailed):  # it is started again, which then shows the error
+                await self.nodes[number].start()
 
     async def _start(self) -> None:
         await super()._start()
