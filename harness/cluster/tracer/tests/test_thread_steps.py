@@ -91,3 +91,24 @@ def test_idle_threads_are_forgotten(steps):
 def test_call_that_seldom_follows_a_change_has_no_place_of_its_own(visits, after):
     place = Place("write log", "unlink old", 1)
     assert without_accidents({Place("unlink old"): 10, place: visits})[place].after == after
+
+
+@pytest.mark.parametrize(
+    ("is_member", "change", "is_marked"), [(True, "rename", True), (True, "unlink", False), (False, "rename", False)]
+)
+def test_calls_of_other_threads_are_places_of_their_own_only_after_a_rename_in_a_member(
+    tmp_path, is_member, change, is_marked
+):
+    steps = ThreadSteps(tmp_path, is_member=is_member)
+    made(steps, 1, f"{change} snap")
+    calls = [f"write {name}" for name in "abcde"]
+    places = [made(steps, thread, call).place for thread, call in enumerate(calls, 2)]
+    marked = [Place(call, "rename snap", distance) for distance, call in enumerate(calls[:MAX_DISTANCE], 1)]
+    assert places == ([*marked, Place(calls[-1])] if is_marked else list(map(Place, calls)))
+
+
+def test_rename_marks_no_call_after_a_restart(tmp_path):
+    steps = ThreadSteps(tmp_path, is_member=True)
+    made(steps, 1, "rename snap")
+    steps.forget_threads()
+    assert made(steps, 2, "write log").place == Place("write log")
