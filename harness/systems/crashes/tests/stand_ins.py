@@ -210,19 +210,26 @@ def prepared(folder, takes, *, real=GOOD, model="register", faults=("crash-image
     sites = {1: SimpleNamespace(node=1, directory=store.directory)}
     cluster = SimpleNamespace(nodes={1: original}, sites=sites, has_taken_port=lambda node: store.is_port_taken)
     check = check_of(CrashImages, cluster, store, nodes=1, faults=faults, lose_unsynced=has_power)
-    check.context.workload = store.workload()
+    return after_workload(check, folder)
+
+
+def after_workload(check, folder):
+    """Give the check's run the calls of ``HISTORY``, and return the check."""
+    system = check.system
+    check.context.workload = system.workload()
     check.context.has_read_everything = True
-    vars(check.run).update(time_scale=store.time_scale, check_deadline_s=60, deadline=math.inf)
+    vars(check.run).update(time_scale=system.time_scale, check_deadline_s=60, deadline=math.inf)
     check.run.display = SimpleNamespace(expect_delay=lambda delay_s: None)
     check.run.folder = SimpleNamespace(path=folder, history=folder / "history.jsonl")
     check.run.recorder.started_ns = 0
 
-    f = {"register": "write", "unordered-queue": "enqueue"}.get(model, "add")
+    f = {"register": "write", "unordered-queue": "enqueue"}.get(system.model, "add")
     with check.run.folder.history.open("w") as file:
         for index, (at_ns, kind, written) in enumerate(HISTORY):
             request = Request(f, "k", written).recorded
             value = request if kind == "invoke" else {"request": request, "reply": None, "node": 1}
             record = {"index": index, "time": at_ns, "process": 0, "type": kind, "f": f, "value": value}
             print(json.dumps(record), file=file)
-    check.before_start(cluster, ExitStack())
+    with ExitStack() as resources:
+        check.before_start(check.run.cluster, resources)
     return check
