@@ -100,6 +100,8 @@ class Member(SupervisedNode):
         system = self.system
         disk = system.disks[self.node_id]
         has_image = (self._directory / "data").exists()
+        if any(system.serves(peer.node_id) and peer.ready_s < trio.current_time() for peer in system.members.values()):
+            system.started_late.add(self.node_id)
         self.files = disk.files if has_image else GOOD
         self.started_s = trio.current_time()
         self.is_first = not disk.starts
@@ -160,6 +162,7 @@ class Replicated(Table):
         self.members = {}  # as last started
         self.disks = {}
         self.announced = []
+        self.started_late = set()  # while others served
         self.words = map("".join, product(ascii_lowercase[6:], repeat=4))
 
     def serves(self, number):

@@ -144,6 +144,24 @@ async def test_cluster_that_fails_on_any_copy_of_its_files_is_no_finding(run, au
     assert "not on a copy" in result.doubts
 
 
+# --- cuts in which a member was down ---
+
+
+async def test_member_that_is_not_needed_for_a_majority_starts_only_once_the_others_serve(run, autojump_clock):
+    result = await run(Cut((Files(loads_s=1), GOOD, GOOD), down=(3,)))
+    assert (result.verdict, result.system.started_late) == ("valid", {2})
+
+
+async def test_members_that_exit_without_the_late_one_are_no_finding(run, autojump_clock):
+    result = await run(Cut((Files(needs=2), GOOD, Files(needs=2)), down=(3,)), fixed_leader=2)
+    assert result.verdict == "valid"
+
+
+async def test_broken_member_that_starts_early_is_named_with_its_first_error(run, autojump_clock):
+    [finding] = (await run(Cut((BROKEN, GOOD, GOOD), down=(3,)))).found
+    assert (finding.node, finding.error) == (1, FIRST_ERROR)
+
+
 # --- findings ---
 
 
