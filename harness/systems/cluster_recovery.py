@@ -13,6 +13,7 @@ can be started late, which any cluster must survive.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -24,7 +25,11 @@ import trio
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.log_errors import LINES_SEARCHED
 from harness.systems import rejoining
+from harness.systems.checks.check import Context
+from harness.systems.checks.check_command import CheckCommand
+from harness.systems.cluster import SystemCluster
 from harness.systems.recovery import HEALTH_POLL_S, Recovery, Symptom, signature
+from harness.systems.recovery_clients import RecoveryClients
 from harness.systems.service.adapter import DescribedService
 
 FIRST_STALL_S = 5.0
@@ -48,8 +53,11 @@ class _Attempt:
 class ClusterRecovery(Recovery):
     """Stands in for all nodes of a run."""
 
-    def __init__(self, *arguments: Any) -> None:
-        super().__init__(*arguments)
+    def __init__(
+        self, context: Context, cluster: SystemCluster, check: CheckCommand | None, clients: RecoveryClients | None
+    ) -> None:
+        super().__init__(context, cluster, cluster.sites, check, clients)
+        self.has_skipped_keys = False
         self.late_members: Collection[int] = ()
         """Those that start only once the others serve, or have had half of the time for a stall."""
         self._first_logs: dict[int, str] = {}  # of the members that have exited, since a start may do further damage
@@ -61,7 +69,8 @@ class ClusterRecovery(Recovery):
     def _keys_of(self, node: int, keys: Collection[Any]) -> list[Any]:
         """A long outage leaves thousands of keys in some workloads. The loss of old data shows in any few of them."""
         earlier = list(keys)[:-KEYS_READ]
-        stride = len(earlier) // KEYS_READ + 1
+        stride = max(math.ceil(len(earlier) / KEYS_READ), 1)
+        self.has_skipped_keys |= stride > 1
         return [*earlier[node % stride :: stride], *list(keys)[-KEYS_READ:]]
 
     async def attempt(self, keys: Collection[Any], *, slow_s: float, errors_s: float) -> Symptom | None:

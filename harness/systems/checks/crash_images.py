@@ -86,6 +86,7 @@ class CrashImages(Check):
         self._updates_at_kill: dict[int, int] = {}  # of the nodes that are down
         self._missed_updates = 0
         self._clients: RecoveryClients | None = None
+        self._recovery: Recovery | None = None
         self._entries: dict[str, Entry] = {}  # by family
         self._takes_places = Family.name in self.params.image_faults
         self._fails_calls = StartErrors.name in self.params.image_faults
@@ -164,8 +165,7 @@ class CrashImages(Check):
 
         await self._kill_nodes()
         takes = await trio.to_thread.run_sync(self._disk.list_takes)
-        kind = ClusterRecovery if self._is_cluster else Recovery
-        recovery = kind(self.context, self.cluster, self.cluster.nodes, self._check, self._clients)
+        recovery = self._recovery = self._new_recovery()
         if not self._takes_places and not recovery.workload.read_removes:  # see ``_search_starts``
             takes = takes._replace(takes=takes.takes[-1:])
         trials = Trials(self.context, recovery, self._disk, takes)
@@ -196,6 +196,11 @@ class CrashImages(Check):
                 started = recovery.node.starts - self.cluster.nodes[1].starts
                 await trio.to_thread.run_sync(self._conclude, search, starts, takes, started)
                 await trio.to_thread.run_sync(self._disk.restore, Restore(trials.real_kill.images["kill"]))
+
+    def _new_recovery(self) -> Recovery:
+        if self._is_cluster:
+            return ClusterRecovery(self.context, self.cluster, self._check, self._clients)
+        return Recovery(self.context, self.cluster, [1], self._check, self._clients)
 
     async def _kill_nodes(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -390,6 +395,8 @@ class CrashImages(Check):
         if self._outcome:
             keys.crash_images = self._outcome
             findings.cover(coverage(self._outcome, has_history=not self.params.has_load))
+        if isinstance(self._recovery, ClusterRecovery) and self._recovery.has_skipped_keys:
+            findings.not_checked.append("some of the older keys in each crash image")
 
 
 def _groups(search: Search, starts: Starts | None) -> list[list[Trial]]:
