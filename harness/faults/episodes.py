@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+import trio
 from msgspec.structs import replace
 
 from harness.cluster.topology import ALL_TIERS
@@ -42,6 +43,10 @@ RESTART_S = 0.5
 
 GAP_S = 1.0
 """Between a healthy cluster and the next episode."""
+
+UNDER_LOAD_S = 10.0
+"""If the cluster is not healthy after this time, the clients rest. A health check may require all members to have the
+same last update, and a member may catch up more slowly than the clients write."""
 
 SERVING_S = 10.0
 """The longest wait for a restarted member of a healthy cluster to answer a client. It may have none."""
@@ -85,7 +90,7 @@ class Episodes:
 
     def longest_s(self, plan: FaultPlan) -> float:
         """Return how much longer than planned an episode may take, apart from the wait for a healthy cluster."""
-        return self._longest_outage_s(plan) + SERVING_S if is_episode(plan) else 0.0
+        return self._longest_outage_s(plan) + UNDER_LOAD_S + SERVING_S if is_episode(plan) else 0.0
 
     def _longest_outage_s(self, plan: FaultPlan) -> float:
         return max(_stall_s(plan), LONGEST_DURATIONS * self._duration_s if plan.kind == LONG else 0.0)
@@ -119,10 +124,17 @@ class Episodes:
     async def wait_for_members(self, restarted: tuple[int, ...], replies: Counter[int]) -> bool:
         """Return whether the cluster is healthy. A member may call itself so before it has caught up."""
         before = replies.copy()
-        if not await self._target.wait_until_healthy():
+        if not await self._becomes_healthy():
             return False
         await wait_until(lambda: all(replies[node] > before[node] for node in restarted), self._target, SERVING_S)
         return True
+
+    async def _becomes_healthy(self) -> bool:
+        with trio.move_on_after(UNDER_LOAD_S):
+            if await self._target.wait_until_healthy():
+                return True
+        with self._target.resting():
+            return await self._target.wait_until_healthy()
 
 
 def _stall_s(plan: FaultPlan) -> float:

@@ -134,6 +134,8 @@ class Target:
     jobs: Jobs | None = None
     hurrying: Callable[[], AbstractContextManager[None]] = nullcontext
     """Makes the clients send updates without pauses."""
+    resting: Callable[[], AbstractContextManager[None]] = nullcontext
+    """Makes them begin no operation."""
     wait_until_healthy: Callable[[], Awaitable[bool]] = _assume_health
     """Returns whether the cluster has become healthy in time."""
 

@@ -28,7 +28,7 @@ from harness.systems import rejoining
 from harness.systems.checks.check import Context
 from harness.systems.checks.check_command import CheckCommand
 from harness.systems.cluster import SystemCluster
-from harness.systems.recovery import HEALTH_POLL_S, Recovery, Symptom, signature
+from harness.systems.recovery import HEALTH_POLL_S, Recovery, Symptom, not_healthy, signature
 from harness.systems.recovery_clients import RecoveryClients
 from harness.systems.service.adapter import DescribedService
 
@@ -91,6 +91,8 @@ class ClusterRecovery(Recovery):
                 symptom = await self._examine_stall(attempt)
                 stalled_s += stall_s
                 stall_s = min(2 * stall_s, slow_s - stalled_s)
+            elif not symptom.node:  # it names only the last of the stalls
+                symptom = not_healthy(slow_s)
             if symptom:
                 return symptom
         return None

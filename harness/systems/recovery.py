@@ -92,6 +92,10 @@ class Symptom(NamedTuple):
     has_recurred: bool = False  # it has outlasted a further start already
 
 
+def not_healthy(after_s: float) -> Symptom:
+    return Symptom("restart", f"it was not healthy after {after_s:.0f} s", is_certain=False)
+
+
 def signature(symptom: Symptom) -> str:
     """Return what the symptoms of one bug have in common."""
     return f"{symptom.verb} {NUMBER.sub('', symptom.error)}"
@@ -322,7 +326,7 @@ class Recovery:
                 self._require_running("restart")
                 await trio.sleep(HEALTH_POLL_S)
         self._require_running("restart")
-        raise _Stuck(Symptom("restart", f"it was not healthy after {self._slow_s:.0f} s", is_certain=False))
+        raise _Stuck(not_healthy(self._slow_s))
 
     def _recorded(self, caller: Caller) -> RecordedCaller:
         return RecordedCaller(caller, self._recorder, FIRST_PROCESS + self._recorder.records)

@@ -275,7 +275,7 @@ class SystemRun(Run[SystemCluster]):
 
         target = super().fault_target(cluster, observer)
         if self._clients:
-            target = replace(target, hurrying=self._clients.hurrying)
+            target = replace(target, hurrying=self._clients.hurrying, resting=self._clients.resting)
         return replace(target, call_adapter=call_adapter, jobs=self._jobs, wait_until_healthy=wait_until_healthy)
 
     async def inject_faults(self, cluster: SystemCluster, observer: StatusObserver) -> None:

@@ -18,6 +18,7 @@ from harness.cluster.tracer.cuts import connect_tracers
 from harness.cluster.tracer.messages import Restore, Take, Takes
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.crash_images import CrashImages as Family
+from harness.faults.episodes import is_episode
 from harness.faults.ledger import Entry
 from harness.faults.start_errors import StartErrors
 from harness.message import as_message, joined
@@ -149,6 +150,12 @@ class CrashImages(Check):
             self._doubt(
                 f"only {succeeded} of at least {needed} operations succeeded while the images were "
                 f"taken, which held {self._subject} up for {held_s:.0f} s; use a longer --duration, or less data"
+            )
+        episodes = [plan for plan in self.run.schedule.faults if is_episode(plan)]
+        if episodes and self.run.nemesis and len(self.run.nemesis.started) < len(episodes):
+            self._doubt(
+                f"only {len(self.run.nemesis.started)} of {len(episodes)} kills took place, since the cluster was slow "
+                f"to become healthy; raise --duration and {self.words.of('patience_s')}"
             )
         for entry in self._entries.values():
             recorder.ledger.healed(entry)
