@@ -84,6 +84,15 @@ Duration = Annotated[
     ),
 ]
 Nodes = Annotated[int, typer.Option("--nodes", min=1, max=MAX_NODES, help="Number of nodes.")]
+RunNodes = Annotated[
+    int,
+    typer.Option(
+        "--nodes",
+        min=1,
+        max=MAX_NODES,
+        help="Number of nodes. With only crash-images or start-errors, the default is 1.",
+    ),
+]
 Trace = Annotated[
     bool, typer.Option("--trace", help="Record the nodes' steps in traces/, for `telegraft model trace`.")
 ]
@@ -268,7 +277,7 @@ def run_command(
     json: JsonOption = False,
     duration: Duration = 30.0,
     out: Out = RUNS,
-    nodes: Nodes = 3,
+    nodes: RunNodes = 3,
     no_report: NoReport = False,
     trace: Trace = False,
     sessions: Annotated[

@@ -29,8 +29,8 @@ METHOD = (
 CLUSTER_METHOD = (
     "While clients used a cluster of {nodes} nodes, Telegraft killed and restarted members, and traced their file "
     "calls. At each distinct place in those calls, it saved the files of all members at one instant, as a crash of "
-    "all nodes would leave them. It then started the whole cluster on each such image, read everything through every "
-    "node, wrote once more, and checked the replies against those from before the crash."
+    "all nodes would leave them. It then started the whole cluster on each such image, read and wrote through every "
+    "node, and checked the replies against those from before the crash."
 )
 
 CHECK_METHOD = "The tester's own command `check` ran on each image, before and after that write."

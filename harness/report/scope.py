@@ -39,6 +39,8 @@ def scope_of(result: Result) -> Scope:
     scope = scope_of_checks(result)
     if result.crash_images:
         add_crash_images(scope, result.crash_images)
+        if result.has_leader and result.crash_images.nodes == 1 and result.crash_images.states:
+            scope.not_tried.insert(0, "a cluster, which needs --nodes 3")
     else:
         scope.not_tried = faults_left_out(result.faults, result.faults_not_tried)
     return scope

@@ -37,7 +37,7 @@ FIRST_STALL_SHARE = 0.25
 """A patient attempt examines the cluster after the shorter of these two stalls, then after twice that, and so on."""
 
 KEYS_READ = 48
-"""Each member reads this many of the latest keys, and as many of the earlier ones. The members read different ones."""
+"""Each member reads this many of the keys that were used last, and as many of the earlier ones. The members read different ones."""
 
 
 @dataclass
@@ -71,7 +71,7 @@ class ClusterRecovery(Recovery):
         earlier = list(keys)[:-KEYS_READ]
         stride = max(math.ceil(len(earlier) / KEYS_READ), 1)
         self.has_skipped_keys |= stride > 1
-        return [*earlier[node % stride :: stride], *list(keys)[-KEYS_READ:]]
+        return [*earlier[(node - 1) % stride :: stride], *list(keys)[-KEYS_READ:]]
 
     async def attempt(self, keys: Collection[Any], *, slow_s: float, errors_s: float) -> Symptom | None:
         """Errors are normal during an election, so they must last as long as a stall."""

@@ -40,7 +40,10 @@ from linearizability.report.formatting import visible
 CONTROL_SHARE = 0.5
 """The share of ``patience_s`` for each step of a control."""
 
-CONTROL_STEPS = 3
+UPDATE_STEPS = 4
+"""The time for the updates that the member misses in a control, in steps."""
+
+CONTROL_STEPS = 2 + UPDATE_STEPS
 
 REFUSES_EMPTY = "exits in an empty directory"
 """The result of the second control that neither excuses nor blames the member."""
@@ -192,12 +195,14 @@ class StuckMembers:
             return REFUSES_EMPTY if node.crashed else f"{late} of a start in an empty directory either, {cause}"
 
         async def restart() -> str | None:
-            await self._add_updates(self.suspects[number], node)
+            missed = self.suspects[number]
+            if (added := await self._add_updates(missed, node)) < missed:
+                return f"a control could make it miss only {added:,} of {missed:,} updates, which may be too many"
             if await self._comes_to_serve(node):
                 return None
             return f"{late} of a restart on new files either, {cause}"
 
-        return await run_control(node, self._cluster.sites[number].directory, start, restart) or ""
+        return await run_control({self._cluster.sites[number].directory: node}, start, restart) or ""
 
     async def _comes_to_serve(self, node: SupervisedNode) -> bool:
         with suppress(NodeFailed):
@@ -205,12 +210,18 @@ class StuckMembers:
             return await rejoining.poll(partial(self._serves, node.node_id), node, self._step_s)
         return False
 
-    async def _add_updates(self, updates: int, absent: SupervisedNode) -> None:
+    async def _add_updates(self, updates: int, absent: SupervisedNode) -> int:
+        """Return how many have succeeded in time."""
         peer = next(number for number in self._serving if number != absent.node_id)
-        with absent.move_on_after(self._step_s):
+        added = 0
+        with absent.move_on_after(UPDATE_STEPS * self._step_s):
             async with aclosing(self._caller(peer)) as caller:
-                for _ in range(updates):
-                    await self._succeeds(caller, peer, self._update())
+                while added < updates:
+                    if await self._succeeds(caller, peer, self._update()):
+                        added += 1
+                    else:
+                        await trio.sleep(rejoining.POLL_S)
+        return added
 
     # --- requests ---
 

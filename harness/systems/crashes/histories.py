@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Iterable
 from hashlib import blake2b
 from pathlib import Path
@@ -37,7 +38,7 @@ class Histories:
         self._lines = context.run.folder.history.read_bytes().splitlines(keepends=True)
         self._checks: dict[tuple[int, bytes], HistoryCheck] = {}
         self._times_ns: list[int] = []
-        self._first_use_ns: dict[Any, int] = {}
+        self._uses_ns: defaultdict[Any, list[int]] = defaultdict(list)
         self._first_success_ns: dict[Any, int] = {}
         self._first_update_ns = math.inf
         assert context.workload is not None
@@ -47,7 +48,7 @@ class Histories:
             if record["type"] == "invoke":
                 keys = list(workload.keys_of(Request.from_record(record["f"], record["value"])))
                 for key in keys:
-                    self._first_use_ns.setdefault(key, record["time"])
+                    self._uses_ns[key].append(record["time"])
                 keys_by_process[record["process"]] = keys
             elif record["type"] == "ok":
                 for key in keys_by_process[record["process"]]:
@@ -66,7 +67,12 @@ class Histories:
         return bisect_left(self._times_ns, take.at_ns - self._started_ns)
 
     def keys_at(self, take: Take) -> list[Any]:
-        return [key for key, at_ns in self._first_use_ns.items() if at_ns < take.at_ns - self._started_ns]
+        """Return the keys that had been used, in the order of their last use."""
+        last_use_ns = {}
+        for key, uses_ns in self._uses_ns.items():
+            if earlier := bisect_left(uses_ns, take.at_ns - self._started_ns):
+                last_use_ns[key] = uses_ns[earlier - 1]
+        return sorted(last_use_ns, key=last_use_ns.__getitem__)
 
     def write(self, file: Path, take: Take, recovery: bytes) -> None:
         lines = self._lines[: self.length_at(take)]
@@ -85,7 +91,7 @@ class Histories:
 
         The control records its first calls only once they have ended, so an image may have a key before the history.
         """
-        return self._reads_of(self._first_use_ns) - self._reads_of([*self.keys_at(take), self._own_key])
+        return self._reads_of(self._uses_ns) - self._reads_of([*self.keys_at(take), self._own_key])
 
     def _reads_of(self, keys: Iterable[Any]) -> set[bytes]:
         reads = filter(None, map(self._workload.read_request, keys))
