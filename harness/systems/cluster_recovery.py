@@ -37,7 +37,7 @@ FIRST_STALL_SHARE = 0.25
 """A patient attempt examines the cluster after the shorter of these two stalls, then after twice that, and so on."""
 
 KEYS_READ = 48
-"""Each member reads this many of the keys that were used last, and as many of the earlier ones. The members read different ones."""
+"""Each member reads this many of the keys that were used last, and a sample of as many others."""
 
 
 @dataclass
