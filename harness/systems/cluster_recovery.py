@@ -5,7 +5,8 @@ only if it fails again when it is restarted while its peers serve. ``harness.sys
 member that stays up.
 
 The peers cannot serve without a majority, or without a leader that is never replaced. A member is then blamed only if
-it exits again, after they have had all of ``patience_s`` or if none of them runs.
+it exits again, after they have had all of ``patience_s`` or if none of them runs. With a supervisor, a member must
+keep exiting for ``patience_s``.
 
 A member that has lost an acknowledged update does no harm if one that still has it wins the election. So some members
 can be started late, which any cluster must survive.
@@ -14,7 +15,8 @@ can be started late, which any cluster must survive.
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -24,6 +26,7 @@ import trio
 
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.log_errors import LINES_SEARCHED
+from harness.cluster.topology import list_nodes
 from harness.systems import rejoining
 from harness.systems.checks.check import Context
 from harness.systems.checks.check_command import CheckCommand
@@ -36,6 +39,8 @@ FIRST_STALL_S = 5.0
 FIRST_STALL_SHARE = 0.25
 """A patient attempt examines the cluster after the shorter of these two stalls, then after twice that, and so on."""
 
+RESTART_PAUSE_S = 0.25
+
 KEYS_READ = 48
 """Each member reads this many of the keys that were used last, and a sample of as many others."""
 
@@ -47,6 +52,8 @@ class _Attempt:
     slow_s: float
     is_patient: bool
     exits: dict[int, Symptom] = field(default_factory=dict)  # the first of each member that was started again
+    first_exit_s: float = math.inf
+    exited_beside_service: set[int] = field(default_factory=set)  # they were started again while their peers served
     examined: set[int] = field(default_factory=set)
 
 
@@ -115,14 +122,31 @@ class ClusterRecovery(Recovery):
             await self._system.start_clients()
 
     async def _examine_exits(self, attempt: _Attempt) -> Symptom | None:
-        """Return the symptom of a broken member, or None to start those again that have exited."""
-        for number in self._exits():
-            if first := attempt.exits.get(number):
-                self._recurred.add(signature(first))
-                return first._replace(has_recurred=not self.is_supervised)
+        """Return the symptom of what is broken, or None to start those members again that have exited."""
+        attempt.first_exit_s = min(attempt.first_exit_s, trio.current_time())
+        again = [attempt.exits[number] for number in self._exits() if number in attempt.exits]
+        if not again:
+            return await self._prepare_restart(attempt)
 
+        is_known = self._are_known(again)
+        if self.is_supervised and not is_known:  # its peers must stay up, since it may wait for a timer of theirs
+            if trio.current_time() < attempt.first_exit_s + attempt.slow_s * self._context.run.time_scale:
+                await trio.sleep(RESTART_PAUSE_S)
+                return None
+            if not attempt.is_patient:
+                return again[0]._replace(is_certain=False)
+
+        if is_known or again[0].node in attempt.exited_beside_service:
+            return self._blame(again[:1])
+        return self._blame(list(attempt.exits.values()))
+
+    async def _prepare_restart(self, attempt: _Attempt) -> Symptom | None:
+        """Wait until the other members serve, or have exited too."""
+        do_peers_serve = False
         with self.node.move_on_after(attempt.slow_s) as waiting:
-            while not await self._may_restart():  # noqa: ASYNC110
+            while not self._are_known((exits := self._exits()).values()) and len(exits) < len(self.nodes):
+                if do_peers_serve := await self._do_all_serve(self.nodes.keys() - exits.keys()):
+                    break
                 await trio.sleep(HEALTH_POLL_S)
         exits = self._exits()
         if waiting.cancelled_caught and not attempt.is_patient:
@@ -131,14 +155,26 @@ class ClusterRecovery(Recovery):
         for number, symptom in exits.items():
             attempt.exits.setdefault(number, symptom)
             self._first_logs.setdefault(number, self.nodes[number].log_tail(LINES_SEARCHED))
+        if do_peers_serve:
+            attempt.exited_beside_service.update(exits)
         return None
 
-    async def _may_restart(self) -> bool:
-        """Return whether waiting for the peers of the members that have exited could change nothing any more."""
-        exits = self._exits()
-        running = self.nodes.keys() - exits.keys()
-        is_known = all(signature(symptom) in self._recurred for symptom in exits.values())
-        return is_known or await self._do_all_serve(running)
+    def _are_known(self, exits: Iterable[Symptom]) -> bool:
+        return all(signature(symptom) in self._recurred for symptom in exits)
+
+    def _blame(self, exits: Sequence[Symptom]) -> Symptom:
+        """If their errors differ, some may have exited only for lack of another, so no single member is named."""
+        alike: defaultdict[str, list[Symptom]] = defaultdict(list)
+        for symptom in exits:
+            alike[signature(symptom)].append(symptom)
+        if len(alike) == 1:
+            self._recurred.update(alike)
+            return exits[0]._replace(has_recurred=True)
+
+        errors = []
+        for same in sorted(alike.values(), key=len):
+            errors.append(f"{list_nodes([symptom.node for symptom in same], {})}: {same[0].error}")
+        return Symptom("restart", "; ".join(errors), has_recurred=True)
 
     async def _examine_stall(self, attempt: _Attempt) -> Symptom | None:
         """Return the symptom of a member that does not rejoin, or None to go on waiting."""
@@ -160,8 +196,10 @@ class ClusterRecovery(Recovery):
         match result.outcome:
             case "rejoined" if not result.was_restarted:
                 return None
+            case "exits" if self.is_supervised:
+                return None
             case "exits":
-                return Symptom("restart", result.error, node=number, has_recurred=not self.is_supervised)
+                return Symptom("restart", result.error, node=number, has_recurred=True)
             case "stuck":
                 error = result.error or self.answers.get(number) or f"it {result.sentence}"
                 return Symptom("rejoin", error, node=number, has_recurred=True)

@@ -151,14 +151,19 @@ class CrashImages(Check):
                 f"only {succeeded} of at least {needed} operations succeeded while the images were "
                 f"taken, which held {self._subject} up for {held_s:.0f} s; use a longer --duration, or less data"
             )
-        episodes = [plan for plan in self.run.schedule.faults if is_episode(plan)]
-        if episodes and self.run.nemesis and len(self.run.nemesis.started) < len(episodes):
-            self._doubt(
-                f"only {len(self.run.nemesis.started)} of {len(episodes)} kills took place, since the cluster was slow "
-                f"to become healthy; raise --duration and {self.words.of('patience_s')}"
-            )
+        if self._is_cluster:
+            self._require_episodes()
         for entry in self._entries.values():
             recorder.ledger.healed(entry)
+
+    def _require_episodes(self) -> None:
+        planned = sum(map(is_episode, self.run.schedule.faults))
+        started = len(self.run.nemesis.started) if self.run.nemesis else 0
+        if started < planned:
+            self._doubt(
+                f"only {started} of {planned} kills took place, since the cluster was slow to become healthy; "
+                f"raise --duration and {self.words.of('patience_s')}"
+            )
 
     @property
     def _subject(self) -> str:

@@ -12,7 +12,7 @@ from harness.cluster.tracer.messages import CrashState, Take
 from harness.run.backlog import RECENT_SHARE
 from harness.systems.checks.merge import UNSETTLED
 from harness.systems.crashes.faulty_start import FaultyStart
-from harness.systems.crashes.histories import Histories, digest
+from harness.systems.crashes.histories import Histories, replies
 from harness.systems.recovery import Recovery, Symptom, signature
 
 CONFIRMATIONS = 2
@@ -171,12 +171,12 @@ class Evidence:
                 is_lost = slow_s == self._patience_s and now_s - gained_s > RECENT_SHARE * (now_s - began_s)
                 return None if is_lost else Symptom("read its data", "updates may still be arriving", is_certain=False)
 
-            before = digest(recovery.history.getvalue())
+            before = replies(recovery.history.getvalue())
             await trio.sleep(POLL_S)
             recovery.forget_calls()
             if symptom := await recovery.attempt(keys, slow_s=slow_s, errors_s=self._patience_s):
                 return symptom
-            if digest(recovery.history.getvalue()) != before:
+            if replies(recovery.history.getvalue()) != before:
                 gained_s = trio.current_time()
         return None
 

@@ -123,6 +123,12 @@ class Histories:
         return with_non_durable_reads(check, self._file, [(crash_ns, crash_ns)], self._context)
 
 
+def replies(recovery: bytes) -> set[bytes]:
+    """Return the distinct replies of a recovery. Members are read concurrently, so their order means nothing."""
+    records = map(msgspec.json.decode, recovery.splitlines())
+    return {msgspec.json.encode(record["value"]) for record in records if record["type"] == "ok"}
+
+
 def digest(recovery: bytes) -> bytes:
     """Identify the calls and replies of a recovery, whatever their times."""
     records = map(msgspec.json.decode, recovery.splitlines())
