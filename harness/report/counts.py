@@ -44,7 +44,7 @@ def crash_facts(outcome: CrashOutcome) -> dict[str, str]:
     if facts and outcome.visits:
         facts["crash images"] += f", at {plural(outcome.visits, 'visit')}"
     if facts and outcome.nodes > 1:
-        facts["crash images"] += f", of all {outcome.nodes} nodes"
+        facts["crash images"] += f", of {outcome.nodes} nodes"
     if outcome.start_kills and outcome.start_kills.kinds:
         facts["start kills"] = f"{start_faults.share(outcome.start_kills)} of changes"
     if outcome.start_errors:

@@ -146,8 +146,8 @@ def _check_crash_images(params: Params) -> None:
         (
             others - {Kill.name},
             "--faults",
-            f"allows no other faults than kill, such as {min(others - {Kill.name}, default='')}: an image is started "
-            "with all nodes and without any fault, so it must not depend on one",
+            "allows no other faults than kill: an image is started with all nodes and without any fault, so it must "
+            "not depend on one",
         ),
         (
             params.targets and not has_kills,

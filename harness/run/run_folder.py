@@ -219,7 +219,8 @@ def load_schedule(path: Path, params: Params) -> Schedule:
     except (OSError, ValueError) as error:
         raise NotARunFolder(f"{file} cannot be read: {error}") from None
     topology = params.topology
+    families = (*params.faults, "kill") if params.image_faults else params.faults  # those have episodes
     fits = (recorded.seed, recorded.duration_s) == (params.seed, params.duration_s) and all(
-        fault.family in params.faults and fault.fits(topology) for fault in recorded.faults
+        fault.family in families and fault.fits(topology) for fault in recorded.faults
     )
     return recorded if fits else draw_schedule(params)

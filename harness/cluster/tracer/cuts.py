@@ -28,7 +28,7 @@ ATTEMPTS = 4
 BETWEEN_READS_S = 0.005
 """Also lets a reply that is on its way reach the history, so that a sync which follows the reply is too late."""
 
-SILENCE_S = 60.0
+SILENCE_S = 30.0
 """A tracer that is busy with a kill, or with reading much data, answers within seconds."""
 
 FORMAT = struct.Struct("qqq")

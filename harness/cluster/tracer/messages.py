@@ -81,7 +81,7 @@ class Take(NamedTuple):
     next_call: str = ""  # the next of its thread or on its file; empty at the end of the workload
     next_kind: str = ""
     effect: Effect = Effect()
-    is_regular: bool = True  # the number of its visit is a power of two
+    is_regular: bool = True  # the number of its visit is a power of two, or in a cluster perhaps of eight
     other_places: frozenset[Place] = frozenset()  # where the other threads were, also those of other members
     follows_start: bool = False  # it is the first visit since a restart
     is_down: bool = False  # the member had been killed, and had not started again

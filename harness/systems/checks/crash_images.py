@@ -139,7 +139,7 @@ class CrashImages(Check):
                 status = await trio.to_thread.run_sync(disk.query)
                 has_enough = recorder.counted_successes >= needed
                 has_made_up = self._is_cluster or trio.current_time() - began_s >= status.taking_s
-                if not recorder.ledger.updates or (has_enough and has_made_up):
+                if status.problem or not recorder.ledger.updates or (has_enough and has_made_up):
                     break
                 await trio.sleep(POLL_S)
 

@@ -49,10 +49,12 @@ class ClusterDisks:
         self._images: list[dict[int, int]] = []  # the reverse, by member
 
     def query(self) -> TracerStatus:
-        """Only ``taking_s`` and ``outside_data`` are set."""
+        """Only ``problem``, ``taking_s`` and ``outside_data`` are set."""
         statuses = [disk.query() for disk in self._disks.values()]
         outside_data = {path for status in statuses for path in status.outside_data}
-        return TracerStatus(taking_s=sum(status.taking_s for status in statuses), outside_data=outside_data)
+        problem = next((status.problem for status in statuses if status.problem), "")
+        taking_s = sum(status.taking_s for status in statuses)
+        return TracerStatus(problem=problem, taking_s=taking_s, outside_data=outside_data)
 
     def end_workload(self) -> None:
         for disk in self._disks.values():
