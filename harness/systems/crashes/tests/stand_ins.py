@@ -222,6 +222,7 @@ def after_workload(check, folder):
     check.run.display = SimpleNamespace(expect_delay=lambda delay_s: None)
     check.run.folder = SimpleNamespace(path=folder, history=folder / "history.jsonl")
     check.run.recorder.started_ns = 0
+    check.run.schedule = SimpleNamespace(faults=())
 
     f = {"register": "write", "unordered-queue": "enqueue"}.get(system.model, "add")
     with check.run.folder.history.open("w") as file:
