@@ -142,7 +142,8 @@ class ShownFinding(msgspec.Struct, kw_only=True):
         listings = {}
         for node in sorted(calls):
             role = ", the broken member" if node == self.node else ""
-            listings[f"Last file calls of node {node}{role}"] = [*calls[node][first:], f">>> {self._fate_of(node)}"]
+            shown = calls[node] if node == (self.node or self.place_node) else calls[node][first:]
+            listings[f"Last file calls of node {node}{role}"] = [*shown, f">>> {self._fate_of(node)}"]
         return listings
 
     def _fate_of(self, node: int) -> str:
@@ -257,6 +258,8 @@ def method_notes(result: Result, release: object) -> list[str]:
 def progress(images: int, checked: int, places: int, findings: int, waiting_s: float) -> str:
     text = f"checked {plural(images, 'crash image')} and {checked:,} of {plural(places, 'place')}"
     text += f"; {plural(findings, 'finding')}"
+    if checked == places and not waiting_s:
+        return f"{text}; trying further visits"
     return f"{text}; waiting about {waiting_s:.0f} s to see whether an error lasts" if waiting_s else text
 
 

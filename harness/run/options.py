@@ -106,7 +106,7 @@ def validated_params(kind: str = "run", **fields: Any) -> Params:
 def check_faults(params: Params, source: str) -> None:
     """Check that the faults suit the other options. ``source`` is the option that chose them."""
     if params.crash_states:
-        _check_crash_images(params)
+        _check_crash_images(params, source)
     for name in params.faults:
         family = params.families.get(name)
         if not isinstance(family, DamageFamily):
@@ -130,7 +130,7 @@ def check_faults(params: Params, source: str) -> None:
         raise typer.BadParameter(message, param_hint="--file-system")
 
 
-def _check_crash_images(params: Params) -> None:
+def _check_crash_images(params: Params, source: str) -> None:
     others = set(params.faults).difference(params.image_faults)
     has_kills = Kill.name in others
     if StartErrors.name in params.image_faults and not params.topology.tiers:
@@ -145,14 +145,14 @@ def _check_crash_images(params: Params) -> None:
         ),
         (
             others - {Kill.name},
-            "--faults",
+            source,
             "allows no other faults than kill: an image is started with all nodes and without any fault, so it must "
-            "not depend on one",
+            "not depend on one. For a power loss at each place, use --lose-unsynced",
         ),
         (
             params.targets and not has_kills,
             "--targets",
-            "has only one node to hit" if params.nodes == 1 else f"chooses its own victims; {ADD_KILLS}",
+            f"{'has only one node to hit' if params.nodes == 1 else 'chooses its own victims'}; {ADD_KILLS}",
         ),
         (params.fault_duration_s and not has_kills, "--fault-duration", f"has no faults that last; {ADD_KILLS}"),
         (params.unsynced_loss != "all", "--unsynced-loss", "lists its states, and draws none; use --lose-unsynced"),

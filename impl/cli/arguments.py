@@ -13,7 +13,10 @@ def given_arguments(context: typer.Context, *, without: Collection[str]) -> list
     for parameter in context.command.params:
         name = parameter.opts[0]
         value = context.params[parameter.name or ""]
-        if value is None or str(value) == str(parameter.default) or name in without:
+        source = context.get_parameter_source(parameter.name or "")
+        # A command may choose another default, depending on its other options.
+        was_typed = source is not None and source.name == "COMMANDLINE" and not isinstance(value, bool)
+        if value is None or (str(value) == str(parameter.default) and not was_typed) or name in without:
             continue
 
         for item in value if isinstance(value, list | tuple) else [value]:

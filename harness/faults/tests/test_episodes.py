@@ -27,10 +27,10 @@ def images(**changes):
     return system(**{"faults": ("crash-images",), "nodes": 3, "duration_s": DURATION_S} | changes)
 
 
-async def run_episodes(*, hurried=50, needs_leader=False, healthy_times=math.inf, silent_s=0):
+async def run_episodes(*, hurried=50, needs_leader=False, healthy_times=math.inf, silent_s=0, needs_rest=False):
     """Each tick has one update, or ``hurried`` ones. A member answers ``silent_s`` after its start."""
     recorder = Recorder(io.BytesIO(), lanes=1)
-    seen = SimpleNamespace(outages=[], is_hurrying=False, health_checks=0)
+    seen = SimpleNamespace(outages=[], is_hurrying=False, is_resting=False, health_checks=0)
 
     @contextmanager
     def hurrying():
@@ -38,12 +38,18 @@ async def run_episodes(*, hurried=50, needs_leader=False, healthy_times=math.inf
         yield
         seen.is_hurrying = False
 
+    @contextmanager
+    def resting():
+        seen.is_resting = True
+        yield
+        seen.is_resting = False
+
     async def wait_until_healthy():
-        await trio.sleep(2)
+        await trio.sleep(math.inf if needs_rest and not seen.is_resting else 2)
         seen.health_checks += 1
         return seen.health_checks <= healthy_times
 
-    here = replace(target(leader=LEADER), hurrying=hurrying, wait_until_healthy=wait_until_healthy)
+    here = replace(target(leader=LEADER), hurrying=hurrying, resting=resting, wait_until_healthy=wait_until_healthy)
     nodes = here.cluster.nodes
 
     async def work():
@@ -105,6 +111,11 @@ async def test_long_outage_hits_a_follower_if_nobody_replaces_the_leader(autojum
 async def test_each_episode_waits_for_a_healthy_cluster_and_an_answer_of_the_last_victim(autojump_clock):
     outages = (await run_episodes(silent_s=episodes.SERVING_S - 1)).outages
     assert [(outage.checks, outage.all_had_answered) for outage in outages] == [(0, True), (1, True), (2, True)]
+
+
+async def test_clients_rest_if_the_cluster_is_never_healthy_under_load(autojump_clock):
+    seen = await run_episodes(needs_rest=True)
+    assert (len(seen.outages), seen.is_resting, seen.notes) == (3, False, "")
 
 
 async def test_member_without_clients_does_not_hold_up_the_episodes_for_good(autojump_clock):

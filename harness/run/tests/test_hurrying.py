@@ -18,7 +18,7 @@ from harness.systems.tests.scripted_system import SITES
 PHASE_S = 2
 
 
-async def phases_of(store):
+async def phases_of(store, pace="hurrying"):
     """Return the number of calls of each operation before, while and after the clients hurry."""
     history = io.BytesIO()
     params = system(model=store.model, clients=4, rate_per_client=5)
@@ -35,7 +35,7 @@ async def phases_of(store):
     async with trio.open_nursery() as nursery:
         nursery.start_soon(clients.run)
         before = await phase()
-        with clients.hurrying():
+        with getattr(clients, pace)():
             during = await phase()
         after = await phase()
         clients.stop()
@@ -47,6 +47,12 @@ async def test_hurrying_clients_send_updates_without_pauses_and_then_calm_down(a
     assert during["write"] > 5 * before["write"]
     assert during["read"] <= before["read"] * 1.2
     assert after.total() < 1.5 * before.total()
+
+
+async def test_resting_clients_begin_no_operation_and_then_go_on(autojump_clock):
+    before, during, after = await phases_of(MemoryStore(delay_s=0.02), "resting")
+    assert not during
+    assert after.total() > before.total() / 2
 
 
 async def test_dequeues_keep_up_with_hurried_enqueues(autojump_clock):

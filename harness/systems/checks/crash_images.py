@@ -187,7 +187,7 @@ class CrashImages(Check):
         if self._takes_places:
             self._entries[Family.name].took_effect = True
         limit_s, advice = self._time_limit()
-        search = Search(trials, takes, self.params.crash_states, trio.current_time() + limit_s)
+        search = Search(trials, takes, self.params.crash_states, trio.current_time() + limit_s, self.params.duration_s)
         assert self.context.workload is not None
         starts = None
         if not isinstance(self._disk, ClusterDisks):
@@ -226,7 +226,10 @@ class CrashImages(Check):
     def _announce(self, trials: Trials, failure: Trial) -> None:
         """A later failure may be a better example, or show that two findings are one."""
         if any(len(bug) == 1 and bug[0] is failure for bug in group(trials.failures, trials.passes)):
-            self.context.announce(announcement(describe([failure], trials).violation))
+            finding = describe([failure], trials)
+            if failure.check.verdict == "invalid":  # that reason refers to calls which only the verdict lists
+                finding.reason = ""
+            self.context.announce(announcement(finding.violation))
 
     def _time_limit(self) -> tuple[float, str]:
         """Return the time for the search, and how to get more."""

@@ -167,6 +167,8 @@ class ClusterLaunch:
             "set -e",
             *FIND_IMAGE,
             'copies="$image/copy-of-image"',
+            "# In its run, this folder stays as it is, since it may yet be sent to someone.",
+            f'if [ "$image" = {shlex.quote(str(folder))} ]; then copies="$image-copy"; fi',
             COMMON_FUNCTIONS,
             *(self._in_containers() if self._container_image else self._in_namespaces()),
         ]
@@ -182,7 +184,8 @@ class ClusterLaunch:
             )
         return (
             f"{text}, in a private network, and says how a client reaches them. "
-            f"It needs Linux with user namespaces, but not root. It uses {', '.join(self._tools())}."
+            f"It needs Linux with user namespaces, but not root. It uses {', '.join(self._tools())}. "
+            "The members' programs are not in the folder, and must be at the same paths as in the run."
         )
 
     def _tools(self) -> list[str]:

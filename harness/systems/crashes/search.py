@@ -36,8 +36,10 @@ SPARE_UNTIL_S = 220.0
 """As a search nears this age, further visits and kills of starts shrink to their minimum, so that it ends soon."""
 
 CLUSTER_TRIALS = 100
+FULL_DURATION_S = 30.0
 """A cut fails only if the other members are in the right state too. So further visits go on until a cluster has been
-started on this many images, or after a finding for as long as the first round took."""
+started on this many images, or after a finding for as long as the first round took. A run whose
+``--duration`` is shorter than this gets fewer in proportion."""
 
 Choice: TypeAlias = tuple[Take, CrashState]
 
@@ -45,7 +47,9 @@ Choice: TypeAlias = tuple[Take, CrashState]
 class Search:
     """Methods raise ``Undecided``. The caller cancels them at ``ends_s``."""
 
-    def __init__(self, trials: Trials, takes: Takes, states: Sequence[CrashState], ends_s: float) -> None:
+    def __init__(
+        self, trials: Trials, takes: Takes, states: Sequence[CrashState], ends_s: float, duration_s: float
+    ) -> None:
         self.trials = trials
         self.rounds = rounds_of(takes)
         self._states = states
@@ -53,6 +57,7 @@ class Search:
         self._ends_s = ends_s
         self._began_s = trio.current_time()
         self._round_s = 0.0
+        self._cluster_trials = CLUSTER_TRIALS * min(duration_s / FULL_DURATION_S, 1)
 
     # --- what was checked ---
 
@@ -152,7 +157,7 @@ class Search:
 
         def is_over() -> bool:
             until_s = min(after_finding_s, last_s) if trials.failures else last_s
-            return is_minimum_over() and (trials.started >= CLUSTER_TRIALS or trio.current_time() >= until_s)
+            return is_minimum_over() and (trials.started >= self._cluster_trials or trio.current_time() >= until_s)
 
         return is_over
 

@@ -6,7 +6,13 @@ import pytest
 
 from harness.cluster.tracer.messages import Effect, Place
 from harness.cluster.tracer.places import FileCall
-from harness.cluster.tracer.thread_steps import MAX_DISTANCE, THREADS_KEPT, ThreadSteps, without_accidents
+from harness.cluster.tracer.thread_steps import (
+    MAX_DISTANCE,
+    ROUTINE_CALLS,
+    THREADS_KEPT,
+    ThreadSteps,
+    without_accidents,
+)
 
 REQUEST = ["openat 1.new", "write 1.new", "fsync 1.new", "rename 1.new", "write log", "fsync log"]
 
@@ -105,6 +111,23 @@ def test_calls_of_other_threads_are_places_of_their_own_only_after_a_rename_in_a
     places = [made(steps, thread, call).place for thread, call in enumerate(calls, 2)]
     marked = [Place(call, "rename snap", distance) for distance, call in enumerate(calls[:MAX_DISTANCE], 1)]
     assert places == ([*marked, Place(calls[-1])] if is_marked else list(map(Place, calls)))
+
+
+def test_routine_call_of_a_member_follows_a_rename_only_by_accident(tmp_path):
+    steps = ThreadSteps(tmp_path, is_member=True)
+    for _ in range(ROUTINE_CALLS):
+        made(steps, 2, "write log")
+        made(steps, 2, "fsync log")
+    made(steps, 1, "rename snap")
+    assert made(steps, 2, "write log").place == Place("write log")
+
+
+def test_last_calls_of_a_member_have_the_rename_of_another_thread(tmp_path):
+    steps = ThreadSteps(tmp_path, is_member=True)
+    made(steps, 1, "rename snap")
+    made(steps, 3, "write other")
+    last = made(steps, 2, "write log")
+    assert [step.text for step in steps.leading_to(last)] == ["rename snap", "write log"]
 
 
 def test_rename_marks_no_call_after_a_restart(tmp_path):

@@ -203,6 +203,13 @@ async def test_the_control_misses_as_many_updates_as_the_member(crashed, autojum
     assert "on new files either" in check.run.liveness
 
 
+async def test_a_member_is_not_blamed_if_the_control_cannot_miss_as_many_updates(crashed, autojump_clock):
+    check = await crashed()
+    check.run.recorder.ledger.updates += 10**6
+    assert await blamed(check) == []
+    assert "of 1,000,000 updates" in check.run.liveness
+
+
 @pytest.mark.parametrize("joins_once", [False, True])
 async def test_all_peers_are_the_control_if_an_empty_member_is_refused(joins_once, crashed, autojump_clock):
     def delay(node):

@@ -10,6 +10,7 @@ import trio
 
 from harness.cluster.network.links import Links
 from harness.cluster.node import SupervisedNode
+from harness.cluster.restart_policy import RestartPolicy
 from harness.cluster.tracer.crash_images import REAL_KILL
 from harness.cluster.tracer.messages import Place, Takes, TracerSettings, TracerStatus
 from harness.systems.checks.crash_images import CrashImages
@@ -116,6 +117,7 @@ class Member(SupervisedNode):
             self.exit(FIRST_ERROR if self.is_first else LATER_ERROR)
         self.starts += 1
         disk.starts += has_image
+        system.most_starts[self.node_id] = max(system.most_starts[self.node_id], disk.starts)
 
     def exit(self, error):
         self.log(error)
@@ -154,6 +156,7 @@ class Replicated(Table):
     time_scale = 1
     fixed_leader = 0
     works_once = False
+    is_supervised = False
     copied = GOOD
 
     def __init__(self):
@@ -162,6 +165,7 @@ class Replicated(Table):
         self.members = {}  # as last started
         self.disks = {}
         self.announced = []
+        self.most_starts = Counter()  # of each member on one image
         self.started_late = set()  # while others served
         self.words = map("".join, product(ascii_lowercase[6:], repeat=4))
 
@@ -196,6 +200,7 @@ def prepared(folder, cuts, *, real=(GOOD, GOOD, GOOD), duration_s=2, **traits):
         nodes[number] = node = Member(number, site.log, list, directory=site.directory)
         node.system = system
         node.starts = 1
+        node.restart_policy = RestartPolicy() if system.is_supervised else None
         node.traced_disk = system.disks[number] = Disk(site, system, cuts, real[number - 1])
 
     cluster = SystemCluster(nodes, Links({}), sites, sites)

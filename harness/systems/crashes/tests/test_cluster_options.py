@@ -4,9 +4,11 @@ import json
 import shlex
 
 import pytest
+import typer
 from typer.testing import CliRunner
 
 from harness import cli
+from harness.run.options import campaign_command
 from harness.systems.tests.scripted_system import SMALL
 
 
@@ -45,6 +47,19 @@ def test_only_images_alone_default_to_one_node_and_the_replay_keeps_the_number(p
     assert (params.nodes, params.image_faults) == (nodes, ("crash-images",))
     words = params.command_options(["--faults", "crash-images"], tmp_path)
     assert words[words.index("--nodes") + 1] == str(nodes)
+
+
+@pytest.mark.parametrize("options", ["--nodes 3", ""])
+def test_command_that_repeats_a_campaign_keeps_the_number_of_nodes(parse, monkeypatch, options):
+    commands = []
+
+    def execute_run(params, context, *rest, **others):
+        commands.append(campaign_command(context, range(1, 3)))
+        raise typer.BadParameter("not run")
+
+    monkeypatch.setattr(cli, "execute_run", execute_run)
+    parse(f"--faults crash-images {options}")
+    assert ("--nodes 3" in commands[0]) == bool(options)
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from harness.faults.schedule import draw_schedule
 from harness.report.doubts import ImagesLeft
 from harness.systems.crashes import findings, search
 from harness.systems.crashes.tests.cluster_stand_ins import (
@@ -93,7 +94,19 @@ async def test_fixed_leader_that_exits_for_good_is_named_although_nobody_serves(
 
 
 async def test_member_that_exits_only_for_lack_of_a_broken_one_is_not_named(run, autojump_clock):
-    assert (await run(Cut((Files(needs=2), BROKEN, GOOD)), fixed_leader=2)).blamed == [(2, "restart")]
+    result = await run(Cut((Files(needs=2), BROKEN, GOOD)), fixed_leader=2)
+    assert result.blamed == [(0, "restart")]
+    assert f"node 2: {FIRST_ERROR}" in result.found[0].error
+    assert "node 1: fatal: cannot reach node 2" in result.found[0].error
+
+
+@pytest.mark.parametrize(("exits", "verdict"), [(PATIENCE_S / 2, "valid"), (math.inf, "failed-restart")])
+async def test_supervised_member_may_exit_for_all_of_the_patience_while_its_peers_stay_up(
+    run, autojump_clock, exits, verdict
+):
+    result = await run(with_third(Files(exits=exits)), is_supervised=True)
+    assert result.verdict == verdict
+    assert result.system.most_starts[1] == 1
 
 
 @pytest.mark.parametrize("files", [(STUCK, STUCK, STUCK), (GOOD, STUCK, STUCK)])
@@ -218,23 +231,25 @@ def visits(number, **traits):
 
 
 async def test_bug_that_only_an_old_visit_shows_is_found_although_each_start_is_slow(run, autojump_clock):
-    result = await run(with_third(BROKEN), *visits(12, loads_s=2))
+    result = await run(with_third(BROKEN), *visits(12, loads_s=2), duration_s=30)
     assert result.blamed == [(3, "restart")]
 
 
-async def test_further_visits_end_after_enough_starts(run, autojump_clock, monkeypatch):
+@pytest.mark.parametrize(("duration_s", "starts"), [(60, 8), (30, 8), (22.5, 6)])
+async def test_further_visits_end_after_enough_starts(run, autojump_clock, monkeypatch, duration_s, starts):
     monkeypatch.setattr(search, "CLUSTER_TRIALS", 8)
-    result = await run(*visits(12, loads_s=2))
-    assert (result.verdict, result.outcome.visits) == ("valid", 8)
+    result = await run(*visits(12, loads_s=2), duration_s=duration_s)
+    assert (result.verdict, result.outcome.visits) == ("valid", starts)
 
 
 async def test_further_visits_end_soon_after_a_finding(run, autojump_clock):
-    result = await run(with_third(BROKEN, call="rename snap", leader=3), *visits(30, loads_s=2))
+    result = await run(with_third(BROKEN, call="rename snap", leader=3), *visits(30, loads_s=2), duration_s=30)
     assert result.verdict == "failed-restart"
     assert result.outcome.visits < 12
 
 
-async def test_time_limit_during_further_visits_leaves_the_run_valid(run, autojump_clock):
+async def test_time_limit_during_further_visits_leaves_the_run_valid(run, autojump_clock, monkeypatch):
+    monkeypatch.setattr(search, "CLUSTER_TRIALS", 10_000)
     result = await run(*visits(30, loads_s=2), patience_s=4)
     assert result.verdict == "valid"
     assert 2 < result.outcome.visits < 30
@@ -253,6 +268,15 @@ async def test_unfinished_first_round_is_unknown_and_either_advice_helps(
         assert result.codes == [ImagesLeft]
         assert "--duration" in result.doubts
         assert "patience_s" in result.doubts
+
+
+@pytest.mark.parametrize(("started", "has_doubt"), [(3, False), (1, True)])
+def test_run_whose_episodes_ended_early_cannot_be_valid(tmp_path, started, has_doubt):
+    check = prepared(tmp_path, [])
+    check.run.schedule = draw_schedule(check.params)
+    check.run.nemesis = SimpleNamespace(started=check.run.schedule.faults[:started])
+    check._require_episodes()
+    assert bool(check._doubts) == has_doubt
 
 
 async def test_second_stuck_image_is_not_waited_for(run, autojump_clock):

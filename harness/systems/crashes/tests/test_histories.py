@@ -32,3 +32,11 @@ def test_read_of_a_key_counts_only_from_its_first_recorded_use(tmp_path):
 
     assert replies_at(45) == [2, None]
     assert replies_at(55) == [2, 3, None]
+
+
+def test_keys_are_in_the_order_of_their_last_use_before_the_image(tmp_path):
+    context = prepared(tmp_path, []).context
+    with context.run.folder.history.open("a") as history:
+        history.write(call("write", "new", at_ns=50, value=3) + call("write", "k", at_ns=60, value=4))
+    histories = Histories(context, CheckedWorkload(context.workload))
+    assert [histories.keys_at(take(at_ns=at_ns)) for at_ns in (45, 55, 65)] == [["k"], ["k", "new"], ["new", "k"]]
