@@ -168,7 +168,7 @@ def test_places_and_memory_are_limited(images, tmp_path, calls, size, is_limited
     assert bool(images.finish().limit) == is_limited
 
 
-@pytest.mark.parametrize(("changes", "steady"), [(crash_images.ATTEMPTS - 1, 2), (crash_images.ATTEMPTS, 1)])
+@pytest.mark.parametrize(("changes", "steady"), [(cuts.ATTEMPTS - 1, 2), (cuts.ATTEMPTS, 1)])
 def test_image_needs_two_equal_reads(images, tmp_path, monkeypatch, changes, steady):
     values = iter(range(1, changes + 1))
     monkeypatch.setattr("time.sleep", lambda _: (tmp_path / "data").write_text(str(next(values, changes))))
@@ -202,7 +202,7 @@ def test_many_names_of_one_length_count_as_random():
 
 @pytest.mark.long
 def test_late_visit_before_a_file_shrinks_is_taken(machine):
-    late = crash_images.EARLY_VISITS + 5
+    late = crash_images.OF_SINGLE_NODE.early + 5
     workload = f"for n in range({late + 3}): os.pwrite(db, b'ab', 0); os.ftruncate(db, 1 if n == {late} else 2)"
     [take] = [take for take in takes_of(machine, "db = put('db', b'ab')", workload) if take.effect.cuts_file]
     assert (take.last_call, take.next_call) == ("pwrite64 db", "ftruncate db")

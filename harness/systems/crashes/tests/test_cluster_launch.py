@@ -159,7 +159,7 @@ def test_containers_get_a_network_that_is_removed_with_them(tmp_path):
     assert remove_network == f"network rm {create.split()[-1]}"
 
     (second,) = [call for call in calls if "--ip 10.77.0.2 --hostname db2 --add-host db1:10.77.0.1" in call]
-    assert f"--volume {folder}/copy-of-image/2/v:/v --volume {folder}/node2-file-1:/etc/db" in second
+    assert f"--volume {folder}-copy/2/v:/v --volume {folder}/node2-file-1:/etc/db" in second
     assert second.endswith("--entrypoint serve db:1 $x")
     assert (folder / "node2-file-1").read_text() == "id=2"
 
