@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.cluster.tracer import crash_images, file_tree, live_files, places
+from harness.cluster.tracer import crash_images, cuts, file_tree, live_files, places
 from harness.cluster.tracer.crash_images import END_OF_WORKLOAD, CrashImages
 from harness.cluster.tracer.emptied_files import EmptiedFiles
 from harness.cluster.tracer.file_tree import BLOCK_BYTES
