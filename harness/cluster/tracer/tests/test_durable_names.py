@@ -8,6 +8,7 @@ import pytest
 
 from harness.cluster.tracer import lost_files, power_loss
 from harness.cluster.tracer.downtime import Downtime
+from harness.cluster.tracer.messages import LostFile
 from harness.cluster.tracer.open_file import OpenFile
 from harness.run.disk_findings import power_loss_record
 
@@ -157,7 +158,7 @@ def test_a_new_directory_is_lost_with_a_new_file_that_was_moved_into_it(make_dis
     disk.sync("drafts/f")
     disk.rename("drafts/f", "new/f")
     disk.sync("new")
-    assert disk.lose() == (("new", 0, None, lost_files.NAME_LOST, True),)
+    assert disk.lose() == (LostFile("new", 0, None, lost_files.NAME_LOST, True),)
 
 
 @pytest.mark.parametrize(
@@ -170,7 +171,7 @@ def test_ext4_keeps_a_rename_if_a_later_sync_has_metadata_to_write(counter, is_d
     disk.rename("g", "f")
     disk.write("counter", counter)
     disk.sync("counter", is_data_only=is_data_only)
-    assert disk.lose() == (("f", 5, 3, lost_files.OLD_FILE, ext4_keeps),)
+    assert disk.lose() == (LostFile("f", 5, 3, lost_files.OLD_FILE, ext4_keeps),)
 
 
 @pytest.mark.parametrize("follows_ext4", [False, True])

@@ -16,7 +16,7 @@ from harness.systems.crashes.cluster_launch import ClusterLaunch, Member, Route
 from harness.systems.crashes.start_script import SCRIPT, Launch, launch_of_cluster
 from harness.systems.system import Site
 
-PYTHON = [sys.executable, "-S", "-u", "-c"]
+PYTHON = [sys.executable, "-P", "-S", "-u", "-c"]
 
 SERVER = """
 import socket, sys
