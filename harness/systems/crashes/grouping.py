@@ -23,6 +23,8 @@ LOSSES = ("lost-write", "stale-read", "undercount", "lost-update")
 
 ANYWHERE = "any call"
 
+CALLS_NEAR = 3
+
 EVEN = 0.5
 """The suspicion of a place at which as many images have passed as have failed."""
 
@@ -68,7 +70,7 @@ def group(failures: Sequence[Trial], passes: Sequence[Trial]) -> list[list[Trial
         to_sync = _up_to_last_sync(take.recent)
         is_kill = True
         if cause.state == "kill":
-            near = own
+            near = own | _near_in_cluster(cause)
         elif to_sync and (to_sync, symptom) in failed_kills:
             near = {to_sync[-1]}
         else:  # an unsynced update stays at risk for many calls, at some of which another bug may hide its loss
@@ -81,6 +83,16 @@ def group(failures: Sequence[Trial], passes: Sequence[Trial]) -> list[list[Trial
     parts = [_best_first(part, suspicion) for same in alike.values() for part in _neighbors(same)]
     groups = [part for part in parts if any(failure.outcome.is_confirmed for failure in part)]
     return sorted(groups, key=lambda part: (_harshness(part[0]), -len(part), part[0].take.place))
+
+
+def _near_in_cluster(failure: Trial) -> set[str]:
+    """A member stays broken for several of its calls. Without a broken one, any member's last call may be the cause."""
+    take = failure.take
+    if not take.peers:
+        return set()
+    if failure.outcome.symptom and failure.outcome.symptom.node:
+        return set(take.recent[-CALLS_NEAR:])
+    return {call for peer in take.peers for call in peer.recent[-1:]}
 
 
 def group_starts(failures: Sequence[Trial]) -> list[list[Trial]]:

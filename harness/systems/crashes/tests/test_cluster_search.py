@@ -209,6 +209,16 @@ async def test_failures_at_unrelated_places_of_the_broken_member_are_two_finding
     assert {finding.last_call for finding in (await run(*cuts)).found} == set(calls)
 
 
+async def test_wrong_history_joins_the_finding_of_the_place_at_which_a_peer_was(run, autojump_clock):
+    result = await run(
+        Cut((LOST, GOOD, GOOD), "rename snap", 1, at_ns=50),
+        *(Cut(distinct(n), "rename snap", 1, at_ns=51 + n) for n in range(2)),
+        Cut((GOOD, LOST, GOOD), "write other", 3, at_ns=60, beside="rename snap"),
+        duration_s=30,
+    )
+    assert [finding.places for finding in result.found] == [2]
+
+
 async def test_each_bug_is_announced_once_and_before_the_search_goes_on(run, autojump_clock):
     result = await run(
         with_third(replace(BROKEN, version=1), call="rename snap", leader=3, at_ns=50),
