@@ -23,6 +23,8 @@ MAX_DISTANCE = 4
 ROUTINE_CALLS = 32
 """Once a member has made a call this often since its start, another thread's rename precedes it only by accident."""
 
+REMOVALS = ("unlink", "unlinkat", "rmdir")
+
 CALLS_KEPT = 8
 
 THREADS_KEPT = 64
@@ -114,10 +116,8 @@ class ThreadSteps:
                 del self.open[step.thread]
         self.open[coming.thread] = coming
         self._since_start[coming.place.call] += 1
-        if self._is_member and coming.call.changes_names:
-            self._since_rename = coming.since_change if coming.call.text.partition(" ")[0] in RENAMES else ()
-        elif coming.since_change[:-1] == self._since_rename != ():
-            self._since_rename = coming.since_change
+        if self._is_member:
+            self._follow_rename(coming)
 
         recent = self._recent.pop(coming.thread, None) or deque(maxlen=CALLS_KEPT)
         if coming.times > 1:
@@ -128,6 +128,17 @@ class ThreadSteps:
             idlest = next(iter(self._recent))
             del self._recent[idlest]
             self.open.pop(idlest, None)
+
+    def _follow_rename(self, coming: Step) -> None:
+        name = coming.call.text.partition(" ")[0]
+        if name in RENAMES:
+            self._since_rename = coming.since_change
+        elif name in REMOVALS:
+            pass  # a thread that purges old files may run at any time
+        elif coming.call.changes_names:
+            self._since_rename = ()
+        elif self._since_rename and coming.since_change[:-1] == self._since_rename:
+            self._since_rename = coming.since_change
 
     def leading_to(self, step: Step | None) -> list[Step]:
         """Return the last steps of its thread, and those of others on the same files. With None, return any.

@@ -113,6 +113,13 @@ def test_calls_of_other_threads_are_places_of_their_own_only_after_a_rename_in_a
     assert places == ([*marked, Place(calls[-1])] if is_marked else list(map(Place, calls)))
 
 
+def test_purge_of_old_files_does_not_hide_the_call_that_follows_a_rename(tmp_path):
+    steps = ThreadSteps(tmp_path, is_member=True)
+    made(steps, 1, "rename snap")
+    made(steps, 3, "unlink old")
+    assert made(steps, 2, "write log").place == Place("write log", "rename snap", 1)
+
+
 def test_routine_call_of_a_member_follows_a_rename_only_by_accident(tmp_path):
     steps = ThreadSteps(tmp_path, is_member=True)
     for _ in range(ROUTINE_CALLS):
