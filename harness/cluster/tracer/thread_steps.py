@@ -143,14 +143,14 @@ class ThreadSteps:
     def leading_to(self, step: Step | None) -> list[Step]:
         """Return the last steps of its thread, and those of others on the same files. With None, return any.
 
-        In a member, another thread's change of names is often what has led there.
+        In a member, a file that another thread has just created or renamed is often what has led there.
         """
-        steps = sorted((one for recent in self._recent.values() for one in recent), key=_number)
+        steps = sorted((one for recent in self._recent.values() for one in recent), key=lambda one: one.number)
         if step is not None:
             paths = {path for own in self._recent[step.thread] for path in own.call.paths}
+            paths.update(path for one in steps if self._is_member and one.call.changes_names for path in one.call.paths)
             related = (one for one in steps if one.thread == step.thread or paths.intersection(one.call.paths))
-            changes = (one for one in steps if self._is_member and one.call.changes_names)
-            steps = sorted({one for one in (*related, *changes) if one.number <= step.number}, key=_number)
+            steps = [one for one in related if one.number <= step.number]
         return steps[-CALLS_KEPT:]
 
     def _size(self, call: FileCall) -> int | None:
@@ -174,10 +174,6 @@ def without_accidents(visits: Mapping[Place, int]) -> dict[Place, Place]:
         place: Place(place.call) if place.after != place.call and 2 * number < calls[place.after] else place
         for place, number in visits.items()
     }
-
-
-def _number(step: Step) -> int:
-    return step.number
 
 
 def _may_follow(since_change: tuple[str, ...], kind: str) -> bool:

@@ -131,10 +131,11 @@ def test_routine_call_of_a_member_follows_a_rename_only_by_accident(tmp_path):
 
 def test_last_calls_of_a_member_have_the_rename_of_another_thread(tmp_path):
     steps = ThreadSteps(tmp_path, is_member=True)
+    made(steps, 1, "fsync snap")
     made(steps, 1, "rename snap")
     made(steps, 3, "write other")
     last = made(steps, 2, "write log")
-    assert [step.text for step in steps.leading_to(last)] == ["rename snap", "write log"]
+    assert [step.text for step in steps.leading_to(last)] == ["fsync snap", "rename snap", "write log"]
 
 
 def test_rename_marks_no_call_after_a_restart(tmp_path):
