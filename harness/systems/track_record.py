@@ -224,7 +224,8 @@ class TrackRecord:
     def _require(self, name: str, system: str) -> str:
         """Return the exact version of this software, after installing it if that is allowed. Raises ``NotRun``."""
         software = self.catalog.software[name]
-        if self.installs and (software.pip or software.npm) and not software.version and name not in self._installed:
+        has_packages = software.conda or software.pip or software.npm
+        if self.installs and has_packages and not software.version and name not in self._installed:
             self._install(name)  # without a version to compare, only the installer can tell what is missing
         try:
             return self._version(name, system)
