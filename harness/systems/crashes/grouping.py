@@ -24,6 +24,7 @@ LOSSES = ("lost-write", "stale-read", "undercount", "lost-update")
 ANYWHERE = "any call"
 
 CALLS_NEAR = 3
+"""Like failures of a broken member are one bug if they share any of this many last calls."""
 
 EVEN = 0.5
 """The suspicion of a place at which as many images have passed as have failed."""

@@ -33,7 +33,7 @@ DISCARDING_TURNS = 3
 
 
 class Rounds(NamedTuple):
-    first: list[Take]  # the latest regular take of each place, since it has the most data to lose
+    first: list[Take]  # of each place, the first take after a restart, or else the latest regular one, with most data
     other_effects: list[Take]  # one for each further effect of a place; in a cluster, all later rounds
     rest: list[Take]  # in the order of their visits, so that a bug of every n-th visit cannot be missed
 
