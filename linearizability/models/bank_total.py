@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from linearizability._reasons import holds, sentences, violated
+from linearizability.fast_check import Contradiction, Monitor
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Order, by_call, by_end, rewrite
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, Model, outcome_suffix
@@ -90,6 +91,9 @@ class BankTotal(Model[None]):
 
     def observes(self, input: Any, output: Any) -> bool:
         return self.is_read_only(input)
+
+    def online(self) -> Monitor | None:
+        return _Totals() if type(self).decide is BankTotal.decide else None
 
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
         transfers = []
@@ -233,6 +237,28 @@ class _Audit:
         if self._has_wrong_total(reads[-1]):
             return f"{extent}, and the last one is {format_money(totals[-1])}"
         return f"{extent}. The last one is right, so reads may have seen part of a transfer"
+
+
+class _Totals:
+    """Compares each read of a growing history with the first. An unexpected account is left to the whole check."""
+
+    def __init__(self) -> None:
+        self.contradiction: Contradiction | None = None
+        self._first: _Snapshot | None = None
+
+    def called(self, operation: Operation) -> None:
+        parse_request(operation.input, OPERATIONS, operation.index)
+
+    def ended(self, operation: Operation) -> None:
+        if operation.outcome is not OK or operation.output is UNKNOWN or operation.input[0] == TRANSFER:
+            return
+
+        read = _snapshot(operation)
+        self._first = self._first or read
+        audit = _Audit([self._first, read], [])  # without transfers, it allows the largest rounding error
+        for example in audit.anomalies(read):
+            if example.anomaly != UNEXPECTED_ACCOUNT and not self.contradiction:
+                self.contradiction = Contradiction(example.core, example.sentence, example.anomaly)
 
 
 def _vacuity(snapshots: Sequence[_Snapshot], transfers: Sequence[_Transfer]) -> Decision | None:

@@ -20,12 +20,12 @@ from linearizability import formats
 from linearizability.causes.failed_writes import name_failed_writes
 from linearizability.causes.value_sources import name_sources
 from linearizability.checker import DECIDING_METHODS, check, run_trial
-from linearizability.contracts.subclass_overrides import own_methods
+from linearizability.contracts.subclass_overrides import online_of, own_methods
 from linearizability.formats import FORMATS, HEAD_BYTES, FormatName, recognised, unknown_format
 from linearizability.formats.fields import key_as_detail
 from linearizability.formats.files import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS
 from linearizability.formats.reader import RecordReader
-from linearizability.history import History, HistoryError, Operation
+from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.limits import Limits
 from linearizability.misreading.misread_warnings import add_warnings
 from linearizability.misreading.recorded_keys import is_one_object
@@ -61,6 +61,15 @@ class StopReason(enum.StrEnum):
     INTERRUPT = "interrupt"
 
 
+def can_follow(model: Model[Any], initial: Any = None) -> bool:
+    """Return whether a violation in a prefix of a history is final.
+
+    That need not hold for another ``guarantee``: an eventual model takes the last read of a prefix for the final one.
+    Such a model must find its final violations in a monitor, which always starts without an initial value.
+    """
+    return not model.guarantee or (initial is None and online_of(model) is not None)
+
+
 def follow(
     model: Model[Any],
     path: Path,
@@ -78,8 +87,13 @@ def follow(
     ``deadline_s`` limits each check, not the total time; ``initial`` is as for ``check``. After the callback
     ``on_start``, ``KeyboardInterrupt`` ends following instead of propagating; a second one, during the final check,
     propagates. ``on_wait`` gets a message whenever a verdict must wait for more records. Errors are those of
-    ``formats.read`` and ``check``.
+    ``formats.read`` and ``check``, and ``CheckError`` unless ``can_follow`` the model.
     """
+    if not can_follow(model, initial):
+        raise CheckError(
+            f"the model {name_of(model)!r} checks {model.guarantee}, which needs a whole history. "
+            "Check the file once it is complete"
+        )
 
     def watch(
         model: Model[Any], prepare: _Prepare, initial: Any = initial
