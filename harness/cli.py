@@ -140,7 +140,7 @@ class _RunOptions(PlainCommand):
         "System under test": "--system --option --list-systems --nodes",
         "Workload": "--duration --model --clients --rate --shape",
         "Faults": "--seed --faults --targets --fault-duration --fault-ports --schedule --lose-unsynced "
-        "--unsynced-loss --file-system",
+        "--unsynced-loss --file-system --fail-fast",
         "Campaign": "--seeds --minutes --jobs --scheduler --fixed-shape --keep-going --no-shrink",
         "Run folder": "--out --name --no-report",
         "Output": "--json --junit --markdown",
@@ -381,6 +381,10 @@ def run_command(
         Literal["posix", "ext4"],
         typer.Option("--file-system", help="A power loss keeps only what fsync(2) promises, or also what ext4 keeps."),
     ] = "posix",
+    fail_fast: Annotated[
+        bool,
+        typer.Option("--fail-fast", help="With --system: leave out the remaining faults once a violation is certain."),
+    ] = False,
     list_systems: Annotated[
         bool, typer.Option("--list-systems", help="List the available systems and their missing dependencies.")
     ] = False,
@@ -424,7 +428,7 @@ def run_command(
         check_workload(
             model, system=system, has_plugin=state_machine is not None, sessions=sessions, secured=secured, bug=bug
         )
-    require_system(system, {"--option": option, "--fault-ports": fault_ports})
+    require_system(system, {"--option": option, "--fault-ports": fault_ports, "--fail-fast": fail_fast})
     adds_images = set(split_names(faults)) - {"kill"} == {"crash-images"}
     if schedule and ((faults != ALL_FAULTS and not adds_images) or targets or fault_duration):
         message = "the file determines the faults; remove --faults, --targets and --fault-duration"
@@ -464,6 +468,7 @@ def run_command(
     )
     if system:
         params = with_system(params, system, model, option or [], adapter_faults)
+        params = params.model_copy(update={"fail_fast": fail_fast})
     source = context.get_parameter_source("nodes")
     has_only_images = params.crash_states and params.faults == params.image_faults and not schedule
     if has_only_images and source is not None and source.name == "DEFAULT":

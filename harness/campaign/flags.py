@@ -56,6 +56,7 @@ class RunFlags(_CampaignFlags, total=False):
     lose_unsynced: bool | None
     unsynced_loss: Literal["all", "random"] | None
     file_system: Literal["posix", "ext4"] | None
+    fail_fast: bool | None
 
 
 class SimulationFlags(_CampaignFlags, total=False):

@@ -17,7 +17,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
 from dataclasses import replace
 from itertools import count
 from typing import get_args
@@ -26,6 +26,7 @@ import trio
 
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.network.links import Links
+from harness.cluster.network.proxy import delayed
 from harness.cluster.tracer.crash_points import CrashPoint
 from harness.faults.family import Chain, ChainFault, Fault, FaultMissed, FaultPlan, Target, group_sizes
 from harness.faults.kill import GRACE_S, restart
@@ -214,19 +215,9 @@ class ChainRun:
         self._healed.add(step)
         self._record(step, fault, "end")
 
-    @contextmanager
-    def _slowed_links(self) -> Iterator[None]:
-        """Delay the victim's links, except those that a ``slow-link`` fault has."""
+    def _slowed_links(self) -> AbstractContextManager[None]:
         between = self._target.cluster.links.between_nodes(self._target.ports)
-        links = [link for pair, link in between if self._victim in pair and not link.delay_s]
-        for link in links:
-            link.delay_s = LINK_DELAY_S
-        try:
-            yield
-        finally:
-            for link in links:
-                if link.delay_s == LINK_DELAY_S:
-                    link.delay_s = 0.0
+        return delayed((link for pair, link in between if self._victim in pair), LINK_DELAY_S)
 
     def _excuse_exits(self) -> None:
         """Let the nodes that restart exit from now on, because a peer is about to go away."""

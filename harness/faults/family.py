@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, ClassVar, Literal, Protocol, TypeAlias, get_args
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, Protocol, TypeAlias, get_args
 
 import msgspec
 
@@ -25,6 +25,9 @@ from harness.cluster.fault_interface import FaultableCluster
 from harness.cluster.topology import ALL_TIERS, NO_TIERS, Topology, list_nodes
 from harness.cluster.tracer.crash_points import Count, CrashPoint
 from harness.randomness import substream
+
+if TYPE_CHECKING:
+    from harness.faults.request_copier import RequestCopier
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
 
@@ -132,6 +135,7 @@ class Target:
     """Calls the named method of the adapter for a node; with True, until it returns true. Raises ``FaultMissed``."""
     topology: Topology = NO_TIERS
     jobs: Jobs | None = None
+    copier: RequestCopier | None = None
     hurrying: Callable[[], AbstractContextManager[None]] = nullcontext
     """Makes the clients send updates without pauses."""
     resting: Callable[[], AbstractContextManager[None]] = nullcontext
@@ -203,8 +207,9 @@ class Family(ABC):
     """Whether ``--faults all`` includes the family. Adding a default family changes the schedule of every seed."""
     track: Track | None = None
     """When its faults occur. None: they take nodes out of the quorum, and share a track with all faults that do."""
-    requires: ClassVar[Literal["", "disk", "delayed-syncs", "failed-syncs", "clock", "power", "images"]] = ""
-    """``disk``: a system with ``Capabilities.disk_faults``. The others: nodes that are started for such faults."""
+    requires: ClassVar[Literal["", "disk", "delayed-syncs", "failed-syncs", "clock", "power", "images", "load"]] = ""
+    """``disk``: a system with ``Capabilities.disk_faults``. ``load``: a TOML file with that key; such a family affects
+    all top-level nodes. The others: nodes that are started for such faults."""
     min_nodes: ClassVar[int] = 1
     """The smallest cluster in which the family has an effect. A single node has no peer links."""
     exclusive: bool = False
@@ -217,6 +222,8 @@ class Family(ABC):
     """Whether its faults disturb what nodes send to each other."""
     variants: ClassVar[tuple[str, ...]] = ()
     """The values of ``FaultPlan.kind``, if the kind selects what the fault does."""
+    longest_extension_s: ClassVar[float] = 0.0
+    """The time limit of ``extend``."""
 
     @property
     def removes_nodes(self) -> bool:
@@ -278,6 +285,9 @@ class Family(ABC):
     async def repeat(self, plan: FaultPlan, hit: tuple[int, ...], target: Target, time_scale: float) -> str:
         """Execute the rest of the plan's ``crashes`` at the end of the fault, and return a note on them."""
         return ""
+
+    async def extend(self, plan: FaultPlan, target: Target) -> None:  # noqa: B027
+        """Keep the fault active after its planned end, until it has had enough effect. The schedule stops meanwhile."""
 
     async def confirm(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:  # noqa: B027
         """Raise ``FaultMissed`` if the fault has started but has had no effect. Called just before ``heal``."""

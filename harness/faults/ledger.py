@@ -48,6 +48,7 @@ class Entry:
     healed_at: float = math.inf
     is_down: bool = False
     took_effect: bool = False
+    is_cut_short: bool = False  # the faults ended while it was still starting
     had_stake: bool = False
     pauses: tuple[int, ...] = ()  # the nodes that it pauses
     unreached_nodes: dict[int, Unreached] = field(default_factory=dict)
@@ -184,6 +185,8 @@ class FaultLedger:
     def _why_untested(self, entry: Entry) -> str:
         if entry.unreached:
             return entry.unreached.reason
+        if entry.is_cut_short:
+            return "the faults ended before it was complete"
         is_unread = entry in self._unread
         if is_unread and not entry.had_stake:
             return "no acknowledged update was at stake"

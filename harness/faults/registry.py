@@ -7,6 +7,7 @@ from harness.faults.clock_step import ClockStep
 from harness.faults.corrupt_file import CorruptFile
 from harness.faults.crash_images import CrashImages
 from harness.faults.disk import DiskFailing, DiskFull, DiskHung, DiskSlow
+from harness.faults.double_request import DoubleRequest
 from harness.faults.family import Family
 from harness.faults.kill import Kill, PowerCut
 from harness.faults.partial_partition import PartialPartition
@@ -37,5 +38,6 @@ FAMILIES: dict[str, Family] = {
         PowerCut(),
         CrashImages(),
         StartErrors(),
+        DoubleRequest(),
     )
 }

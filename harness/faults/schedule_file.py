@@ -103,6 +103,8 @@ def _check_entry(entry: Entry, family: Family, params: ScheduleParams) -> None:
         raise ValueError(f"invalid target {entry.target!r}; expected one of {', '.join(targets)}")
     if entry.target and entry.nodes:
         raise ValueError("it has both `target` and `nodes`; keep one")
+    if (entry.target or entry.nodes) and family.requires == "load":
+        raise ValueError(f"{family.name} affects all top-level nodes; remove `{'target' if entry.target else 'nodes'}`")
     if entry.kind and not family.variants:
         raise ValueError(f"{family.name} has no kinds; remove `kind`")
 

@@ -85,6 +85,8 @@ def targeted(params: ScheduleParams) -> list[Victims]:
 
 def possible_victims(family: Family, params: ScheduleParams) -> list[Victims]:
     """Return those of the targets that the family can hit."""
+    if family.requires == "load":
+        return [Victims(FRONT)]
     found = targeted(params)
     clusters = [each for each in found if len(params.topology.members.get(each.tier, ())) >= MIN_CLUSTER_NODES]
     if family.exclusive:  # only a tier's own majority can make up for the damage

@@ -243,6 +243,26 @@ class NeverSucceeded(Doubt, code="never-succeeded"):
     detail: Detail
 
 
+class OnlyErrorResponses(Doubt, code="only-error-responses"):
+    """``load`` exited with 0, but every response to it was an HTTP error. ``statuses`` counts them."""
+
+    statuses: dict[str, int]
+
+    def message(self, command: Command) -> Message:
+        counts = ", ".join(f"{times:,} with status {status}" for status, times in self.statuses.items())
+        return joined(
+            f"every response to `load` was an error ({counts}), so it may have tested nothing",
+            "Check its routes and its login, and make it fail on an error, as curl does with -f",
+        )
+
+
+class NothingDoubled(Doubt, code="nothing-doubled"):
+    """``double-request`` could copy no request, for example because of TLS."""
+
+    template = "double-request copied nothing: {detail}"
+    detail: Detail
+
+
 class NoProgress(Doubt, code="no-progress"):
     """The system did not serve reads and writes again after all faults had healed."""
 
@@ -276,6 +296,14 @@ class StillCatchingUp(Doubt, code="still-catching-up"):
 class HistoryUndecided(Doubt, code="history-undecided"):
     """The check of the history reached no verdict."""
 
+    detail: Detail
+
+
+class ViolationNotConfirmed(Doubt, code="violation-not-confirmed"):
+    """``--fail-fast`` ended the faults at a violation, but the check of the whole history found none."""
+
+    template = "the faults ended early, at a violation that the whole history does not show: {detail}"
+    remedy = "Replay the run, since a replay keeps all faults"
     detail: Detail
 
 

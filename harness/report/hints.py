@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import ClassVar
 
 from harness.cluster.topology import FRONT
 from harness.report.remarks import Command, Hint
+from linearizability.report.formatting import plural
 from linearizability.report.headline import MAX_FAULTS_LISTED
 from linearizability.report.html_document import sentence
+
+ROUTES_LISTED = 12
 
 
 def tier_label(tier: str) -> str:
@@ -74,15 +78,90 @@ class CoverMore(Hint, code="cover-more"):
         return f"Try other seeds or a longer --duration{command.redirect('--seed', '--duration')} to cover more faults."
 
 
-class TryCrashImages(Hint, code="try-crash-images"):
-    """A valid run has crashed the nodes at few moments, if any. ``command`` tries every place where they write."""
+class FurtherSearch(Hint):
+    """A ``command`` that may find what a valid run has missed."""
 
     command: str
 
-    purpose: ClassVar[str] = "To try a crash at every place where a node writes"
+    purpose: ClassVar[str]
 
     def sentence(self, command: Command) -> str:
         return f"{self.purpose}, run `{self.command}`."
+
+
+class TryCrashImages(FurtherSearch, code="try-crash-images"):
+    """A valid run has crashed the nodes at few moments, if any. ``command`` tries every place where they write."""
+
+    purpose = "To try a crash at every place where a node writes"
+
+
+class TryDoubleRequest(FurtherSearch, code="try-double-request"):
+    """The calls of a valid run's ``load`` need never have sent the same request at once. ``command`` makes them."""
+
+    purpose = "To try requests that arrive twice, as after a double click"
+
+
+class RequestsDoubled(Hint, code="requests-doubled"):
+    """``statuses`` counts the copies of ``double-request`` by route and by response. ``*`` stands for an id."""
+
+    statuses: dict[str, dict[str, int]]
+
+    def plus(self, other: RequestsDoubled) -> RequestsDoubled:
+        totals = {route: Counter(statuses) for route, statuses in self.statuses.items()}
+        for route, statuses in other.statuses.items():
+            totals.setdefault(route, Counter()).update(statuses)
+        return RequestsDoubled(statuses={route: dict(sorted(total.items())) for route, total in totals.items()})
+
+    @property
+    def lines(self) -> list[str]:
+        """One for each route, up to a limit."""
+        lines = []
+        for route, statuses in self.statuses.items():
+            responses = ", ".join(f"{times:,} got {status}" for status, times in statuses.items())
+            copies = sum(statuses.values())
+            lines.append(f"{route}: {copies:,} ({responses})" if copies else f"{route}: none")
+        if len(lines) > ROUTES_LISTED:
+            lines[ROUTES_LISTED:] = [f"and {len(lines) - ROUTES_LISTED} more"]
+        return lines
+
+    def sentence(self, command: Command) -> str:
+        return f"The copies that the harness sent, by route: {'; '.join(self.lines)}."
+
+
+class DoublingSuspected(Hint, code="doubling-suspected"):
+    """``check`` failed after ``double-request`` had begun. Of the ``copies`` since it last passed, ``requests`` has the
+    likeliest causes."""
+
+    copies: int
+    requests: list[str]
+
+    def sentence(self, command: Command) -> str:
+        doubled = "Before that, the harness had sent some requests twice."
+        if self.requests:
+            including = ", among them" if self.copies > len(self.requests) else ":"
+            since = f"Since `check` last passed, the harness had sent {plural(self.copies, 'request')} twice"
+            doubled = f"{since}{including} {', '.join(self.requests)}."
+        return (
+            f"{doubled} A correct application may store two records for two requests, so this is a bug only if "
+            "yours promises what `check` demands."
+        )
+
+
+class FaultsEndedEarly(Hint, code="faults-ended-early"):
+    """``--fail-fast`` ended the workload at a violation, and so ``left_out`` some of the ``planned`` faults."""
+
+    planned: int
+    left_out: int
+
+    def sentence(self, command: Command) -> str:
+        faults = f", and left out {self.left_out:,} of {plural(self.planned, 'fault')}" if self.planned else ""
+        return f"The run ended at its first violation{faults}, so there may be further bugs."
+
+
+class SearchEndedEarly(Hint, code="search-ended-early"):
+    """``--fail-fast`` ended ``crash-images`` or ``start-errors`` at the first finding."""
+
+    template = "The search ended at its first finding, so there may be further bugs."
 
 
 class TryAgain(Hint, code="try-again"):

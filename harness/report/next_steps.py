@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 
 from harness.cluster.log_reading import contains
 from harness.report.crash_findings import findings_of
-from harness.report.hints import ProcessingStopped, SyncSuspected, TryCrashImages
+from harness.report.hints import FurtherSearch, ProcessingStopped, SyncSuspected
 from harness.report.recorded_run import RecordedRun
 from harness.report.result import FAILED_SYNCS
 from harness.report.violations import FAILED_RESTART, REJOIN, FailedRestart, MissingJobs
@@ -32,7 +32,7 @@ DATE_END = len("2026-08-01T")
 def next_steps(run: RecordedRun) -> str:
     """Render the "Next steps" section as HTML, or return "" if there are none."""
     if run.verdict.verdict != "invalid":
-        return _section(_crash_images(run))
+        return _section(_further_searches(run))
     if findings_of(run.verdict) and not run.core:  # each finding ends with its own
         return ""
     steps = _set_up(run) + _stuck_members(run) + _syncs(run) + run.own_steps() + _traces(run)
@@ -43,10 +43,10 @@ def _section(steps: str) -> str:
     return section("next-steps", "Next steps", f'<ol class="steps">{steps}</ol>') if steps else ""
 
 
-def _crash_images(run: RecordedRun) -> str:
-    """Render the command that searches further after a valid run."""
-    hints = (hint for hint in run.verdict.coded_hints if isinstance(hint, TryCrashImages))
-    return "".join(f"<li><p>{hint.purpose}:</p>{copyable('', 'crash-images', hint.command)}</li>" for hint in hints)
+def _further_searches(run: RecordedRun) -> str:
+    """Render the commands that search further after a valid run."""
+    hints = (hint for hint in run.verdict.coded_hints if isinstance(hint, FurtherSearch))
+    return "".join(f"<li><p>{hint.purpose}:</p>{copyable('', hint.code, hint.command)}</li>" for hint in hints)
 
 
 def _stuck_members(run: RecordedRun) -> str:

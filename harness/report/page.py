@@ -21,7 +21,7 @@ from harness.report.counts import (
 )
 from harness.report.crash_findings import cluster_recovery, method_notes, shown_findings, valid_outcome
 from harness.report.crash_section import covered_section, crash_section
-from harness.report.hints import FaultsNotTried, MachineBusy, RateLimited
+from harness.report.hints import FaultsEndedEarly, FaultsNotTried, MachineBusy, RateLimited, RequestsDoubled
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
 from harness.report.protocol_steps import protocol_steps
@@ -182,7 +182,7 @@ def statements(run: RecordedRun) -> list[str]:
     texts += verdict.hint_sentences(NO_COMMAND, FaultsNotTried)
     texts += verdict.adapter.hints if verdict.adapter else []
     if verdict.verdict == "unknown":
-        texts += verdict.hint_sentences(NO_COMMAND, MachineBusy)
+        texts += verdict.hint_sentences(NO_COMMAND, FaultsEndedEarly, MachineBusy)
     for text in (*texts, verdict.liveness, *verdict.crashes, *verdict.problems, verdict.progress):
         if text and not any(text in earlier for earlier in kept):
             kept.append(text)
@@ -285,10 +285,11 @@ def operations(run: RecordedRun) -> str:
     warning = COUNTS_DIFFER if differs_from_verdict(run) else ""
     counts = sections.operations_table(run)
     tables = f'<div class="side-by-side"><div>{counts}</div><div>{families(run)}</div></div>'
-    rate = "".join(note(sentence(limit)) for limit in run.verdict.hint_sentences(NO_COMMAND, RateLimited))
+    hints = run.verdict.hint_sentences(NO_COMMAND, RequestsDoubled, RateLimited)
+    notes = "".join(note(sentence(hint)) for hint in hints)
     busy = run.verdict.hint_sentences(NO_COMMAND, MachineBusy) if run.verdict.verdict != "unknown" else []
     load = "".join(note(sentence(text)) for text in busy)  # in an unknown run, the banner has it
-    return warning + tables + rate + load + coverage(run)
+    return warning + tables + notes + load + coverage(run)
 
 
 def differs_from_verdict(run: RecordedRun) -> bool:

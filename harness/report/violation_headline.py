@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from harness.message import as_message
 from harness.report.crash_findings import POWER_LOSS_NOT_TRIED, extent
-from harness.report.hints import FilesLost, StartupNamesLost, SyncSuspected
+from harness.report.hints import (
+    DoublingSuspected,
+    FaultsEndedEarly,
+    FilesLost,
+    SearchEndedEarly,
+    StartupNamesLost,
+    SyncSuspected,
+)
 from harness.report.remarks import Command
 from harness.report.result import Result
 from harness.report.violations import FAILED_RESTART, LOST_WRITE, CrashImage, InvalidHistory, Loss, LostWrites
@@ -31,14 +38,15 @@ def statements(result: Result, command: Command) -> list[str]:
 def _context(result: Result, command: Command) -> list[str]:
     """Return the count of each anomaly, the faults, the other violations, and the hints on a cause."""
     first, *others = result.coded_violations
+    early_ends = result.hint_sentences(command, FaultsEndedEarly, SearchEndedEarly)
     if isinstance(first, CrashImage) and result.crash_images:  # its other findings are listed in full
         of_real_kills = [other.summary for other in others if first.is_of_cluster and not isinstance(other, CrashImage)]
-        return [*of_real_kills, extent(result.crash_images)]
+        return [*of_real_kills, *early_ends, extent(result.crash_images)]
 
     found = [] if first.anomaly == FAILED_RESTART else [_counts(result), _faults(result), _coincidence(result)]
     found += [other.summary for other in others if not isinstance(other, InvalidHistory | CrashImage)]
-    found += result.hint_sentences(command, SyncSuspected, StartupNamesLost, FilesLost)
-    return list(dict.fromkeys(found))
+    found += result.hint_sentences(command, DoublingSuspected, SyncSuspected, StartupNamesLost, FilesLost)
+    return list(dict.fromkeys([*found, *early_ends]))
 
 
 def _counts(result: Result) -> str:

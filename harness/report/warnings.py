@@ -177,6 +177,13 @@ class StartFailedOnce(Suspicion, code="start-failed-once"):
     detail: str
 
 
+class RunNotShortened(Suspicion, code="run-not-shortened"):
+    """``--fail-fast`` could not watch for a violation, for example because the model is an eventual one."""
+
+    template = "this run cannot fail fast, and goes on to its end: {detail}"
+    detail: str
+
+
 class OtherWarning(Suspicion, code="warning"):
     """Any other warning, such as one that a system's own ``Run`` has added as text."""
 

@@ -12,6 +12,7 @@ import pydantic
 import typer
 
 from harness.faults.corrupt_file import DamageFamily
+from harness.faults.double_request import DoubleRequest
 from harness.faults.family import TARGETS, group_sizes
 from harness.faults.kill import Kill
 from harness.faults.registry import FAMILIES
@@ -107,6 +108,8 @@ def check_faults(params: Params, source: str) -> None:
     """Check that the faults suit the other options. ``source`` is the option that chose them."""
     if params.crash_states:
         _check_crash_images(params, source)
+    if params.doubles_requests:
+        _check_double_request(params, source)
     for name in params.faults:
         family = params.families.get(name)
         if not isinstance(family, DamageFamily):
@@ -169,6 +172,18 @@ def _check_start_errors(params: Params, others: Collection[str]) -> None:
     if params.nodes > 1:
         reason = "needs a single node, since it starts that without its peers. Use --nodes 1"
         raise typer.BadParameter(f"{StartErrors.name} {reason}", param_hint="--nodes")
+
+
+def _check_double_request(params: Params, source: str) -> None:
+    name = DoubleRequest.name
+    if not params.subject.has_load:
+        reason = (
+            "needs the `load` and `check` of a TOML file, since a model would take each copy for a duplicate. "
+            "See `telegraft manual faults/applications`"
+        )
+        raise typer.BadParameter(f"{name} {reason}", param_hint=source)
+    if params.targets and params.faults == (name,):
+        raise typer.BadParameter(f"{name} affects all top-level nodes; remove --targets", param_hint="--targets")
 
 
 def _check_targets(params: Params) -> None:

@@ -106,6 +106,7 @@ class Subject:
     has_adapter: bool  # it may be wrong itself, so it gets a smoke test, and a failed restart needs a control
     has_targeted_faults: bool  # schedules aim kills, chain faults, isolate a follower and kill all nodes
     min_leader_change_s: float = 0.0  # a shorter run need not see the leader change
+    has_load: bool = False  # the workload is the ``load`` of a TOML file
     operation_weight: int = 1  # as how many operations each counts; see ``Params.needed``
     user_file: str = ""  # the path of the user's adapter or plug-in
     options: Mapping[str, str] = field(default_factory=dict)  # of the adapter
@@ -146,6 +147,7 @@ class Params(BaseModel):
     trace: bool = False  # nodes record their steps in traces/ of the run folder
     operation_timeout_s: float = Field(default=OPERATION_TIMEOUT_S, gt=0, le=MAX_OPERATION_TIMEOUT_S)
     check_deadline_s: float = Field(default=60.0, gt=0, le=3600)
+    fail_fast: bool = Field(default=False, exclude=True)  # a replay must reach a later violation too
     workdir: Path = Field(default_factory=working_directory, exclude=True, repr=False)  # the command's, not a worker's
 
     @property
@@ -266,6 +268,11 @@ class Params(BaseModel):
     def loses_power(self) -> bool:
         """Whether some faults discard unsynced writes."""
         return self.lose_unsynced or self.has_power_faults
+
+    @property
+    def doubles_requests(self) -> bool:
+        """Whether the built-in family ``double-request`` is selected."""
+        return any(self.families[name].requires == "load" for name in self.faults)
 
     @property
     def image_faults(self) -> tuple[str, ...]:

@@ -304,6 +304,8 @@ class Run(ABC, Generic[C]):
         """Return whether faults of this family could be requested for this cluster."""
         topology = self.params.topology
         nodes = max(map(len, topology.members.values())) if family.exclusive else topology.size
+        if family.requires == "load":
+            return self.params.subject.has_load
         if family.requires == "images":
             has_suitable_size = nodes == 1 or not isinstance(family, StartErrors)
             return has_suitable_size and self.params.subject.has_adapter and not topology.tiers

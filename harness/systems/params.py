@@ -99,6 +99,7 @@ class SystemParams(Params):
             has_leader=self.has_leader,
             has_adapter=True,
             has_targeted_faults=True,
+            has_load=self.has_load,
             operation_weight=LOAD_WEIGHT if self.has_load else 1,
             user_file=self.adapter if self.adapter.endswith(SYSTEM_FILES) else "",
             options=self.all_options,
@@ -136,7 +137,7 @@ class SystemParams(Params):
         """
         taken = {*FAMILIES, ALL_FAULTS, "none"}
         # A released adapter's fault replaces a later built-in family.
-        taken -= {"rollback", "disk-failing", "power-loss", "crash-images", "start-errors"}
+        taken -= {"rollback", "disk-failing", "power-loss", "crash-images", "start-errors", "double-request"}
         for fault in declared:
             if not isinstance(fault, AdapterFault):
                 raise ValueError(f"`faults` of the adapter must list AdapterFault objects, but has {fault!r}")

@@ -24,10 +24,11 @@ from harness.cluster.log_errors import LINES_READ, LINES_SEARCHED, error_line
 from harness.cluster.node import NodeState, SupervisedNode
 from harness.faults import outage
 from harness.faults.crash_images import CrashImages
+from harness.faults.double_request import DoubleRequest
 from harness.faults.family import Family, FaultMissed, Target
 from harness.faults.schedule import UNAIMED_EVERY
 from harness.message import Message, joined, prefixed, suffixed, with_log
-from harness.report.hints import TryCrashImages
+from harness.report.hints import FurtherSearch, TryCrashImages, TryDoubleRequest
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import Example, SystemDescription, SystemKeys
 from harness.report.warnings import AboutHistory
@@ -276,7 +277,8 @@ class SystemRun(Run[SystemCluster]):
         target = super().fault_target(cluster, observer)
         if self._clients:
             target = replace(target, hurrying=self._clients.hurrying, resting=self._clients.resting)
-        return replace(target, call_adapter=call_adapter, jobs=self._jobs, wait_until_healthy=wait_until_healthy)
+        target = replace(target, jobs=self._jobs, copier=self._check_context.copier)
+        return replace(target, call_adapter=call_adapter, wait_until_healthy=wait_until_healthy)
 
     async def inject_faults(self, cluster: SystemCluster, observer: StatusObserver) -> None:
         cluster.links.replies_before_workload = cluster.links.reply_bytes()
@@ -284,8 +286,7 @@ class SystemRun(Run[SystemCluster]):
         outages_s = outage.usual_time_s(self.schedule.faults, self._schedule_scale)
         if outages_s:
             self.display.expect_delay(outages_s)
-        with trio.move_on_at(self._faults_deadline_s + outages_s) as limit:
-            self._check_context.end_faults = limit.cancel
+        with trio.move_on_at(self._faults_deadline_s + outages_s) as limit, self._letting_checks_end(limit):
             for check in self._run_checks:
                 await check.before_faults()
             await super().inject_faults(cluster, observer)
@@ -293,6 +294,20 @@ class SystemRun(Run[SystemCluster]):
             self.display.expect_delay(CLOSING_S)  # a busy machine may need longer, and only the verdict is missing
         for check in self._run_checks:
             await check.after_faults()
+
+    @contextmanager
+    def _letting_checks_end(self, faults: trio.CancelScope) -> Iterator[None]:
+        context = self._check_context
+
+        def end_faults() -> None:
+            context.has_ended_faults = True
+            faults.cancel()
+
+        context.end_faults = end_faults
+        try:
+            yield
+        finally:
+            context.end_faults = lambda: None
 
     def _time_for_faults_s(self) -> float:
         """A schedule for tiers waits for their restarts, so a campaign cannot foresee its length.
@@ -584,15 +599,17 @@ class SystemRun(Run[SystemCluster]):
             self._keys.warnings = [warning.sentence(HARNESS_RUN) for warning in findings.warnings]
         return findings
 
-    def _further_searches(self) -> list[TryCrashImages]:
+    def _further_searches(self) -> Iterator[FurtherSearch]:
         params = self.params
+        command = partial(next_command, params, self.system, self.folder.root)
+        if params.has_load and not params.doubles_requests:
+            yield TryDoubleRequest(command=command(DoubleRequest.name, may_lose_unsynced=False))
+
         family = params.families[CrashImages.name]  # an adapter's own fault may have that name
         has_ordinary_faults = bool(params.faults) and not params.image_faults
-        if not (has_ordinary_faults and isinstance(family, CrashImages) and self.supports(family)):
-            return []
-        if sys.platform != "linux":  # only there can the nodes be traced
-            return []
-        return [TryCrashImages(command=next_command(params, self.system, self.folder.root, family.name))]
+        can_trace = sys.platform == "linux"
+        if has_ordinary_faults and can_trace and isinstance(family, CrashImages) and self.supports(family):
+            yield TryCrashImages(command=command(family.name))
 
     def _describe_history(self, history: HistoryCheck, keys: SystemKeys) -> None:
         if history.verdict == "invalid":

@@ -41,12 +41,23 @@ from harness.campaign.real.unknown_seeds import cause_of, without_numbers
 from harness.campaign.seeds import FIX_AND_RUN_AGAIN, BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.campaign.shrink import INTERRUPTED
 from harness.cluster.tracer.messages import CrashState
+from harness.faults.double_request import DoubleRequest
 from harness.faults.ledger import OUTCOMES
 from harness.message import Message, as_message, beginning_with, joined
 from harness.report import start_faults
 from harness.report.counts import crashes, operation_totals, with_outcomes
 from harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
-from harness.report.hints import FaultsLeftOut, FaultsNotTried, FilesLost, StartupNamesLost
+from harness.report.hints import (
+    DoublingSuspected,
+    FaultsEndedEarly,
+    FaultsLeftOut,
+    FaultsNotTried,
+    FilesLost,
+    RequestsDoubled,
+    SearchEndedEarly,
+    StartupNamesLost,
+    TryDoubleRequest,
+)
 from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
 from harness.report.result import Result, without_images
 from harness.report.result_keys import CrashOutcome, StartFaults
@@ -207,6 +218,7 @@ class CampaignRun:
     _states_left: set[str] = field(default_factory=set)  # those that some run has not tried at every place
     _start_kills: StartFaults = field(default_factory=StartFaults)
     _has_history: bool = True
+    _doubled: RequestsDoubled | None = None  # summed over the runs
     _crash_findings: dict[Kind, list[ShownFinding]] = field(default_factory=dict)
 
     def run(self) -> Summary:
@@ -271,7 +283,13 @@ class CampaignRun:
             add_crash_images(scope, self._crash_total(params))
         else:
             scope.not_tried = faults_left_out(summary.faults_by_kind, summary.faults_not_tried)
-        return [*(f"warning: {text}" for text in warnings), scope.line(), f"Next: {self._next_step(command)}."]
+        lines = [f"warning: {text}" for text in warnings]
+        lines += [self._doubled.sentence(command)] if self._doubled else []
+        lines += [scope.line(), f"Next: {self._next_step(command)}."]
+        if summary.verdict is Verdict.VALID and params.subject.has_load and not params.doubles_requests:
+            advice = f"use --faults {DoubleRequest.name}{command.redirect('--faults')}"
+            lines[-1] += f" {TryDoubleRequest.purpose}, {advice}."
+        return lines
 
     def _crash_total(self, params: Params) -> CrashOutcome:
         summary = self.summary
@@ -355,6 +373,8 @@ class CampaignRun:
         if result.check:
             self._not_checked = result.check.not_checked
         self._add_warnings(seed, outcome)
+        for doubled in (hint for hint in result.coded_hints if isinstance(hint, RequestsDoubled)):
+            self._doubled = self._doubled.plus(doubled) if self._doubled else doubled
         for host, times in result.restarts.items():
             summary.restarts[host] += times
 
@@ -441,6 +461,8 @@ class CampaignRun:
         """Return the counterexample: the first invalid run, shrunk as far as time permits."""
         left_s = self._deadline - self.clock() if self._deadline < math.inf else self.campaign.shrink_s
         deadline = self.clock() + left_s
+        # A trial must show the same anomaly, which an earlier one of another kind would hide.
+        plan = replace(plan, params=plan.params.model_copy(update={"fail_fast": False}))
         plan = replace(plan, out=self.folder.path / "shrink", report=False, deadline=time.time() + left_s)
         if plan.params.topology.tiers:  # only the saved schedule has the links that the run chose
             saved = load_schedule(outcome.folder, plan.params)
@@ -552,7 +574,7 @@ def _detail(outcome: RunOutcome, *, with_control: bool = False) -> Message:
     result = outcome.result
     detail = _violation(result)
     kinds = (StartupNamesLost, FilesLost) if result.beyond_ext4 else (StartupNamesLost,)
-    hints = result.hint_sentences(NO_COMMAND, *kinds)
+    hints = result.hint_sentences(NO_COMMAND, *kinds, DoublingSuspected, FaultsEndedEarly, SearchEndedEarly)
     if with_control and result.failed_control:
         hints.append(sentence(result.failed_control))
     if not hints:

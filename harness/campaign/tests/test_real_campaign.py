@@ -44,6 +44,13 @@ def test_the_first_guess_is_the_fault_before_the_violation_in_a_short_run(tmp_pa
     assert {plan.params.drawn_options["size"] for plan in system.plans} == {"1"}
 
 
+def test_only_the_search_fails_fast(tmp_path):
+    system = FakeSystem(needs(CULPRIT))
+    system.campaign(tmp_path, SEED, lambda seed: params_of(seed).model_copy(update={"fail_fast": True}), shrink_s=900)
+    first, *trials = (plan.params.fail_fast for plan in system.plans)
+    assert (first, set(trials)) == (True, {False})
+
+
 def test_a_violation_that_shows_during_the_next_fault_is_traced_to_the_one_before(tmp_path):
     system = FakeSystem(needs(CULPRIT, shows_after=REMOVING[3]))
     system.campaign(tmp_path, SEED, shrink_s=900)

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 import trio
 
 from harness.cluster.network.links import Route
-from harness.cluster.network.proxy import Address, Direction, Link
+from harness.cluster.network.proxy import Address, Direction, Link, Stream
 
 MAX_DATAGRAM_BYTES = 65535
 
@@ -117,7 +117,7 @@ class DatagramProxy:
         if link is None or not link.admit_datagram(direction, len(data)):
             return
         if tap := link.taps.get(direction):
-            tap(data)
+            tap(Stream(), data)
         if not link.delay_s:
             self._deliver(data, sender, receiver)
         elif self._delayed < MAX_DELAYED:

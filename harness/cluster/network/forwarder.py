@@ -37,7 +37,7 @@ import trio
 from harness.cluster.network import packets
 from harness.cluster.network.links import CLIENTS, Links, Route
 from harness.cluster.network.packets import ACK, ENDPOINTS, FIN, RST, SYN, TCP_FLAGS, address_of
-from harness.cluster.network.proxy import Direction, Link, Valve
+from harness.cluster.network.proxy import Direction, Link, Stream, Tap, Valve
 from impl.runtime.event_loop import Readable
 
 OTHER_PORTS = "other"
@@ -75,6 +75,8 @@ class _Flow:
     is_reset: bool = False
     closed_at: int | None = None  # the sequence number of the FIN that its sender got in place of a reset
     has_ended: bool = False
+    stream: Stream | None = None  # once a tap has seen it
+    tapped_until: int = 0  # the sequence number of the next byte of that stream
 
 
 class _Waiting(NamedTuple):
@@ -221,7 +223,7 @@ class Forwarder(Links):
         if packet[packets.PROTOCOL] != TCP:
             if lane.link.admit_datagram(lane.direction, len(packet) - packets.IP_BYTES):
                 if tap := lane.link.taps.get(lane.direction):
-                    tap(packet[packets.IP_BYTES + packets.UDP_BYTES :])
+                    tap(Stream(), packet[packets.IP_BYTES + packets.UDP_BYTES :])
                 self._send(lane, packet, None)
             else:
                 lane.valve.has_blocked = True
@@ -293,7 +295,7 @@ class Forwarder(Links):
             if size := packets.payload_bytes(packet):
                 lane.link.count_bytes(lane.direction, size)
                 if tap := lane.link.taps.get(lane.direction):
-                    tap(packet[-size:])
+                    _show_new_bytes(tap, flow, packet, size)
                 flow.delivery_number = next(self._data_numbers)
             if packet[TCP_FLAGS] & (FIN | RST):
                 self._end(flow, packet)
@@ -346,6 +348,18 @@ class Forwarder(Links):
     def _refuse(self, lane: _Lane, segment: bytes) -> None:
         if not segment[TCP_FLAGS] & RST:
             os.write(self._boots[lane.sender].device, packets.reset_for(segment))
+
+
+def _show_new_bytes(tap: Tap, flow: _Flow, segment: bytes, size: int) -> None:
+    """A tap sees no byte twice. If a segment was dropped, it sees what follows as another stream."""
+    first = packets.sequence_of(segment)
+    seen = packets.distance(first, flow.tapped_until)
+    if flow.stream is None or seen < 0:
+        flow.stream = Stream()
+        seen = 0
+    if seen < size:
+        flow.tapped_until = first + size
+        tap(flow.stream, segment[seen - size :])
 
 
 def _is_opening(segment: bytes) -> bool:

@@ -11,12 +11,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import TypeAlias
 
 import trio
 
-from harness.cluster.network.proxy import BOTH, Address, Direction, Interceptor, Link
+from harness.cluster.network.proxy import BOTH, Address, Direction, Interceptor, Link, tapped
 from harness.cluster.network.wire import Distance, Wire
 
 CLIENTS = 0
@@ -110,13 +110,10 @@ class Links:
         """During the ``with`` block, call ``tap`` with the data that this node receives from other nodes."""
         inbound = [(link, Direction.FORWARD) for (_, target), link in self.between_nodes() if target == node]
         inbound += [(link, Direction.BACKWARD) for (source, _), link in self.between_nodes() if source == node]
-        for link, direction in inbound:
-            link.taps[direction] = tap
-        try:
-            yield
-        finally:
+        with ExitStack() as taps:
             for link, direction in inbound:
-                del link.taps[direction]
+                taps.enter_context(tapped(link, direction, lambda _, data: tap(data)))
+            yield
 
     @property
     def has_client_traffic(self) -> bool:

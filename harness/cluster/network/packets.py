@@ -81,7 +81,7 @@ def reset_for(segment: bytes) -> bytes:
     """Return the answer of a host that does not know the segment's connection (RFC 9293, section 3.10.7.1)."""
     if segment[TCP_FLAGS] & ACK:
         return _answer(segment, RST, acknowledged(segment), 0, window=0)
-    return _answer(segment, RST | ACK, 0, _sequence(segment) + 1, window=0)
+    return _answer(segment, RST | ACK, 0, sequence_of(segment) + 1, window=0)
 
 
 def acknowledged(segment: bytes) -> int:
@@ -94,11 +94,17 @@ def acknowledgment_for(header: bytes, sequence: int, flags: int = 0) -> bytes:
     length = int.from_bytes(header[TOTAL_LENGTH]) - IP_BYTES - 4 * (header[TCP_LENGTH] >> 4)
     if header[TCP_FLAGS] & FIN:
         length += 1
-    return _answer(header, ACK | flags, sequence, _sequence(header) + length, OPEN_WINDOW)
+    return _answer(header, ACK | flags, sequence, sequence_of(header) + length, OPEN_WINDOW)
 
 
-def _sequence(segment: bytes) -> int:
+def sequence_of(segment: bytes) -> int:
     return int.from_bytes(segment[SEQUENCE])
+
+
+def distance(start: int, end: int) -> int:
+    """Return the bytes from one sequence number to another, which is negative if ``end`` comes first."""
+    half = SEQUENCE_NUMBERS // 2
+    return (end - start + half) % SEQUENCE_NUMBERS - half
 
 
 def _answer(segment: bytes, flags: int, sequence: int, expected: int, window: int) -> bytes:

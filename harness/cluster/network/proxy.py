@@ -22,7 +22,7 @@ import math
 import socket
 import struct
 import time
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeAlias
@@ -90,6 +90,14 @@ BOTH = (Direction.FORWARD, Direction.BACKWARD)
 
 Exemption: TypeAlias = Callable[[Hashable, bool], bool]
 """Gets a connection, and whether its next segment has data. Returns whether that segment passes a closed valve."""
+
+
+class Stream:
+    """Stands for one direction of a connection, or for one datagram. It lives only as long as that does."""
+
+
+Tap: TypeAlias = Callable[[Stream, bytes], None]
+"""Gets the next bytes of a stream, once they have been delivered."""
 
 
 class Valve:
@@ -172,7 +180,7 @@ class Link:
         self.wires: dict[Direction, Wire] = {}  # for both directions or none; open connections keep theirs
         self.interceptor: Interceptor | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
-        self.taps: dict[Direction, Callable[[bytes], None]] = {}  # each sees the data that passes in its direction
+        self.taps: dict[Direction, Tap] = {}  # each sees the data that passes in its direction
         self.on_reset: Callable[[bool], None] = lambda cleanly: None  # for the connections that a forwarder carries
         self.reset_s = -math.inf  # ``time.monotonic`` when a fault last reset its connections
         self._connections: set[Connection] = set()
@@ -314,6 +322,7 @@ class Link:
         interceptor: Interceptor | None = None,
     ) -> None:
         valve = self.valves[direction]
+        stream = Stream()
         receive = source.receive_some if interceptor is None else partial(receive_forwarded, source, interceptor)
         try:
             while True:
@@ -330,11 +339,34 @@ class Link:
                 await sink.send_all(chunk)
                 self.count_bytes(direction, len(chunk))
                 if tap := self.taps.get(direction):
-                    tap(bytes(chunk))
+                    tap(stream, bytes(chunk))
                 connection.last_delivery = direction
                 connection.is_reply_held &= direction is Direction.FORWARD
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
             connection.abort()  # busy: a pipelining client caused two concurrent sends
+
+
+@contextlib.contextmanager
+def tapped(link: Link, direction: Direction, tap: Tap) -> Iterator[None]:
+    link.taps[direction] = tap
+    try:
+        yield
+    finally:
+        del link.taps[direction]
+
+
+@contextlib.contextmanager
+def delayed(links: Iterable[Link], delay_s: float) -> Iterator[None]:
+    """Delay these links during the ``with`` block, except those that a ``slow-link`` fault has."""
+    free = [link for link in links if not link.delay_s]
+    for link in free:
+        link.delay_s = delay_s
+    try:
+        yield
+    finally:
+        for link in free:
+            if link.delay_s == delay_s:
+                link.delay_s = 0.0
 
 
 async def _close_cleanly(connection: Connection) -> None:

@@ -116,4 +116,4 @@ def system(**changes):
     return SystemParams(**values | changes)
 
 
-SCHEDULED = tuple(name for name, family in FAMILIES.items() if family.requires != "images")
+SCHEDULED = tuple(name for name, family in FAMILIES.items() if family.requires not in ("images", "load"))

@@ -25,6 +25,10 @@ def values_of(annotation):
         return [[1, 2]]
     if annotation == dict[int, str]:
         return [{}, {2: "db"}]
+    if annotation == dict[str, int]:
+        return [{"404": 2}]
+    if annotation == dict[str, dict[str, int]]:
+        return [{"POST /a": {"200": 2}, "POST /b": {}}]
     by_type = {bool: [True, False], str: ["{text}"], list: [["power-loss"], []], dict: [{"kill": "why"}]}
     return by_type.get(get_origin(annotation) or annotation, [2])
 

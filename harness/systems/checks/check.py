@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TypeAlias, TypeVar, cast
 
 from harness.cluster.node import SupervisedNode
+from harness.faults.request_copier import RequestCopier
 from harness.report.result_keys import SystemKeys
 from harness.run.backlog import Shortfall
 from harness.run.checker_process import HistoryCheck, check_history
@@ -41,12 +42,14 @@ class Context:
     # Checks may set these before the workload.
     first_generation: int = 0  # of the workload's keys
     check_options: dict[str, str] = field(default_factory=dict)  # for the check of the history
+    copier: RequestCopier | None = None  # for the faults
     ends_early: bool = False  # without the workload, the faults and the final reads
     history_check: HistoryCheck | None = None  # of a run that ends early, instead of the check of its whole history
 
     # The run sets these.
     workload: Workload | None = None  # the instance that its clients use
     recovery_index: int = 0  # the length of the history when the health check was called again
+    has_ended_faults: bool = False  # a check has called ``end_faults`` before their planned end
     has_read_everything: bool = False
     shortfall: Shortfall | None = None
     announce: Callable[[str], None] = lambda text: None  # shows a finding before the verdict
@@ -108,6 +111,10 @@ class Check:
 
     async def before_faults(self) -> None:
         """The clients are working."""
+
+    def may_excuse(self, violation: HistoryCheck) -> bool:
+        """Return whether more calls of the clients could give an excuse for this violation in the history so far."""
+        return False
 
     def node_changed(self, node: SupervisedNode) -> None:
         """The node has a new state."""

@@ -25,6 +25,7 @@ from harness.message import as_message, joined
 from harness.report import start_faults
 from harness.report.crash_findings import FOLDER, announcement, coverage, progress
 from harness.report.doubts import ImagesLeft, ImagesUndecided, StartErrorsLeft
+from harness.report.hints import SearchEndedEarly
 from harness.report.remarks import Suspicion
 from harness.report.result_keys import CrashOutcome, SystemKeys
 from harness.report.warnings import OtherWarning, StartFailedOnce
@@ -92,6 +93,7 @@ class CrashImages(Check):
         self._takes_places = Family.name in self.params.image_faults
         self._fails_calls = StartErrors.name in self.params.image_faults
         self._is_at_starts = False
+        self._has_ended_early = False
         self._warnings: list[Suspicion] = []
         self._outcome: CrashOutcome | None = None
         self._doubts: list[ImagesUndecided | ImagesLeft | StartErrorsLeft] = []
@@ -195,6 +197,10 @@ class CrashImages(Check):
         trials.on_failure = partial(self._announce, trials)
         try:
             async with trio.open_nursery() as nursery:
+                if self.params.fail_fast:
+                    trials.on_failure = partial(self._end_search, nursery.cancel_scope)
+                if self.params.fail_fast and starts:
+                    starts.trials.on_failure = trials.on_failure
                 nursery.start_soon(self._show_progress, search, starts)
                 if await self._search(search, limit_s, advice) and starts:
                     await self._search_starts(search, starts)
@@ -230,6 +236,10 @@ class CrashImages(Check):
             if failure.check.verdict == "invalid":  # that reason refers to calls which only the verdict lists
                 finding.reason = ""
             self.context.announce(announcement(finding.violation))
+
+    def _end_search(self, search: trio.CancelScope, failure: Trial) -> None:
+        self._has_ended_early = True
+        search.cancel()
 
     def _time_limit(self) -> tuple[float, str]:
         """Return the time for the search, and how to get more."""
@@ -410,6 +420,8 @@ class CrashImages(Check):
         if self._outcome:
             keys.crash_images = self._outcome
             findings.cover(coverage(self._outcome, has_history=not self.params.has_load))
+        if self._has_ended_early:
+            findings.hints.append(SearchEndedEarly())
         if isinstance(self._recovery, ClusterRecovery) and self._recovery.has_skipped_keys:
             findings.not_checked.append("some of the older keys in each crash image")
 

@@ -1,4 +1,4 @@
-"""Makes sure that a file's ``load`` works and reaches the nodes.
+"""Makes sure that a file's ``load`` works, reaches the nodes, and gets more than errors.
 
 Its first call runs alone. A script that cannot work then ends the run at once, and one that creates an account or other
 fixtures does not race with its copies.
@@ -7,13 +7,16 @@ fixtures does not race with its copies.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass
 from itertools import count
 
 import trio
 
+from harness.cluster.network.http_streams import ErrorResponses
 from harness.cluster.network.links import Links
-from harness.report import warnings
+from harness.cluster.network.proxy import Direction, tapped
+from harness.report import doubts, warnings
 from harness.report.result_keys import SystemKeys
 from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import KeyedWorkload
@@ -70,6 +73,12 @@ class LoadCommand(ServiceCheck):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._turns = count()
+        self._errors = ErrorResponses()
+
+    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+        if self.params.has_load:  # the health check and ``check`` do not use these links
+            for _, link in self.cluster.links.from_clients():
+                until_final_reads.enter_context(tapped(link, Direction.BACKWARD, self._errors.add))
 
     def watching(self, caller: Caller, reads: Collection[str]) -> Caller:
         if not self.params.has_load:
@@ -95,6 +104,9 @@ class LoadCommand(ServiceCheck):
         has_run = self.params.has_load and self.run.recorder.counted_successes
         if has_run and (unused := sorted(self.cluster.sites.keys() - self.cluster.links.nodes_with_clients())):
             yield warnings.NodesNotAsked(nodes=unused)
+        if has_run and self._errors.are_all:
+            statuses = {str(status): times for status, times in self._errors.statuses.most_common()}
+            yield doubts.OnlyErrorResponses(statuses=statuses)
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
         if self.params.has_load and self.context.ends_early:

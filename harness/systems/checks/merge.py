@@ -34,9 +34,11 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.NodeCrashed,
     doubts.ReadsPaged,
     Problem,  # stands for the others of the run's own phases, which keep the order in which they occurred
+    doubts.OnlyErrorResponses,  # such a load may never make the application use a tier
     doubts.TiersUnused,
     doubts.ProxiesBypassed,
     doubts.NeverSucceeded,
+    doubts.NothingDoubled,
     doubts.CheckUndecided,
     doubts.StepsUndecided,
     doubts.ImagesUndecided,
@@ -44,6 +46,7 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.StartErrorsLeft,
     doubts.DiskNotTracked,  # if the node's directory has no data, the doubts above say why
     doubts.StillCatchingUp,
+    doubts.ViolationNotConfirmed,
 )
 """The doubts of checks. One doubt often causes others, and the first is the verdict's reason, so causes come first."""
 

@@ -10,6 +10,8 @@ from harness.systems.checks import (
     client_retries,
     crash_images,
     crash_loops,
+    doubled_requests,
+    fail_fast,
     failed_calls,
     graceful_stops,
     late_updates,
@@ -36,6 +38,7 @@ OF_EVERY_SYSTEM: list[type[Check]] = [
     client_retries.ClientRetries,
     crash_images.CrashImages,
     crash_loops.CrashLoops,
+    fail_fast.FailFast,
     failed_calls.FailedCalls,
     graceful_stops.GracefulStops,
     late_updates.LateUpdates,
@@ -52,6 +55,7 @@ OF_EVERY_SYSTEM: list[type[Check]] = [
 
 OF_TOML_FILES: list[type[Check]] = [
     check_command.CheckCommand,
+    doubled_requests.DoubledRequests,
     load_command.LoadCommand,
     paged_reads.PagedReads,
     service_client.ServiceClient,

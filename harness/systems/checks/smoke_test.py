@@ -70,7 +70,9 @@ def format_successes(tallies: Mapping[str, Tally]) -> str:
     )
 
 
-def next_command(params: SystemParams, system: System, root: Path, faults: str = "") -> str:
+def next_command(
+    params: SystemParams, system: System, root: Path, faults: str = "", *, may_lose_unsynced: bool = True
+) -> str:
     """Return the shortest command that tests the same system with these faults, or else with the default ones."""
     adapter = portable(params.adapter, params.workdir)
     if adapter.endswith(SYSTEM_FILES):
@@ -84,7 +86,7 @@ def next_command(params: SystemParams, system: System, root: Path, faults: str =
         parts += ["--faults", faults]
     if faults or params.nodes != DEFAULT_NODES:  # a family may have a default of its own
         parts += ["--nodes", str(params.nodes)]
-    if params.lose_unsynced:
+    if params.lose_unsynced and may_lose_unsynced:
         parts += ["--lose-unsynced"]
     if root != RUNS:
         parts += ["--out", portable(root, params.workdir)]

@@ -2,6 +2,7 @@
 
 import socket
 import struct
+from collections import defaultdict
 from contextlib import ExitStack
 from functools import partial
 from itertools import product
@@ -12,7 +13,17 @@ import trio
 
 from harness.cluster.network import forwarder
 from harness.cluster.network.links import CLIENTS
-from harness.cluster.network.packets import ACK, FIN, RST, SOURCE, SYN, TCP_FLAGS, address_of
+from harness.cluster.network.packets import (
+    ACK,
+    FIN,
+    RST,
+    SEQUENCE,
+    SEQUENCE_NUMBERS,
+    SOURCE,
+    SYN,
+    TCP_FLAGS,
+    address_of,
+)
 from harness.cluster.network.proxy import Direction
 from harness.cluster.network.tests.virtual_networks import PORTS, PSH, Devices, ip_packet, segment
 from harness.faults.client_link import first_replies
@@ -221,3 +232,17 @@ async def test_first_replies_pass_a_valve_unless_another_fault_holds_it_too(auto
     replies += [segment(2, 1, TO_PEER_PORT[::-1], ACK, data) for data in (b"a", b"b", b"c", b"d")]
     assert [packet for _, packet in await hosts.after(*replies)] == ([] if has_partition else replies[:3])
     assert hosts.links.has_blocked("fault")
+
+
+async def test_tap_sees_each_byte_once_and_what_follows_a_gap_as_another_stream(autojump_clock, hosts):
+    def numbered(sequence, data):
+        packet = bytearray(segment(CLIENTS, 1, TO_PEER_PORT, ACK | PSH, data))
+        packet[SEQUENCE] = (sequence % SEQUENCE_NUMBERS).to_bytes(4)
+        return bytes(packet)
+
+    streams = defaultdict(bytes)
+    link = hosts.links.routes[CLIENTS, 1, "peer"]
+    link.taps[Direction.FORWARD] = lambda stream, data: streams.update({stream: streams[stream] + data})
+    sent = [(-3, b"ab"), (-3, b"ab"), (-2, b"bcd"), (1, b"e"), (-3, b"ab"), (3, b"g"), (2, b"f"), (4, b"h")]
+    await hosts.after(segment(CLIENTS, 1, TO_PEER_PORT, SYN), *(numbered(*one) for one in sent))
+    assert list(streams.values()) == [b"abcde", b"gh"]

@@ -254,11 +254,12 @@ def test_other_run_excuses_only_losses_after_a_fault(history, expected):
 @pytest.mark.parametrize(
     ("ends_early", "expected"), [(True, "unknown data-file-shared"), (False, "invalid shared-file-suspected")]
 )
-def test_planned_faults_count_only_if_the_control_has_ended_the_run(ends_early, expected):
+@pytest.mark.parametrize("how", ["ends_early", "has_ended_faults"])
+def test_planned_faults_count_only_if_a_violation_has_ended_the_run(how, ends_early, expected):
     check = check_of(DataFiles, cluster_of(peer_bytes=lambda nodes: 1))
     share_file(check, 1, 2)
     check.run.schedule = SimpleNamespace(faults=[SimpleNamespace(family="partition")])
-    check.context.ends_early = ends_early
+    setattr(check.context, how, ends_early)
     assert outcome(check, invalid()) == expected
 
 

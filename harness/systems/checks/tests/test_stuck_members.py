@@ -231,7 +231,7 @@ async def test_a_member_that_catches_up_is_neither_blamed_nor_restarted(sign, cr
                 with node.log_path.open("a") as log:
                     log.write(f"applied {step}\n")
             else:
-                check.cluster.links.routes[1, 3, "peer"].taps[Direction.FORWARD](bytes([step]))
+                check.cluster.links.routes[1, 3, "peer"].taps[Direction.FORWARD](None, bytes([step]))
 
     check = await crashed()
     node = check.cluster.nodes[3]

@@ -51,6 +51,20 @@ def test_two_bugs_give_two_findings_with_an_image_each(store, tmp_path):
     assert [path.name for path in tmp_path.glob("latest/crash-images/1/data/*")] == ["new"]
 
 
+@pytest.mark.nightly_except("crash-images")
+@pytest.mark.parametrize(
+    ("faults", "traits"), [("crash-images", "compacts removes-first"), ("start-errors", "drops-bad-log")]
+)
+def test_fail_fast_ends_the_search_at_its_first_finding(store, faults, traits):
+    record = run_harness(store(traits, "--fail-fast", model="set", faults=faults))
+    assert record["verdict"] == "invalid", record["reason"]
+    images = record["crash_images"]
+    assert len(images["findings"]) == 1
+    counts = images.get("start_errors") or {"injected": images["checked"], "kinds": images["places"]}
+    assert counts["injected"] < counts["kinds"]
+    assert "search-ended-early" in [hint["code"] for hint in record["coded_hints"]]
+
+
 @pytest.mark.nightly
 def test_failed_call_and_kill_of_a_start_give_findings_with_what_that_start_has_left(store, tmp_path):
     record = run_harness(store("drops-bad-log rewrites-version", model="set", faults="crash-images,start-errors"))

@@ -40,6 +40,7 @@ def test_valid_verdict_says_what_was_not_checked(flags):
     record = run_harness(flags(service(), *SMOKE))
     assert record["verdict"] == "valid", record["reason"]
     assert "not checked: whether `load` changed any data" in record["reason"]
+    assert "try-double-request" in [hint["code"] for hint in record["coded_hints"]]
 
 
 @pytest.mark.nightly
@@ -117,3 +118,48 @@ check_always = {check_always}
     record = run_harness(flags(text, "--faults=start-errors", "--nodes=1", "--duration=2"))
     assert record["verdict"] == verdict, record["reason"]
     assert ("only during that start" in record["reason"]) == (verdict == "invalid")
+
+
+def shop(route="pay", flaw=""):
+    return rf"""
+command = "{sys.executable} -I -S {Path(__file__).with_name("card_shop.py")} {flaw}"
+port = 8000
+patience_s = 3
+load = "bash send.sh $HOST $PORT 'POST /{route}/$UNIQUE HTTP/1.0\\r\\n\\r'"
+check = "bash send.sh $HOST $PORT 'GET / HTTP/1.0\\r\\n\\r'"
+"""
+
+
+DOUBLING = ("--faults=double-request", "--nodes=1", "--duration=2", "--clients=4")
+
+
+def test_doubled_request_finds_a_race_and_is_named(flags):
+    record = run_harness(flags("check_always = true" + shop(flaw="racy"), *DOUBLING, "--fail-fast"))
+    assert record["anomaly"] == "failed-check", record["reason"]
+    hints = {hint["code"]: hint for hint in record["coded_hints"]}
+    assert hints["doubling-suspected"]["requests"][0].split()[1] == record["check"]["stdout"][0]
+    assert hints["faults-ended-early"]["planned"] == 1
+    assert "two records for two requests" in " ".join(record["headline"])
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_correct_shop_is_valid_with_doubled_requests(flags, nodes):
+    record = run_harness(flags(shop(), *DOUBLING, f"--nodes={nodes}"))
+    assert record["verdict"] == "valid", record["reason"]
+    hints = {hint["code"]: hint for hint in record["coded_hints"]}
+    assert sum(hints["requests-doubled"]["statuses"]["POST /pay/*"].values()) >= 10
+    assert "try-double-request" not in hints
+
+
+@pytest.mark.nightly
+def test_load_that_is_not_http_cannot_be_doubled(flags):
+    record = run_harness(flags(service(), *DOUBLING))
+    assert (record["verdict"], codes(record)[0]) == ("unknown", "nothing-doubled")
+    assert record["fault_outcomes"]["double-request"]["missed"] == 1
+
+
+def test_load_that_ignores_its_errors_is_unknown(flags):
+    record = run_harness(flags(shop(route="typo"), *SMOKE))
+    assert codes(record) == ["only-error-responses"]
+    assert "with status 404" in record["reason"]

@@ -139,3 +139,20 @@ def test_campaign_ends_the_faults_of_a_slow_run_in_time_for_a_verdict(flags):
     record = run_harness([flag for flag in arguments if flag != "--seed=1"])
     assert record["verdict"] == "valid", record["reason"]
     assert "left out: " in record["reason"]
+
+
+def test_fail_fast_leaves_out_the_faults_after_a_duplicate_but_saves_them(flags):
+    text = application("retries one-trip").replace("eventual-set", "set")
+    record = run_harness(flags(text, "--fail-fast", "--duration=60"))
+    assert "more than once" in record["reason"]
+    [ended] = [hint for hint in record["coded_hints"] if hint["code"] == "faults-ended-early"]
+    assert len(saved_faults(record)) == ended["planned"] == ended["left_out"] + sum(record["faults"].values())
+    assert ended["left_out"] > 0
+    assert "fail_fast" not in json.loads(Path(record["run_dir"], "params.json").read_text())
+
+
+@pytest.mark.nightly
+def test_fail_fast_with_an_eventual_model_runs_to_its_end_and_says_so(flags):
+    record = run_harness(flags(application(), "--fail-fast", "--faults=none", "--duration=4"))
+    assert record["verdict"] == "valid", record["reason"]
+    assert "run-not-shortened" in [warning["code"] for warning in record["coded_warnings"]]
