@@ -1,13 +1,14 @@
 #!/bin/bash
-# Repeats a race and a deadlock of Gitea 1.25.5 on PostgreSQL, without the harness and without faults.
+# Repeats two races and a deadlock of Gitea 1.25.5 on PostgreSQL, without the harness and without faults.
 # The control sends the same requests one after the other.
 #
-# The causes are inferred from PostgreSQL's log. Gitea recounts a label's closed issues in a subquery of its UPDATE,
+# Two causes are inferred from PostgreSQL's log. Gitea recounts a label's closed issues in a subquery of its UPDATE,
 # which at READ COMMITTED does not see a concurrent close. In the deadlock, two transactions update `label` and
-# `milestone` in opposite orders.
+# `milestone` in opposite orders. The cause of an issue's wrong count of comments was not examined.
 #
 # Usage: bash gitea_bugs.sh [PORT]
-# It needs gitea, git, curl and PostgreSQL, and a user other than root. Gitea listens at PORT on loopback.
+# It needs gitea=1.25.5 from conda-forge, git, curl and PostgreSQL, and a user other than root. Gitea listens at PORT on
+# loopback. Each bug shows in only some of the rounds.
 set -eu
 
 ROUNDS=20
@@ -59,6 +60,7 @@ send() {
 }
 open_issue() { send POST repos/owner/demo/issues '{"title": "task", "labels": [1], "milestone": 1}'; }
 close_issue() { send PATCH "repos/owner/demo/issues/$1" '{"state": "closed"}'; }
+comment() { send POST "repos/owner/demo/issues/$1/comments" '{"body": "note"}'; }
 query() { psql --no-align --tuples-only --command "$1"; }
 new_issue_number() { open_issue && query 'SELECT max(index) FROM issue'; }
 
@@ -84,6 +86,16 @@ for mode in sequential concurrent; do
         $mode open_issue "close_issue $(new_issue_number)"
     done
     echo "$mode, an open and a close: $(grep -c 'deadlock detected' db.log) deadlocks in $ROUNDS rounds; $(grep -c 500 statuses) requests got status 500"
+
+    : > statuses
+    wrong=0
+    for _ in $(seq $ROUNDS); do
+        number=$(new_issue_number)
+        $mode "comment $number" "comment $number"
+        is_low=$(query "SELECT count(*) FROM issue WHERE index = $number AND num_comments < 2")
+        wrong=$((wrong + is_low))
+    done
+    echo "$mode, two comments: the issue's count is too low in $wrong of $ROUNDS rounds; $(grep -cv '^2' statuses) requests failed"
 done
 
 grep --max-count 1 --after-context 4 'deadlock detected' db.log | cut -c 1-200
