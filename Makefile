@@ -62,7 +62,7 @@ help:
 	@echo "make test-browser  the web UI in Chromium while a node is killed (SEEDS=1..50); see docs/internals/browser_test.md"
 	@echo "make test-deploy   the files in deploy/, with buildah, nginx, Prometheus and validators; see docs/operations/deployment.md"
 	@echo "make mutation      mutation testing, up to half an hour; see docs/internals/mutation.md"
-	@echo "make track-record  search other systems and example applications for known bugs, about five hours; see docs/faults/findings.md"
+	@echo "make track-record  search other systems and example applications for known bugs, about five hours; see docs/faults/track_record.md"
 	@echo "make generate      update docs/reference and the records of commands, formats, public names and responses"
 	@echo "make check         linters, types and import rules only"
 	@echo "make setup         create the virtual environment in $(VENV), with the development tools"

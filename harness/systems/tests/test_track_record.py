@@ -317,8 +317,8 @@ def test_real_campaign_finds_a_store_without_a_disk_and_passes_its_control(measu
 
 
 @pytest.mark.long
-def test_findings_page_has_a_row_for_each_published_bug():
-    page = (PUBLISHED.parents[1] / "faults/findings.md").read_text()
+def test_track_record_page_has_a_row_for_each_published_bug():
+    page = (PUBLISHED.parents[1] / "faults/track_record.md").read_text()
     for bug in load_catalog(PUBLISHED).bugs.values():
         assert (f"| [{bug.title}]({bug.report}) |" if bug.report else f"| {bug.title} |") in page
         assert bug.system in registry.BUILT_IN or Path(bug.system).is_file()
