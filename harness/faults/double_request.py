@@ -48,7 +48,7 @@ class DoubleRequest(Family):
         copier = _copier(target)
         while True:
             sent, calls = copier.progress(self.holder(plan))
-            if (sent and copier.has_enough) or calls >= EXTENSION_CALLS:
+            if calls >= EXTENSION_CALLS or all(sent and route.has_enough for route in copier.awaited_routes()):
                 return
             await trio.sleep(POLL_S)
 

@@ -12,8 +12,8 @@ since every n-th request could always be the same step of a script.
 Most races lie between two round trips to the database. While a copy is open, the links to the tiers are therefore a
 little slower. A constant delay would widen the window too, but far fewer scripts would run.
 
-Instances may keep their sessions or their data to themselves, and then refuse every copy from another. Until one has
-accepted a copy of a route, every second copy goes to the instance of the original.
+Instances may keep their sessions or their data to themselves, and then refuse every copy from another. If the others have
+refused all copies of a route so far, every second one goes to the instance of the original.
 """
 
 from __future__ import annotations
@@ -85,9 +85,14 @@ log = logging.getLogger("double-request")
 
 @dataclass
 class Route:
-    attempts: int = 0
+    requests: int = 0
+    attempts: int = 0  # to copy one
     statuses: Counter[str] = field(default_factory=Counter)  # of the copies that have ended
     is_accepted_elsewhere: bool = False
+
+    @property
+    def has_enough(self) -> bool:
+        return self.attempts >= ENOUGH
 
 
 class Copy(NamedTuple):
@@ -176,9 +181,10 @@ class RequestCopier:
         """Whether no copy is open, apart from those of a fault that goes on."""
         return not self._open or bool(self._faults)
 
-    @property
-    def has_enough(self) -> bool:
-        return all(route.attempts >= ENOUGH for route in self.routes.values())
+    def awaited_routes(self) -> list[Route]:
+        """Return the routes that should come again. One that no second call has used has only created a fixture."""
+        has_second_call_ended = self._calls() > 1
+        return [route for route in self.routes.values() if route.requests > 1 or not has_second_call_ended]
 
     def obstacle(self) -> str:
         """Say why nothing was copied."""
@@ -206,6 +212,7 @@ class RequestCopier:
 
     def _consider(self, request: Request, node: int) -> None:
         route = self._route_of(request)
+        route.requests += 1
         fault = next(reversed(self._faults.values()), None)
         if fault is None or not self._is_due(route, fault.rng):
             return
@@ -213,7 +220,8 @@ class RequestCopier:
             self._problem = f"requests of more than {MAX_REQUEST_BYTES // 2**20} MiB cannot be copied"
             return
 
-        stays = not route.is_accepted_elsewhere and route.attempts % 2 == 1
+        is_refused_elsewhere = bool(route.statuses) and not route.is_accepted_elsewhere
+        stays = is_refused_elsewhere and route.attempts % 2 == 1
         receiver = node if stays else self._next_running(node)
         route.attempts += 1
         self._open += 1
@@ -227,7 +235,7 @@ class RequestCopier:
         return self.routes.setdefault(name, Route())
 
     def _is_due(self, route: Route, rng: random.Random) -> bool:
-        if route.attempts >= ENOUGH:
+        if route.has_enough:
             return not self._open and rng.random() < LATE_SHARE
         return self._open < MAX_OPEN and (not route.attempts or rng.random() < EARLY_SHARE)
 

@@ -154,7 +154,7 @@ class FaultsEndedEarly(Hint, code="faults-ended-early"):
     left_out: int
 
     def sentence(self, command: Command) -> str:
-        faults = f", and left out {self.left_out:,} of {plural(self.planned, 'fault')}" if self.planned else ""
+        faults = f", and left out {self.left_out:,} of {plural(self.planned, 'fault')}" if self.left_out else ""
         return f"The run ended at its first violation{faults}, so there may be further bugs."
 
 

@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 
 from harness.cluster.log_reading import contains
 from harness.report.crash_findings import findings_of
-from harness.report.hints import FurtherSearch, ProcessingStopped, SyncSuspected
+from harness.report.hints import DoublingSuspected, FurtherSearch, ProcessingStopped, SyncSuspected
 from harness.report.recorded_run import RecordedRun
 from harness.report.result import FAILED_SYNCS
 from harness.report.violations import FAILED_RESTART, REJOIN, FailedRestart, MissingJobs
@@ -35,7 +35,7 @@ def next_steps(run: RecordedRun) -> str:
         return _section(_further_searches(run))
     if findings_of(run.verdict) and not run.core:  # each finding ends with its own
         return ""
-    steps = _set_up(run) + _stuck_members(run) + _syncs(run) + run.own_steps() + _traces(run)
+    steps = _set_up(run) + _copies(run) + _stuck_members(run) + _syncs(run) + run.own_steps() + _traces(run)
     return _section(steps + (_jobs(run) or _logs(run)))
 
 
@@ -47,6 +47,17 @@ def _further_searches(run: RecordedRun) -> str:
     """Render the commands that search further after a valid run."""
     hints = (hint for hint in run.verdict.coded_hints if isinstance(hint, FurtherSearch))
     return "".join(f"<li><p>{hint.purpose}:</p>{copyable('', hint.code, hint.command)}</li>" for hint in hints)
+
+
+def _copies(run: RecordedRun) -> str:
+    """Render the advice for a ``check`` that has failed after doubled requests."""
+    if not any(isinstance(hint, DoublingSuspected) for hint in run.verdict.coded_hints):
+        return ""
+    log = escaped(str(PurePosixPath(portable(run.verdict.run_dir)) / "client.log"))
+    return (
+        f"<li><p>Find the request for the printed record in <code>{log}</code>, which lists every copy. In its "
+        "handler, look for a test and an update that no lock or unique constraint holds together.</p></li>"
+    )
 
 
 def _stuck_members(run: RecordedRun) -> str:

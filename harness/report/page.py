@@ -179,7 +179,7 @@ def statements(run: RecordedRun) -> list[str]:
         violation_headline.statements(_with_faults(run), NO_COMMAND) if is_invalid else [verdict.reason_for(NO_COMMAND)]
     )
     texts.append(verdict.failed_control)
-    texts += verdict.hint_sentences(NO_COMMAND, FaultsNotTried)
+    texts += verdict.hint_sentences(NO_COMMAND, RequestsDoubled, FaultsNotTried)
     texts += verdict.adapter.hints if verdict.adapter else []
     if verdict.verdict == "unknown":
         texts += verdict.hint_sentences(NO_COMMAND, FaultsEndedEarly, MachineBusy)
@@ -285,11 +285,10 @@ def operations(run: RecordedRun) -> str:
     warning = COUNTS_DIFFER if differs_from_verdict(run) else ""
     counts = sections.operations_table(run)
     tables = f'<div class="side-by-side"><div>{counts}</div><div>{families(run)}</div></div>'
-    hints = run.verdict.hint_sentences(NO_COMMAND, RequestsDoubled, RateLimited)
-    notes = "".join(note(sentence(hint)) for hint in hints)
+    rate = "".join(note(sentence(limit)) for limit in run.verdict.hint_sentences(NO_COMMAND, RateLimited))
     busy = run.verdict.hint_sentences(NO_COMMAND, MachineBusy) if run.verdict.verdict != "unknown" else []
     load = "".join(note(sentence(text)) for text in busy)  # in an unknown run, the banner has it
-    return warning + tables + notes + load + coverage(run)
+    return warning + tables + rate + load + coverage(run)
 
 
 def differs_from_verdict(run: RecordedRun) -> bool:

@@ -90,9 +90,10 @@ def follow(
     ``formats.read`` and ``check``, and ``CheckError`` unless ``can_follow`` the model.
     """
     if not can_follow(model, initial):
+        advice = "Omit the initial value, or check" if can_follow(model) else "Check"
         raise CheckError(
             f"the model {name_of(model)!r} checks {model.guarantee}, which needs a whole history. "
-            "Check the file once it is complete"
+            f"{advice} the file once it is complete"
         )
 
     def watch(

@@ -18,6 +18,8 @@ MAX_REQUEST_BYTES = 2**20
 
 HEAD_END = b"\r\n\r\n"
 
+NOT_ASCII = re.compile(rb"[\x80-\xff]")
+
 HTTP2_PREFACE = b"PRI * HTTP/2"
 
 STATUS_LINE = re.compile(rb"HTTP/1\.[01] ([0-9]{3})")
@@ -73,7 +75,8 @@ class RequestReader:
                 check_head_prefix(bytes(self._data))
             return b""
 
-        head = Head(bytes(self._data[:end]))
+        # Unlike our own server, many accept a target that is not ASCII, and curl sends one as it was typed.
+        head = Head(NOT_ASCII.sub(lambda byte: b"%%%02X" % byte[0][0], bytes(self._data[:end])))
         self._current = head, head.new_body()
         rest = bytes(self._data[end + len(HEAD_END) :])
         del self._data[end + len(HEAD_END) :]

@@ -17,7 +17,15 @@ from harness.cluster.topology import Topology
 from harness.faults import request_copier
 from harness.faults.double_request import EXTENSION_CALLS, DoubleRequest
 from harness.faults.nemesis import Nemesis
-from harness.faults.request_copier import DELAY_S, ENOUGH, MAX_OPEN, MAX_ROUTES, RESPONSE_S, RequestCopier
+from harness.faults.request_copier import (
+    DELAY_S,
+    ENOUGH,
+    MAX_OPEN,
+    MAX_RESPONSE_BYTES,
+    MAX_ROUTES,
+    RESPONSE_S,
+    RequestCopier,
+)
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
 from harness.faults.tests.support import plan, system, target
@@ -126,6 +134,13 @@ async def test_every_second_copy_stays_if_the_other_instance_refuses_all(autojum
     assert [node for node, _ in app.received[:6]] == [2, 1, 2, 1, 2, 1]
 
 
+async def test_copy_does_not_stay_only_because_the_first_is_still_open(autojump_clock, app):
+    app.response_s = 5
+    app.begin()
+    await app.repeat(request())
+    assert {node for node, _ in app.received} == {2}
+
+
 async def test_frequent_route_does_not_crowd_out_a_rare_one(autojump_clock, app):
     app.response_s = 1
     app.begin()
@@ -190,10 +205,29 @@ async def test_fault_lasts_until_a_slow_script_has_had_copies_of_its_last_route(
     assert length_s < DoubleRequest.longest_extension_s
 
 
-async def test_fault_does_not_wait_long_for_a_route_that_never_comes_again(autojump_clock, app):
-    app.send(request("/signup"))
-    await app.inject(request())
-    assert app.calls <= EXTENSION_CALLS + 2
+@pytest.mark.parametrize(("signups", "calls"), [(1, 3), (8, EXTENSION_CALLS)])
+async def test_fault_does_not_wait_long_for_a_route_that_never_comes_again(autojump_clock, app, signups, calls):
+    for _ in range(signups):
+        app.send(request("/signup"))
+    await app.inject(*[request()] * 10, pause_s=0.05)
+    assert app.calls == calls
+
+
+async def test_fault_does_not_wait_for_a_load_with_tls(autojump_clock, app):
+    await app.inject(b"\x16\x03\x01", pause_s=0.9)
+    assert app.calls == 2
+
+
+async def test_endless_response_is_cut_off(autojump_clock, app):
+    pieces = []
+
+    async def receive_some():
+        pieces.append(b"HTTP/1.0 200 OK\r\n\r\n" + b"x" * 2**18)
+        await trio.sleep(0.01)
+        return pieces[-1]
+
+    await request_copier._receive(SimpleNamespace(receive_some=receive_some), bytearray())
+    assert len(pieces) == MAX_RESPONSE_BYTES // 2**18
 
 
 def refuse(node):
@@ -216,6 +250,7 @@ async def test_fault_without_a_copy_is_missed_and_says_why(autojump_clock, app, 
     entry, notes, _ = await app.inject(data)
     assert not entry.took_effect
     assert reason in notes
+    assert not any(route.attempts for route in app.copier.routes.values())
 
 
 def with_load(**changes):

@@ -223,3 +223,14 @@ async def test_a_wait_in_vain_is_not_repeated_until_something_succeeds(succeeds,
     async with trio.open_nursery() as nursery:
         await Nemesis(Schedule(1, 30, faults), target(), recorder, announce, recovery_limit=limit).run()
     assert len(limits) == waits
+
+
+async def test_fault_that_is_cut_short_in_its_start_is_untested(autojump_clock):
+    recorder = Recorder(io.BytesIO(), lanes=1)
+    restart = plan("rolling-restart", "kill", start_ms=0, count=3)
+    with trio.move_on_after(0.15):
+        await Nemesis(Schedule(1, 4, (restart,)), target(), recorder).run()
+    recorder.ledger.acknowledge([("add", "key")], 0)
+    recorder.ledger.acknowledge([("read", "key")], recorder.ledger.tick())
+    [note] = recorder.ledger.untested()
+    assert note.endswith("(untested: the faults ended before it was complete)")

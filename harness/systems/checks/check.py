@@ -50,6 +50,7 @@ class Context:
     workload: Workload | None = None  # the instance that its clients use
     recovery_index: int = 0  # the length of the history when the health check was called again
     has_ended_faults: bool = False  # a check has called ``end_faults`` before their planned end
+    has_failed_fast: bool = False  # only ``--fail-fast`` has made it do so
     has_read_everything: bool = False
     shortfall: Shortfall | None = None
     announce: Callable[[str], None] = lambda text: None  # shows a finding before the verdict

@@ -133,6 +133,14 @@ class CrashImages(Check):
     async def after_faults(self) -> None:
         if not (disk := self._disk):
             return
+        if self.context.has_failed_fast:  # the history has a violation, so no image will be tried
+            await trio.to_thread.run_sync(disk.end_workload)
+        else:
+            await self._finish_workload(disk)
+        for entry in self._entries.values():
+            self.run.recorder.ledger.healed(entry)
+
+    async def _finish_workload(self, disk: TracedDisk | ClusterDisks) -> None:
         recorder = self.run.recorder
         needed = self.params.needed(MIN_SUCCEEDED)
         began_s = trio.current_time()
@@ -155,8 +163,6 @@ class CrashImages(Check):
             )
         if self._is_cluster:
             self._require_episodes()
-        for entry in self._entries.values():
-            recorder.ledger.healed(entry)
 
     def _require_episodes(self) -> None:
         planned = sum(map(is_episode, self.run.schedule.faults))

@@ -64,7 +64,7 @@ class DoubledRequests(ServiceCheck):
         if check and check.verdict == "invalid":
             earlier = [copy for copy in copier.copies if copy.began_ns <= (check.failed_ns or 0)]
             recent = [copy for copy in earlier if copy.ended_ns >= (check.passed_ns or 0)]
-            named = [_describe(copy) for copy in suspects(recent, check.stdout)[:SUSPECTS_NAMED]]
+            named = list(dict.fromkeys(map(_describe, suspects(recent, check.stdout))))[:SUSPECTS_NAMED]
             if earlier:  # a worker may finish a request long after its response
                 findings.hints.append(hints.DoublingSuspected(copies=len(recent), requests=named))
         statuses = {name: dict(sorted(route.statuses.items())) for name, route in copier.routes.items()}

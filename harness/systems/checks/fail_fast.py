@@ -37,7 +37,7 @@ class FailFast(Check):
         self._began_s = 0.0
         self._earlier_calls = 0
         self._obstacle = ""
-        self._violation: HistoryCheck | None = None  # the one at which it has asked for the end
+        self._violation: HistoryCheck | None = None  # the one at which it has ended the faults
 
     async def before_clients(self, clients: KeyedWorkload) -> None:
         self._may_end_run = True
@@ -81,9 +81,14 @@ class FailFast(Check):
         checks = self.context.checks.values()
         while self._lacks_evidence() or any(check.may_excuse(found) for check in checks):  # noqa: ASYNC110
             await trio.sleep(POLL_S)
-        self._violation = found
-        self.context.announce("the history has a violation, so the faults end here")
-        self.context.end_faults()
+        context = self.context
+        if context.has_ended_faults:  # at a failed ``check``, as without the option
+            return
+        context.end_faults()
+        if context.has_ended_faults:  # unless the nodes' exits have ended them already
+            context.has_failed_fast = True
+            self._violation = found
+            context.announce("the history has a violation, so the faults end here")
 
     def _lacks_evidence(self) -> bool:
         waited_s = trio.current_time() - self._began_s
@@ -96,10 +101,9 @@ class FailFast(Check):
         self.context.announce(warnings.RunNotShortened(detail=obstacle).sentence(HARNESS_RUN))
 
     def judge(self, history: HistoryCheck) -> Found:
-        has_ended_faults = self.context.has_ended_faults
-        if self._obstacle and not has_ended_faults:
+        if self._obstacle and not self.context.has_ended_faults:
             yield warnings.RunNotShortened(detail=self._obstacle)
-        if self._violation and has_ended_faults and history.verdict == "valid":
+        if self._violation and history.verdict == "valid":
             yield doubts.ViolationNotConfirmed(detail=self._violation.summary)
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:

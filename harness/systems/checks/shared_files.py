@@ -216,7 +216,7 @@ class DataFiles(Check):
     @property
     def faults_between_nodes(self) -> set[str]:
         """Their families. If a violation has cut the run short, those that it would have had count too."""
-        is_cut_short = self.context.ends_early or self.context.has_ended_faults
+        is_cut_short = self.context.ends_early or self.context.has_failed_fast
         faults = self.run.schedule.faults if is_cut_short else self.run.recorder.ledger.entries
         return {fault.family for fault in faults if self.params.families[fault.family].is_between_nodes}
 

@@ -26,7 +26,7 @@ def read(data, size):
 
 @pytest.mark.parametrize("size", [1, 2, 3, 7, 40, 9999])
 def test_each_request_is_kept_as_it_was_sent(size):
-    sent = [GET, post(DELETE), CHUNKED, DELETE, EXPECTING, post(b"")]
+    sent = [GET, post(DELETE), CHUNKED, DELETE, EXPECTING, post(b""), "PUT /a?name=Zoë HTTP/1.0\r\n\r\n".encode()]
     requests, other = read(b"".join(sent), size)
     assert ([request.data for request in requests], other) == (sent, "")
     assert requests[0][:2] == ("GET", "/a")

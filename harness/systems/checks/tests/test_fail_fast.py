@@ -63,7 +63,7 @@ async def test_faults_end_once_other_checks_have_had_their_evidence(autojump_clo
     check = new_check()
     assert await ended_after_s(check, calls_per_s) == pytest.approx(expected_s, abs=0.2)
     [hint] = merged(check, invalid()).hints
-    assert (hint.left_out, hint.planned) == (3, 5)
+    assert (hint.left_out, hint.planned, check.context.has_failed_fast) == (3, 5, True)
 
 
 async def test_violation_that_the_whole_check_does_not_confirm_is_never_valid(autojump_clock, follower):
@@ -97,6 +97,13 @@ async def test_load_without_check_always_says_what_it_lacks(autojump_clock, foll
     check = new_check(service(tmp_path), adapter="store.toml", model="load")
     assert await ended_after_s(check) is None
     assert "check_always" in merged(check, VALID).warnings[0].detail
+
+
+async def test_crash_images_without_kills_need_no_follower(autojump_clock, follower):
+    check = new_check(faults=("crash-images",))
+    check.run.schedule.faults = ()
+    assert await ended_after_s(check) is None
+    follower.assert_not_called()
 
 
 async def test_violation_after_the_last_fault_ends_nothing(autojump_clock, follower):

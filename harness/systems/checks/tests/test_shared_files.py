@@ -254,7 +254,7 @@ def test_other_run_excuses_only_losses_after_a_fault(history, expected):
 @pytest.mark.parametrize(
     ("ends_early", "expected"), [(True, "unknown data-file-shared"), (False, "invalid shared-file-suspected")]
 )
-@pytest.mark.parametrize("how", ["ends_early", "has_ended_faults"])
+@pytest.mark.parametrize("how", ["ends_early", "has_failed_fast"])
 def test_planned_faults_count_only_if_a_violation_has_ended_the_run(how, ends_early, expected):
     check = check_of(DataFiles, cluster_of(peer_bytes=lambda nodes: 1))
     share_file(check, 1, 2)

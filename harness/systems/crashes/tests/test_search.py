@@ -192,6 +192,15 @@ async def test_workload_makes_up_for_the_takes_and_must_not_starve(tmp_path, aut
     assert (round(trio.current_time()), len(check._doubts)) == (extension_s, missing)
 
 
+@pytest.mark.usefixtures("search")
+async def test_workload_that_has_failed_fast_is_neither_extended_nor_doubted(tmp_path, autojump_clock):
+    check = prepared(tmp_path, [])
+    check.context.has_failed_fast = True
+    check.run.recorder = SimpleNamespace(counted_successes=0, ledger=SimpleNamespace(updates=1))
+    await check.after_faults()
+    assert (round(trio.current_time()), check._doubts) == (0, [])
+
+
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
