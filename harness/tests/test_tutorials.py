@@ -19,6 +19,8 @@ FAULTS_TUTORIAL = DOCS / "faults/tutorial.md"
 HARNESS_SECTION = "## Break a server, and check its steps"
 """From here on, the tutorial on protocols takes a minute, and has a test of its own."""
 
+README_EXAMPLE = "## Test other software"
+
 
 def on_free_ports(page):
     """Move a development cluster off its default ports, where the developer's own may be running."""
@@ -51,7 +53,14 @@ def test_the_example_of_the_readme_finds_its_bug(installation, tmp_path):
     if obstacle := private_network.describe_obstacle():
         pytest.skip(obstacle)
     shutil.copytree(DOCS / "examples", tmp_path / "docs/examples")
-    follow(readme, tmp_path, installation.variables(tmp_path))
+    follow(readme[readme.index(README_EXAMPLE) :], tmp_path, installation.variables(tmp_path))
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_the_demo_of_the_readme_is_valid_and_finds_its_injected_bug(installation, tmp_path):
+    readme = (DOCS.parent / "README.md").read_text("utf-8")
+    follow(readme[: readme.index(README_EXAMPLE)], tmp_path, installation.variables(tmp_path))
 
 
 @pytest.mark.long

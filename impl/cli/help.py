@@ -18,6 +18,7 @@ from typing import Any, ClassVar, NamedTuple, TypeVar
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from impl.cli.manual import example_advice
 from impl.runtime.output import ERROR, EXIT_FAILED, print_error
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -117,6 +118,8 @@ def _print_usage_error(error: typer.TyperException) -> None:
 
     if context := getattr(error, "ctx", None):
         ERROR.write_line(f"{context.get_usage()}\nTry '{context.command_path} --help' for help.\n")
+    if advice := example_advice(message):
+        message = f"{message.removesuffix('.')}. {advice}"
     if message.startswith(UNNAMED_VALUE):
         print_error(message.removeprefix(UNNAMED_VALUE))
     else:

@@ -17,6 +17,8 @@ INDEX = "README"
 
 LINK = re.compile(r"\]\(([\w./-]+)[#)]")
 
+EXAMPLE = re.compile(r"\bdocs/(examples/[\w/]+\.\w+)")
+
 
 def pages() -> dict[str, Path]:
     """Return the files by name: pages such as ``operations/recovery``, and examples such as ``examples/kv.py``."""
@@ -55,6 +57,14 @@ def suggestions(reference: str) -> list[str]:
     known = [spelling for each in spellings.values() for spelling in each if spelling]
     closest = get_close_matches(_bare_name(reference), known, n=1, cutoff=0.7)
     return [name for name in spellings if closest and closest[0] in spellings[name]]
+
+
+def example_advice(error: str) -> str:
+    """If an error names an example by its path in a checkout, and this is no checkout, say where that file is."""
+    match = EXAMPLE.search(error)
+    if match is None or Path(match[0]).exists() or match[1] not in pages():
+        return ""
+    return f'Outside a checkout, write "$(telegraft manual {match[1]} --path)" instead'
 
 
 def is_section(reference: str) -> bool:

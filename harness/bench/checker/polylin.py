@@ -2,6 +2,15 @@
 
 PolyLin does not support unknown outcomes, so these histories have none. Only the check is timed on both sides.
 PolyLin's verdicts are ignored, because some are wrong. It is not distributed here.
+
+It is called as ``PROGRAM -t FILE``. It must exit with 0 and print two words: a verdict, and the seconds that the check
+took. The file begins with ``# KIND``, and has a line ``METHOD VALUE CALL RETURN`` per operation. The last three are
+integers, and the value -1 means that the collection was empty. The kinds have these methods:
+
+    queue   enq, deq
+    stack   push, pop
+    pqueue  insert, and poll for the largest value
+    set     insert, remove, contains; the value is followed by the result, 1 or 0
 """
 
 from __future__ import annotations
@@ -20,7 +29,7 @@ from linearizability.models import find
 
 PROGRAM_HINT = (
     "To compare with PolyLin, pass its executable: --polylin FILE.\n"
-    "`telegraft manual reference/benchmarks` says what it must read and print."
+    "`telegraft manual reference/benchmarks` links to what it must read and print."
 )
 
 SHAPE = Shape(100_000, COLLECTION_CLIENTS, unknown=0.0)

@@ -4,8 +4,37 @@ The data is 102 logs of a compare-and-set register and six histories of a key-va
 without parsing and without an explanation, which Porcupine does not give either. Both checkers must return the same
 verdicts, and the known ones, or nothing is compared.
 
-Porcupine is a library, so the user supplies a program that calls it. Its interface is in
-docs/reference/benchmarks.md#programs-to-compare-with.
+Porcupine is a library, so the user supplies a program that calls it. It has two modes.
+
+``PROGRAM check FILE...`` serves ``--only command``, which times the whole process. The files end in ``.log`` or
+``.jsonl``. For each, in any order, the program prints the line ``FILE: valid`` or ``FILE: invalid``, with the path as
+given. It exits with 1 if any file is invalid, and otherwise with 0.
+
+``PROGRAM time MODEL FILE [MODEL FILE]...`` serves ``--only recorded``. The program checks the files one after another,
+and exits with 0. Its standard output has only one line per pair, in their order: ``valid SECONDS`` or ``invalid
+SECONDS``, such as ``valid 0.0021``. The elapsed time covers the check alone, without reading the file or collecting the
+previous check's garbage. Standard error is free for messages.
+
+Each line of a file is one event, in the order of time. There are three kinds of files:
+
+``.log``, with the model ``cas-register``. One register, initially ``nil``, has ``:read``, ``:write`` and ``:cas [old
+new]``. The words are separated by spaces or tabs, and the number is the process::
+
+    INFO jepsen.util - 2 :invoke :cas [3 0]
+
+``.txt``, with the model ``kv``, or ``kv-whole`` to check without partitioning by key. A string per key, initially
+empty, has ``:get``, ``:put`` and ``:append``::
+
+    {:process 0, :type :ok, :f :append, :key "4", :value "x 0 1 y"}
+
+``.jsonl``. A register per key, initially ``null``, has ``read``, ``write`` and ``cas``. ``value`` is ``[key, value]``,
+or ``[key, [old, new]]`` for ``cas``. All numbers are integers::
+
+    {"index": 2, "time": 140891, "process": 0, "f": "cas", "type": "invoke", "value": [0, [4, 0]]}
+
+An ``invoke`` begins a call, and the next event of its process ends it. After ``ok``, the call took effect, and a read
+has its result as the value. After ``fail``, it had no effect. After ``info``, which does not repeat the value, it may
+take effect at any later time, or never. Porcupine's own tests have parsers and models for the first two kinds of files.
 """
 
 from __future__ import annotations
@@ -54,7 +83,7 @@ The scaling benchmark needs no recorded histories: --only growth"""
 
 PROGRAM_HINT = (
     "To compare with Porcupine, pass a program that calls it: --porcupine-program FILE.\n"
-    "`telegraft manual reference/benchmarks` says what it must read and print."
+    "`telegraft manual reference/benchmarks` links to what it must read and print."
 )
 
 TIMEOUT_S = 600.0
