@@ -12,8 +12,8 @@ since every n-th request could always be the same step of a script.
 Most races lie between two round trips to the database. While a copy is open, the links to the tiers are therefore a
 little slower. A constant delay would widen the window too, but far fewer scripts would run.
 
-Instances may keep their sessions or their data to themselves, and then refuse every copy from another. If the others have
-refused all copies of a route so far, every second one goes to the instance of the original.
+Instances may keep their sessions or their data to themselves, and then refuse every copy from another. If the others
+have refused all copies of a route so far, every second one goes to the instance of the original.
 """
 
 from __future__ import annotations

@@ -61,7 +61,9 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--out", type=Path, default=RUNS, help=f"folder for the runs (default: {RUNS})")
 
     bugs = parser.add_argument_group("published bugs")
-    bugs.add_argument("--bugs", type=Path, metavar="FILE", help="a TOML file; see `telegraft manual track_record`")
+    bugs.add_argument(
+        "--bugs", type=Path, metavar="FILE", help="a TOML file; see `telegraft manual faults/track_record`"
+    )
     bugs.add_argument("--minutes", type=float, help=f"limit of each campaign (default: {CAMPAIGN_MINUTES:g})")
     bugs.add_argument("--install", action="store_true", help="install missing versions with pip, npm or conda")
     bugs.add_argument("--prefix", type=Path, metavar="DIR", help="folder of these versions (default: OUT/software)")

@@ -69,7 +69,7 @@ class FakeSystem:
         }
         return RunOutcome(folder.path, Result.model_validate(record | keys), elapsed_s)
 
-    def campaign(self, out, seeds, params_of=params_of, **options):
+    def campaign(self, out, seeds, **options):
         """Run a campaign, and return its summary."""
         campaign = Campaign(params_of, lambda seeds: f"run {seeds[0]}..{seeds[-1]}", seeds, **options)
         folder = new_folder(out, "campaign", seeds[0])

@@ -9,6 +9,7 @@ from harness.campaign.real.pace import MAX_JOBS, Pace
 from harness.campaign.real.processes import RunOutcome, RunPlan
 from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.real.shrink import faults_of
+from harness.campaign.tests import fake_system
 from harness.campaign.tests.fake_system import STRETCH, FakeSystem, params_of
 
 SEED = range(1, 2)
@@ -44,9 +45,10 @@ def test_the_first_guess_is_the_fault_before_the_violation_in_a_short_run(tmp_pa
     assert {plan.params.drawn_options["size"] for plan in system.plans} == {"1"}
 
 
-def test_only_the_search_fails_fast(tmp_path):
+def test_only_the_search_fails_fast(tmp_path, monkeypatch):
+    monkeypatch.setattr(fake_system, "params_of", lambda seed: params_of(seed).model_copy(update={"fail_fast": True}))
     system = FakeSystem(needs(CULPRIT))
-    system.campaign(tmp_path, SEED, lambda seed: params_of(seed).model_copy(update={"fail_fast": True}), shrink_s=900)
+    system.campaign(tmp_path, SEED, shrink_s=900)
     first, *trials = (plan.params.fail_fast for plan in system.plans)
     assert (first, set(trials)) == (True, {False})
 

@@ -122,7 +122,7 @@ def test_error_for_a_missing_example_says_how_to_find_it(tmp_path, monkeypatch, 
     result = CliRunner().invoke(app, ["cluster", "up", "--state-machine", "docs/examples/kv.py"])
     assert result.exit_code == 2
     assert '"$(telegraft manual examples/kv.py --path)"' in result.output + capfd.readouterr().err
-    assert not command.example_advice("docs/examples/other.py does not exist")
+    assert not command.example_advice(f"{DOCS.name}/examples/other.py does not exist")
 
     monkeypatch.chdir(DOCS.parent)
     assert not command.example_advice("docs/examples/kv.py has a mistake")
