@@ -12,8 +12,9 @@ since every n-th request could always be the same step of a script.
 Most races lie between two round trips to the database. While a copy is open, the links to the tiers are therefore a
 little slower. A constant delay would widen the window too, but far fewer scripts would run.
 
-Instances may keep their sessions or their data to themselves, and then refuse every copy from another. If the others
-have refused all copies of a route so far, every second one goes to the instance of the original.
+Instances may keep their sessions or their data to themselves, and two of them then never race. That is likely if the
+system has no tiers, or if the others have refused all copies of a route so far. In those cases, every second copy goes
+to the instance of the original.
 """
 
 from __future__ import annotations
@@ -221,7 +222,8 @@ class RequestCopier:
             return
 
         is_refused_elsewhere = bool(route.statuses) and not route.is_accepted_elsewhere
-        stays = is_refused_elsewhere and route.attempts % 2 == 1
+        may_share_nothing = is_refused_elsewhere or not self._to_tiers
+        stays = may_share_nothing and route.attempts % 2 == 1
         receiver = node if stays else self._next_running(node)
         route.attempts += 1
         self._open += 1

@@ -134,6 +134,13 @@ async def test_every_second_copy_stays_if_the_other_instance_refuses_all(autojum
     assert [node for node, _ in app.received[:6]] == [2, 1, 2, 1, 2, 1]
 
 
+async def test_every_second_copy_stays_without_tiers_since_each_instance_may_have_its_own_data(autojump_clock, app):
+    app.copier._to_tiers.clear()
+    app.begin()
+    await app.repeat(request())
+    assert [node for node, _ in app.received[:6]] == [2, 1, 2, 1, 2, 1]
+
+
 async def test_copy_does_not_stay_only_because_the_first_is_still_open(autojump_clock, app):
     app.response_s = 5
     app.begin()

@@ -65,6 +65,8 @@ def _with_start(reason: str, start: FaultyStart) -> str:
         when = "only during that start" if start.is_transient else "already during that start"
 
     sentences = [f"{when}, {reason}".removesuffix(".")]
+    if start.has_wrong_answer and start.is_transient:
+        sentences.append("The next start, which had no fault, had the right data again")
     if start.earlier_crash:
         sentences.append(f"The node was recovering from a kill before `{printable(start.earlier_crash)}`")
     if start.fault and start.fault.is_rare:

@@ -97,7 +97,7 @@ def test_examples_are_well_formed_and_the_tutorial_quotes_one():
 
 def test_example_applications_are_well_formed_and_their_tutorial_quotes_one():
     folder = DOCS / "examples/applications"
-    assert [load(str(file)).warnings for file in folder.glob("*.toml")] == [()] * 5
+    assert [load(str(file)).warnings for file in folder.glob("*.toml")] == [()] * 6
     assert (folder / "comments.toml").read_text() in (DOCS / "faults/applications.md").read_text()
 
 

@@ -1,5 +1,6 @@
 """Whole runs with ``load`` and ``check``."""
 
+import shutil
 import sys
 from pathlib import Path
 
@@ -163,3 +164,13 @@ def test_load_that_ignores_its_errors_is_unknown(flags):
     record = run_harness(flags(shop(route="typo"), *SMOKE))
     assert codes(record) == ["only-error-responses"]
     assert "with status 404" in record["reason"]
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(("bug", "verdict"), [("check-then-pay", "invalid"), ("", "valid")])
+def test_example_shows_its_race_although_each_instance_has_its_own_data(flags, bug, verdict):
+    if shutil.which("curl") is None:
+        pytest.skip("this example needs curl (Debian: apt install curl)")
+    example = Path(__file__).parents[4] / "docs/examples/applications/cards.toml"
+    record = run_harness(flags("", f"--system={example}", "--faults=double-request", "--duration=2"), {"BUG": bug})
+    assert record["verdict"] == verdict, record["reason"]
