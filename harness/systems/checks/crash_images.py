@@ -93,7 +93,8 @@ class CrashImages(Check):
         self._takes_places = Family.name in self.params.image_faults
         self._fails_calls = StartErrors.name in self.params.image_faults
         self._is_at_starts = False
-        self._has_ended_early = False
+        self._has_ended_early = False  # at a finding
+        self._was_aborted = False  # since no image can be judged
         self._warnings: list[Suspicion] = []
         self._outcome: CrashOutcome | None = None
         self._doubts: list[ImagesUndecided | ImagesLeft | StartErrorsLeft] = []
@@ -278,6 +279,7 @@ class CrashImages(Check):
                 await search.check_further_visits()
         except Undecided as reason:
             self._doubt(as_message(reason))
+            self._was_aborted = True
             return False
         if not has_first_round:
             advice = f"{trials.started:,} of about {search.images:,} images were started; {advice}"
@@ -404,7 +406,8 @@ class CrashImages(Check):
 
     def _doubt_open_trials(self, trials: Trials) -> None:
         """Name one trial that has no verdict. If its recovery did not end, keep its image."""
-        open_trials = [*trials.undecided, *((trial, trials.describe_delay(trial)) for trial in trials.put_off)]
+        put_off = [] if self._was_aborted else trials.put_off  # the doubt that has ended the search is their cause
+        open_trials = [*trials.undecided, *((trial, trials.describe_delay(trial)) for trial in put_off)]
         if not open_trials:
             return
         trial, reason = max(open_trials, key=lambda one: one[0].outcome.is_slow)

@@ -14,6 +14,9 @@ from harness.systems.harness_process import run_harness
 SCHEDULE = [{"family": "kill", "target": "follower", "start_s": 3, "duration_s": 1}]
 """Spares the leader: Redis may lose writes in a failover, and Patroni takes 20 s for one."""
 
+OPTIONS = {"pysyncobj": ["--option", "compact-entries=1000000"]}
+"""A busy machine may depose the leader anyway, and PySyncObj can then lose writes if it sends a snapshot."""
+
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("name", registry.BUILT_IN)
@@ -26,7 +29,7 @@ def test_cluster_starts_and_survives_the_kill_of_a_node(name):
         schedule = Path(folder, "schedule.json")
         schedule.write_text(json.dumps(SCHEDULE))
         flags = ["--system", name, "--schedule", str(schedule), "--duration", "10", "--seed", "1"]
-        record = run_harness([*flags, "--out", folder, "--no-report"])
+        record = run_harness([*flags, *OPTIONS.get(name, []), "--out", folder, "--no-report"])
 
     assert record["verdict"] == "valid", record["reason"]
     assert (record["faults"], record["problems"], record["crashes"]) == ({"kill": 1}, [], [])

@@ -50,7 +50,7 @@ def test_violation_shows_its_output_and_the_faults(flags, more):
     arguments = flags(service(flaw="retries one-trip", more=more), "--duration=6", "--faults=client-link")
     record = run_harness([flag for flag in arguments if flag != "--no-report"])
     assert record["anomaly"] == "failed-check", record["reason"]
-    assert "dropped" in record["fault_context"]
+    assert any("dropped" in fault for fault in record["active_faults"])
     page = Path(record["report"]).read_text()
     assert "&lt;b&gt;twice" in page
     assert "<b>twice" not in page
