@@ -3,25 +3,20 @@
 Concurrent scripts collide on the rows that they share, but each has keys of its own. So they never find a handler that
 checks for a name, a vote or a payment and then inserts it. Only the user's ``check`` judges the result, because a
 correct application may store two records for two requests. For the same reason, the family is never a default.
+
+``harness.systems.request_copier`` chooses and sends the copies.
 """
 
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING
 
 import trio
 
-from harness.faults.family import Draw, Family, FaultMissed, FaultPlan, Target, Track
-
-if TYPE_CHECKING:  # every command imports the families, and few need to read HTTP
-    from harness.faults.request_copier import RequestCopier
+from harness.faults.family import Copier, Draw, Family, FaultMissed, FaultPlan, Target, Track
 
 ROUND_TRIPS_MS = (20, 10)
 """What an open copy adds to each round trip to a tier. The plan selects one."""
-
-EXTENSION_CALLS = 24
-"""A fault waits for more copies only until this many calls of the load have ended. Some routes never come again."""
 
 POLL_S = 0.02
 
@@ -45,16 +40,12 @@ class DoubleRequest(Family):
         _copier(target).begin(self.holder(plan), plan.rng(), plan.select(ROUND_TRIPS_MS) / 2000)
 
     async def extend(self, plan: FaultPlan, target: Target) -> None:
-        copier = _copier(target)
-        while True:
-            sent, calls = copier.progress(self.holder(plan))
-            if calls >= EXTENSION_CALLS or all(sent and route.has_enough for route in copier.awaited_routes()):
-                return
+        while _copier(target).needs_time(self.holder(plan)):  # noqa: ASYNC110
             await trio.sleep(POLL_S)
 
     async def confirm(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         copier = _copier(target)
-        if not copier.progress(self.holder(plan)).sent:
+        if not copier.has_sent(self.holder(plan)):
             raise FaultMissed(copier.obstacle())
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
@@ -64,7 +55,7 @@ class DoubleRequest(Family):
                 await trio.sleep(POLL_S)
 
 
-def _copier(target: Target) -> RequestCopier:
+def _copier(target: Target) -> Copier:
     if target.copier is None:
         raise FaultMissed("the run has no `load`")
     return target.copier

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, Protocol, TypeAlias, get_args
+from typing import Any, ClassVar, Literal, Protocol, TypeAlias, get_args
 
 import msgspec
 
@@ -25,9 +25,6 @@ from harness.cluster.fault_interface import FaultableCluster
 from harness.cluster.topology import ALL_TIERS, NO_TIERS, Topology, list_nodes
 from harness.cluster.tracer.crash_points import Count, CrashPoint
 from harness.randomness import substream
-
-if TYPE_CHECKING:
-    from harness.faults.request_copier import RequestCopier
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
 
@@ -124,6 +121,28 @@ class Jobs(Protocol):
         """Make them stop adding too."""
 
 
+class Copier(Protocol):
+    """Sends some requests of a ``load`` twice. ``holder`` identifies a fault."""
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no copy is open, apart from those of a fault that goes on."""
+
+    def begin(self, holder: Hashable, rng: random.Random, delay_s: float) -> None:
+        """Copy requests until ``end``. ``delay_s`` applies to each direction of the links to the tiers."""
+
+    def end(self, holder: Hashable) -> None: ...
+
+    def has_sent(self, holder: Hashable) -> bool:
+        """Return whether a copy was sent since ``begin``."""
+
+    def needs_time(self, holder: Hashable) -> bool:
+        """Return whether a route that should come again still lacks copies."""
+
+    def obstacle(self) -> str:
+        """Say why nothing was copied."""
+
+
 @dataclass(frozen=True)
 class Target:
     """The cluster into which faults are injected. ``leader`` returns the node last seen to lead, or None."""
@@ -135,7 +154,7 @@ class Target:
     """Calls the named method of the adapter for a node; with True, until it returns true. Raises ``FaultMissed``."""
     topology: Topology = NO_TIERS
     jobs: Jobs | None = None
-    copier: RequestCopier | None = None
+    copier: Copier | None = None
     hurrying: Callable[[], AbstractContextManager[None]] = nullcontext
     """Makes the clients send updates without pauses."""
     resting: Callable[[], AbstractContextManager[None]] = nullcontext

@@ -14,23 +14,24 @@ from harness.chat.params import ChatParams
 from harness.cluster.network.http_streams import MAX_REQUEST_BYTES
 from harness.cluster.network.proxy import Direction, Stream
 from harness.cluster.topology import Topology
-from harness.faults import request_copier
-from harness.faults.double_request import EXTENSION_CALLS, DoubleRequest
+from harness.faults.double_request import DoubleRequest
 from harness.faults.nemesis import Nemesis
-from harness.faults.request_copier import (
+from harness.faults.schedule import Schedule, draw_schedule
+from harness.faults.schedule_file import InvalidSchedule, read_schedule
+from harness.faults.tests.support import plan, system, target
+from harness.run.options import check_faults, parse_faults
+from harness.run.recorder import Recorder
+from harness.systems import request_copier
+from harness.systems.request_copier import (
     DELAY_S,
     ENOUGH,
+    EXTENSION_CALLS,
     MAX_OPEN,
     MAX_RESPONSE_BYTES,
     MAX_ROUTES,
     RESPONSE_S,
     RequestCopier,
 )
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.schedule_file import InvalidSchedule, read_schedule
-from harness.faults.tests.support import plan, system, target
-from harness.run.options import check_faults, parse_faults
-from harness.run.recorder import Recorder
 
 NAME = DoubleRequest.name
 

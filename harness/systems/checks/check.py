@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import TypeAlias, TypeVar, cast
 
 from harness.cluster.node import SupervisedNode
-from harness.faults.request_copier import RequestCopier
 from harness.report.result_keys import SystemKeys
 from harness.run.backlog import Shortfall
 from harness.run.checker_process import HistoryCheck, check_history
@@ -22,6 +21,7 @@ from harness.run.workload import Workload
 from harness.systems.checks.merge import Finding
 from harness.systems.cluster import SystemCluster
 from harness.systems.params import SystemParams
+from harness.systems.request_copier import RequestCopier
 from harness.systems.service.adapter import DescribedService
 from harness.systems.system import System
 

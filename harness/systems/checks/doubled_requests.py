@@ -6,7 +6,6 @@ import re
 from collections.abc import Iterable
 from contextlib import ExitStack
 
-from harness.faults.request_copier import NO_RESPONSE, Copy, RequestCopier
 from harness.report import doubts, hints
 from harness.report.result_keys import SystemKeys
 from harness.run.checker_process import HistoryCheck
@@ -14,6 +13,7 @@ from harness.run.verdict import Findings
 from harness.systems.checks.check import Context, Found, ServiceCheck
 from harness.systems.checks.check_command import CheckCommand
 from harness.systems.cluster import SystemCluster
+from harness.systems.request_copier import NO_RESPONSE, Copy, RequestCopier
 
 SUSPECTS_NAMED = 4
 

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.faults.request_copier import Copy, Route
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import CheckOutcome, SystemKeys
 from harness.run.verdict import Findings
 from harness.systems.checks.doubled_requests import DoubledRequests
 from harness.systems.checks.tests.support import VALID, check_of, outcome, service
+from harness.systems.request_copier import Copy, Route
 
 
 def check_with(tmp_path, *copies):

@@ -57,6 +57,9 @@ LATE_SHARE = 1 / 3
 A script fails if its copy wins, so some must get through to their later requests.
 """
 
+EXTENSION_CALLS = 24
+"""A fault waits for more copies only until this many calls of the load have ended. Some routes never come again."""
+
 MAX_OPEN = 8
 
 MAX_ROUTES = 100
@@ -110,19 +113,15 @@ class Copy(NamedTuple):
         return self.status.isdigit() and int(self.status) < FIRST_ERROR
 
 
-class Progress(NamedTuple):
-    sent: int  # copies
-    calls: int  # of the load
-
-
 class _Fault(NamedTuple):
     rng: random.Random
     delay_s: float
-    at_start: Progress
+    earlier_copies: int
+    earlier_calls: int
 
 
 class RequestCopier:
-    """``addresses`` has the direct address of each instance. ``calls`` counts the calls of the load that have ended."""
+    """A ``Copier``. ``addresses`` leads to each instance directly, and ``calls`` counts the load's ended calls."""
 
     def __init__(
         self,
@@ -166,29 +165,29 @@ class RequestCopier:
                 await trio.sleep_forever()
 
     def begin(self, holder: Hashable, rng: random.Random, delay_s: float) -> None:
-        """Copy requests until ``end`` is called with the same key. ``delay_s`` applies to each direction of a link."""
-        self._faults[holder] = _Fault(rng, delay_s, Progress(self.sent, self._calls()))
+        self._faults[holder] = _Fault(rng, delay_s, self.sent, self._calls())
 
-    def progress(self, holder: Hashable) -> Progress:
-        """Return what has happened since ``begin`` was called with this key."""
-        at_start = self._faults[holder].at_start
-        return Progress(self.sent - at_start.sent, self._calls() - at_start.calls)
+    def has_sent(self, holder: Hashable) -> bool:
+        return self.sent > self._faults[holder].earlier_copies
+
+    def needs_time(self, holder: Hashable) -> bool:
+        if self._calls() - self._faults[holder].earlier_calls >= EXTENSION_CALLS:
+            return False
+        return any(not (route.has_enough and self.has_sent(holder)) for route in self._awaited_routes())
 
     def end(self, holder: Hashable) -> None:
         self._faults.pop(holder, None)
 
     @property
     def is_idle(self) -> bool:
-        """Whether no copy is open, apart from those of a fault that goes on."""
         return not self._open or bool(self._faults)
 
-    def awaited_routes(self) -> list[Route]:
+    def _awaited_routes(self) -> list[Route]:
         """Return the routes that should come again. One that no second call has used has only created a fixture."""
         has_second_call_ended = self._calls() > 1
         return [route for route in self.routes.values() if route.requests > 1 or not has_second_call_ended]
 
     def obstacle(self) -> str:
-        """Say why nothing was copied."""
         if self._problem:
             return self._problem
         if self._other_protocols:
