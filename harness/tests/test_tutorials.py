@@ -54,6 +54,8 @@ def test_the_example_of_the_readme_finds_its_bug(installation, tmp_path):
         pytest.skip(obstacle)
     shutil.copytree(DOCS / "examples", tmp_path / "docs/examples")
     follow(readme[readme.index(README_EXAMPLE) :], tmp_path, installation.variables(tmp_path))
+    record = json.loads((tmp_path / "runs/latest/verdict.json").read_text())
+    assert "search-ended-early" in [hint["code"] for hint in record["coded_hints"]]
 
 
 @pytest.mark.long

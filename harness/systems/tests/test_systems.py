@@ -641,7 +641,7 @@ async def test_read_only_clients_follow_the_keys_of_writers(autojump_clock):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("-valid", "unsynced")
+@pytest.mark.nightly_except("-valid")
 @pytest.mark.parametrize(
     ("bug", "verdict", "more"),
     [

@@ -103,12 +103,12 @@ def reaches_last_state(strong: str) -> Eventually:
     )
 
 
-@pytest.mark.nightly_except("ab")
-@pytest.mark.parametrize("strong", ["a", "ab"])
-def test_strong_fairness_matches_brute_force(strong: str) -> None:
+@pytest.mark.nightly_except("ab-250")
+@pytest.mark.parametrize(("strong", "seeds"), [("ab", 250), ("a", 600), ("ab", 600)])
+def test_strong_fairness_matches_brute_force(strong: str, seeds: int) -> None:
     steps = [(name, target) for name in ("a", "b", "idle") for target in range(STATES)]
     cases: Counter[tuple[bool, bool]] = Counter()
-    for seed in range(600):
+    for seed in range(seeds):
         rng = random.Random(seed)
         edges = {n: tuple(rng.sample(steps, rng.randint(2, 4))) for n in range(STATES)}
         walk = Walk(edges, judged=(reaches_last_state(strong),))

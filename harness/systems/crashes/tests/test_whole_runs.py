@@ -51,7 +51,7 @@ def test_two_bugs_give_two_findings_with_an_image_each(store, tmp_path):
     assert [path.name for path in tmp_path.glob("latest/crash-images/1/data/*")] == ["new"]
 
 
-@pytest.mark.nightly_except("crash-images")
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("faults", "traits"), [("crash-images", "compacts removes-first"), ("start-errors", "drops-bad-log")]
 )

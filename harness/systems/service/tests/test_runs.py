@@ -42,11 +42,12 @@ def test_partitions_cut_an_undeclared_port_and_a_volume_survives_kills(flags, tm
     assert not Path("/relay_store").exists()
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("recovery", "verdict", "reason"),
     [
         ("fails_in_a_loop", "invalid", "ERROR cannot install the download"),
-        pytest.param("copies_slowly_into_memory", "unknown", "receives new data", marks=pytest.mark.nightly),
+        ("copies_slowly_into_memory", "unknown", "receives new data"),
     ],
 )
 def test_a_member_that_loops_cannot_rejoin_unlike_one_that_catches_up(flags, tmp_path, recovery, verdict, reason):
@@ -75,6 +76,7 @@ def test_store_is_judged_through_a_client_program(flags, flaw, verdict):
     assert record["verdict"] == verdict, record["reason"]
 
 
+@pytest.mark.nightly_except("power-loss")
 @pytest.mark.parametrize(("family", "outcome"), [("power-loss", "silent, then reset"), ("kill", "ended")])
 def test_only_a_power_loss_leaves_the_connections_of_a_peer_open(flags, tmp_path, family, outcome):
     # After a boot, no old connection occupies a port, so a server needs no SO_REUSEADDR.

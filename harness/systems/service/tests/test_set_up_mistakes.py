@@ -60,12 +60,14 @@ def test_partition_between_nodes_that_share_their_files_is_untested(flags, tmp_p
     assert record["fault_outcomes"]["partition"]["untested"] == 1
 
 
+@pytest.mark.nightly
 def test_nodes_may_share_their_files_in_a_run_without_faults_between_them(flags):
     record = run_harness(flags("$here/data journal held", fault="pause"))
     assert record["verdict"] == "valid", record["reason"]
     assert "write the same data file" in record["warnings"][0]
 
 
+@pytest.mark.nightly
 def test_seed_that_meets_another_run_uses_other_keys_and_is_not_blamed_for_their_file(flags, tmp_path):
     arguments = [flag for flag in flags("$here/data forgets journal", *SMOKE_TEST) if flag != "--seed=1"]
     with closing(OtherRuns(str(tmp_path / "store.toml"))) as other_run:
@@ -78,6 +80,7 @@ def test_seed_that_meets_another_run_uses_other_keys_and_is_not_blamed_for_their
     assert first_doubt(json.loads(history.with_name("verdict.json").read_text()))["code"] == "data-file-of-other-run"
 
 
+@pytest.mark.nightly
 def test_violation_in_shared_files_counts_unless_replicas_may_have_overwritten_each_other(flags):
     record = run_harness(flags("$here/one node2-forgets", fault="partition"))
     assert record["verdict"] == "invalid", record["reason"]
@@ -98,6 +101,7 @@ def test_volume_has_the_same_path_in_all_nodes_and_is_not_shared(flags, tmp_path
     assert '"0-1"' in (tmp_path / "runs/latest/history.jsonl").read_text(), "no file counts as outside"
 
 
+@pytest.mark.nightly
 def test_partition_between_nodes_that_share_a_unix_socket_is_untested(flags, tmp_path):
     record = run_harness(flags("data chatty socket ../s", fault="partition"))
     assert record["verdict"] == "invalid", record["reason"]  # they replicate nothing
@@ -112,6 +116,7 @@ def test_separate_servers_are_invalid_with_advice(flags):
     assert "--nodes 1" in record["warnings"][0]
 
 
+@pytest.mark.nightly_except("forgets")
 @pytest.mark.parametrize(("quirk", "verdict"), [("", "valid"), ("forgets", "invalid")])
 def test_data_of_an_earlier_run_is_no_violation_and_hides_none(flags, tmp_path, quirk, verdict):
     (tmp_path / "data").mkdir()
@@ -126,6 +131,7 @@ def test_data_of_an_earlier_run_is_no_violation_and_hides_none(flags, tmp_path, 
     assert f"{tmp_path}/data/journal" in warning
 
 
+@pytest.mark.nightly
 def test_value_for_a_missing_key_is_a_doubt_and_hides_no_violation(flags):
     doubt = first_doubt(run_harness(flags("data zero", *SMOKE_TEST)))
     assert (doubt["code"], doubt["value"]) == ("new-key-has-value", "0")
@@ -135,6 +141,7 @@ def test_value_for_a_missing_key_is_a_doubt_and_hides_no_violation(flags):
     assert "phantom" not in record["anomaly"]
 
 
+@pytest.mark.nightly
 def test_value_inside_an_object_is_no_phantom(flags):
     assert first_doubt(run_harness(flags("data wraps", *SMOKE_TEST)))["code"] == "value-wrapped"
 
@@ -145,6 +152,7 @@ def test_server_error_in_null_is_no_stale_read(flags):
     assert doubt == {"code": "error-taken-for-null", "status": 503}
 
 
+@pytest.mark.nightly
 def test_health_check_that_deletes_the_data_hides_only_later_violations(flags):
     assert first_doubt(run_harness(flags("data resets", *SMOKE_TEST)))["code"] == "health-check-deletes"
 

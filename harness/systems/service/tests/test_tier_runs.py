@@ -43,6 +43,7 @@ def saved_faults(record):
     return json.loads(Path(record["run_dir"], "schedule.json").read_text())["faults"]
 
 
+@pytest.mark.nightly
 def test_default_faults_find_a_retry_of_the_last_round_trip_and_save_their_links(flags):
     arguments = flags(application("retries"), "--duration=4", "--fault-duration=0.5..1.2")
     record = run_harness([flag for flag in arguments if flag != "--no-report"])
