@@ -52,8 +52,16 @@ async def compared(folder, machines):
             await stack.enter_async_context(open_node(machine, node_id=n, data_dir=folder / str(n), **options))
             for n, machine in zip(peers, machines, strict=True)
         ]
+        await until_all_have_answered(nodes[0])
         await retried(nodes[0].execute, 15, request_id=nodes[0].status().run_id)
         yield nodes
+
+
+async def until_all_have_answered(node):
+    """A leader invites only those members to a comparison, and two that differ have no majority to decide it."""
+    with trio.fail_after(PATIENCE_S):
+        while not all(member.health.reachable for member in (await retried(node.members)).members):
+            await trio.sleep(0.02)
 
 
 async def until(condition):
