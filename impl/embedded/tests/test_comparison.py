@@ -58,7 +58,7 @@ async def compared(folder, machines):
 
 
 async def until_all_have_answered(node):
-    """A leader invites only those members to a comparison, and two that differ have no majority to decide it."""
+    """A leader invites only members that have answered it. If only two compare and they differ, neither wins."""
     with trio.fail_after(PATIENCE_S):
         while not all(member.health.reachable for member in (await retried(node.members)).members):
             await trio.sleep(0.02)
