@@ -30,10 +30,11 @@ CHAT_VERSIONS: Final = {
     9: ChatVersions(database=9, snapshot=8, commands=8),  # files, bots, notification levels, push, join links
     10: ChatVersions(database=10, snapshot=9, commands=9),  # backup tokens
     11: ChatVersions(database=10, snapshot=9, commands=9),  # unchanged
+    12: ChatVersions(database=10, snapshot=9, commands=10),  # stricter rules for registering and leaving
 }
 """By format."""
 
-FORMAT: Final = 11
+FORMAT: Final = 12
 """The format of this release."""
 
 FORMAT_6: Final = 6
