@@ -50,7 +50,7 @@ class WebhookEndpoints(EndpointGroup):
         """Post a message in Slack's format to a webhook's chat, under the webhook's label. The response is `ok`.
 
         The body may also be a form, with the fields or with the JSON in `payload`. A long text becomes several
-        messages.
+        messages. For a body without visible text, only the names of its fields are posted.
         """
         texts = await self._translate(head, body)
         if not texts:

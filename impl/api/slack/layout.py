@@ -1,8 +1,8 @@
 """Flattens the payload of a webhook, with its blocks and attachments, into Markdown.
 
-The reader gets the payload's visible fields, or all but its credentials if those have no text. It removes each value as
-it formats it, and then lists whatever is left, except for settings. An exceeded limit thus only costs formatting.
-Rejecting the payload would lose an alert, because senders do not retry a 4xx.
+The reader gets the payload's visible fields. It removes each value as it formats it, and then lists whatever is left,
+except for settings. An exceeded limit thus only costs formatting. Rejecting the payload would lose an alert, because
+senders do not retry a 4xx.
 
 A ``fallback``, a ``summary``, or a ``text`` beside ``blocks`` stands for other content, and is left out if it adds no
 word. So is a ``fallback`` that has the link of its attachment's title, if the attachment has a text or fields.
@@ -15,7 +15,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
-from impl.api.slack import charsets, colors, credentials, labels, mrkdwn
+from impl.api.slack import charsets, colors, mrkdwn
 from impl.api.slack.mentions import Mentions
 from impl.api.slack.visible_fields import visible_part
 
@@ -28,29 +28,8 @@ MAX_MARKERS: Final = 6000
 
 MAX_INDENT: Final = 6
 
-CARD_SETTINGS: Final = frozenset(
-    {"channel", "username", "as_user", "thread_ts", "ts", "callback_id", "response_type", "attachment_type", "tts"}
-    | {"icon", "icon_emoji", "icon_url", "avatar_url", "author_icon", "footer_icon", "thumb_url", "activityImage"}
-    | {"mrkdwn", "mrkdwn_in", "markdown", "parse", "link_names", "unfurl_links", "unfurl_media"}
-    | {"replace_original", "delete_original", "reply_broadcast", "@type", "@context", "contentType"}
-)
-BLOCK_SETTINGS: Final = frozenset(
-    {"type", "block_id", "action_id", "emoji", "verbatim", "indent", "border", "icon_url", "short", "inline"}
-    | {"unicode", "@type", "$schema", "wrap", "spacing", "separator", "isSubtle"}
-    | {"expand", "accessibility_label", "image_width", "image_height", "image_bytes", "thumbnail_url", "skin_tone"}
-)
-CONTROLS: Final = ("confirm", "placeholder", "options", "option_groups", "initial_option", "initial_options")
-"""The dialogs and menus of interactive elements, which work only in Slack."""
-
-_SETTINGS_BY_TYPE: Final = {
-    "button": ("name", "value", "style"),
-    "select": ("name", "data_source"),
-    "date": ("timestamp", "format"),
-    "rich_text_list": ("style", "offset"),
-    "AdaptiveCard": ("version",),
-    "TextBlock": ("size", "weight", "style"),
-}
-"""Settings under names that hold content elsewhere."""
+_SETTINGS_BY_TYPE: Final = {"button": ("style",), "rich_text_list": ("style", "offset")}
+"""The settings of a block besides its type."""
 
 _CHILDREN: Final = (
     *("title", "text", "description", "fields", "elements", "rows", "accessory"),
@@ -74,11 +53,8 @@ _BLOCK_START: Final = re.compile(r"```|~~~|>|\s|(?:[-+*]|[0-9]+[.)]) ")
 
 def message_text(payload: Element, mentions: Mentions) -> str:
     """Return the Markdown for a payload. The text is empty if there is nothing to show."""
-    for select in (visible_part, labels.without_secrets):
-        text = _Reader(mentions).message(select(payload))
-        if text.strip(f"{colors.SYMBOLS} \n"):
-            return text
-    return ""
+    text = _Reader(mentions).message(visible_part(payload))
+    return text if text.strip(f"{colors.SYMBOLS} \n") else ""
 
 
 class _Reader:
@@ -92,20 +68,15 @@ class _Reader:
 
     def message(self, payload: Element) -> str:
         _drop_copied_fallback(payload)
-        settings = _take_settings(payload, CARD_SETTINGS)
+        settings = _take_settings(payload, ("mrkdwn",))
         symbol = _take_color(payload) or _take_severity(payload)
         lead = self._card(payload, is_plain=settings.get("mrkdwn") is False)
         self._lead_words = _words(lead)
         attachments = self._elements(payload, "attachments", "embeds", "sections", "files")
         paragraphs = [lead, *map(self._attachment, attachments)]
-
-        rest = self._rest(payload)
-        if rest and not any(paragraphs):  # in an unknown format, a key such as ``username`` may be content
-            rest = _joined("\n", [rest, self._rest(settings)])
-        return _marked(symbol, _joined("\n\n", [*paragraphs, rest]))
+        return _marked(symbol, _joined("\n\n", [*paragraphs, self._rest(payload)]))
 
     def _attachment(self, attachment: Element) -> str:
-        _take_settings(attachment, CARD_SETTINGS)
         symbol = _take_color(attachment)
         return _marked(symbol, _joined("\n", [self._file(attachment), self._card(attachment), self._rest(attachment)]))
 
@@ -144,7 +115,6 @@ class _Reader:
         return "" if words and words - _words(content) <= self._lead_words else summary
 
     def _field(self, field: Element) -> str:
-        _take_settings(field, BLOCK_SETTINGS)
         title = self._styled(self._plain(_take(field, "title", "name")), "**")
         value = self._mrkdwn(_take(field, "value", "text"))
         return _joined("\n", [_joined(":\n" if "\n" in value else ": ", [title, value]), self._rest(field)])
@@ -158,7 +128,7 @@ class _Reader:
         except (KeyError, TypeError, ValueError):
             return ""
 
-        _take_settings(file, ("base64", "mimetype"))
+        _take_settings(file, ("base64",))
         name = self._plain(_take(file, "filename"))
         text = charsets.text_of_file(data)
         if text is None:
@@ -181,13 +151,9 @@ class _Reader:
             return self._rest(block)
 
         kind = _take(block, "type")
-        if kind.endswith(("button", "select", "overflow", "picker")):
-            for key in CONTROLS:
-                block.pop(key, None)
-
         symbol = _take_color(block)
         text = self._content(kind, block, depth)
-        _take_settings(block, BLOCK_SETTINGS.union(_SETTINGS_BY_TYPE.get(kind, ())))
+        _take_settings(block, ("type", *_SETTINGS_BY_TYPE.get(kind, ())))
         return _marked(symbol, _joined("\n", [text, self._rest(block)]))
 
     def _content(self, kind: str, block: Element, depth: int) -> str:
@@ -222,7 +188,7 @@ class _Reader:
         return "\n".join(f"{number}. {item}" for number, item in enumerate(items, first))
 
     def _spans(self, section: Element) -> str:
-        _take_settings(section, BLOCK_SETTINGS)
+        _take_settings(section, ("type",))
         return self._mentions.translate("".join(map(self._span, self._elements(section, "elements"))))
 
     def _span(self, span: Element) -> str:
@@ -237,7 +203,6 @@ class _Reader:
             self._mentions.add(name)  # backticks in the neighboring elements do not make it code
             return template.format(name)
         if kind in _NAMES:
-            _take_settings(span, _SETTINGS_BY_TYPE.get(kind, ()))
             field, template = _NAMES[kind]
             return template.format(_take(span, field))
 
@@ -258,7 +223,7 @@ class _Reader:
         lines = _outline(value)
         if isinstance(value, dict):
             value.clear()
-        return self._plain(credentials.redacted("\n".join(lines))) if lines else ""
+        return self._plain("\n".join(lines)) if lines else ""
 
     def _link(self, label: str, url: str) -> str:
         return mrkdwn.link(self._plain(label).strip(), url)
@@ -318,7 +283,7 @@ def _take_settings(element: Element, names: Collection[str]) -> Element:
 
 def _take_styles(span: Element) -> Element:
     """Remove the settings of an element of rich text, and return its styles."""
-    _take_settings(span, BLOCK_SETTINGS | {"style"})
+    _take_settings(span, ("type", "style"))
     styles = span.get("style")
     return _take_settings(styles, ("code", *_STYLES)) if isinstance(styles, dict) else {}
 
@@ -333,14 +298,10 @@ def _take_color(element: Element) -> str:
 
 
 def _take_severity(payload: Element) -> str:
-    """Remove the envelope of Apprise or Teams, and return the symbol for the notification's type, if any."""
+    """Remove the type of Apprise's notification, and return its symbol, if any."""
     symbol = colors.symbol_of_name(payload.get("type"))
-    if symbol or payload.get("type") == "message":
+    if symbol:
         del payload["type"]
-    if symbol and payload.get("version") in ("1.0", "1.1"):
-        del payload["version"]
-    if symbol and payload.get("format") in ("text", "markdown", "html"):
-        del payload["format"]
     return symbol
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from impl.api.slack.field_names import describe_fields
 from impl.api.slack.layout import message_text
 from impl.api.slack.mentions import Mentions
 from impl.api.slack.silencing import Silencing
@@ -18,9 +19,11 @@ from impl.chat.text import escape_mentions, names_in
 
 
 def texts_of(payload: dict[str, Any]) -> list[str]:
-    """Return the texts for a payload. There are none if it has nothing to show."""
+    """Return the texts for a payload. There are none if it is empty."""
     mentions = Mentions()
     text = message_text(payload, mentions)
+    if not text:
+        return split(describe_fields(payload))
     if "@" not in text and not mentions.referenced and not mentions.typed_broadcasts:
         return split(text)
 

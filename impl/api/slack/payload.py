@@ -15,7 +15,7 @@ from pydantic import ConfigDict, Field
 
 from impl.api.request_body import parse_body
 from impl.api.schemas import Body
-from impl.api.slack import charsets, credentials, labels
+from impl.api.slack import charsets
 from impl.http.parser import Head
 from impl.http.problems import MALFORMED_JSON, Problem
 
@@ -26,13 +26,14 @@ MAX_FIELDS: Final = 1000
 
 _JSON_FIELDS: Final = ("payload", "payload_json")
 _FORM: Final = re.compile(rb"[\w.%+-]+=|(?!\s*\{).*&payload=", re.DOTALL)
+_NEXT_FIELD: Final = re.compile(rb"&[^&=]*+=")
 _PART_NAME: Final = re.compile(r';[ ]?(name|filename)=(?:"([^"]*)"|([^;\s]*))', re.IGNORECASE)
 _BLANK_LINE: Final = re.compile(rb"\r?\n\r?\n")
 _APPRISE_TAGS: Final = {"Version": "version", "Subject": "title", "Message": "message", "MessageType": "type"}
 
 
 class SlackPayload(Body):
-    """A message in the format of Slack's incoming webhooks. Unknown fields are posted only if it has no text."""
+    """A message in the format of Slack's incoming webhooks. The values of unknown fields are never posted."""
 
     model_config = ConfigDict(extra="allow")
 
@@ -82,8 +83,6 @@ def _object(pairs: list[Pair]) -> dict[str, Any]:
     if len(fields) == len(pairs):
         return fields
 
-    pairs = [*labels.without_secret_values(pairs)]
-    fields = dict(pairs)
     replaced: dict[str, list[Any]] = {}
     for key, value in pairs:
         if value != fields[key]:
@@ -92,8 +91,11 @@ def _object(pairs: list[Pair]) -> dict[str, Any]:
 
 
 def _urlencoded_fields(body: bytes, content_type: str) -> Iterator[Pair]:
+    *first, rest = body.replace(b"+", b" ").split(b"&", MAX_FIELDS)
+    last = _NEXT_FIELD.split(rest, maxsplit=1)[0]  # fields past the limit must not become a part of its value
+
     fields: list[tuple[str, list[bytes]]] = []
-    for field in body.replace(b"+", b" ").split(b"&", MAX_FIELDS):  # the last one keeps the rest
+    for field in (*first, last):
         name, equals, value = map(unquote_to_bytes, field.partition(b"="))
         if equals:
             fields.append((charsets.decode_or_guess(name, content_type), [value]))
@@ -149,39 +151,26 @@ def _xml_fields(document: str) -> Iterator[Pair]:
     except ElementTree.ParseError as error:
         raise Problem(MALFORMED_JSON, f"The body is malformed XML: {error}.") from None
 
-    for element in [*root.iter()]:
-        _withhold_secrets(element)
-
-    files = []
-    for element in root.iter():
+    message = _xml_message(root)
+    yield from _attributes(message)
+    for element in [*message] or [message]:
         tag = _local_name(element.tag)
-        attributes = {_local_name(name): value for name, value in element.items()}
-        if tag == "Attachment":
-            files.append(_object([*attributes.items(), ("base64", element.text)]))
-        else:
-            yield from (attribute for attribute in attributes.items() if attribute != ("format", "base64"))
+        if tag == "Attachments":
+            yield "files", [_object([*_attributes(file), ("base64", file.text)]) for file in element]
+        elif (element.text or "").strip() or not (len(element) or element.attrib):
             yield _APPRISE_TAGS.get(tag, tag), element.text
-        yield "", element.tail
-    if files:
-        yield "files", files
+        else:
+            yield f"{tag}[]", True  # what is nested in a field is not visible, whatever its tag
 
 
-def _withhold_secrets(element: ElementTree.Element) -> None:
-    """Remove the credentials that only the document's structure labels, because its fields are then flattened."""
-    for child in element:
-        if credentials.is_credential(_local_name(child.tag)):
-            child.attrib.clear()
-            del child[:]
+def _xml_message(root: ElementTree.Element) -> ElementTree.Element:
+    """Return the element whose children are the fields. Apprise wraps it in an envelope of SOAP."""
+    wrapped = root.find("{*}Body/*") if _local_name(root.tag) == "Envelope" else None
+    return root if wrapped is None else wrapped
 
-    attributes = [*element.items()]
-    children = [(_local_name(child.tag), child.text) for child in element]
-    values = [value for _, value in labels.without_secret_values([*attributes, *children])]
-    element.attrib = dict(zip(element.keys(), values, strict=False))
-    for child, text in zip(element, values[len(attributes) :], strict=True):
-        child.text = text
 
-    if (element.text or "").strip() and _local_name(element.tag) not in _APPRISE_TAGS:
-        *_, (_, element.text) = labels.without_secret_values([*attributes, ("text value", element.text)])
+def _attributes(element: ElementTree.Element) -> list[Pair]:
+    return [(_local_name(name), value) for name, value in element.items()]
 
 
 def _local_name(name: str) -> str:

@@ -71,12 +71,7 @@ class Silencing:
             return value
 
         is_quoted = is_quoted or _turns_names_off(value)
-        fields = {}
-        for name, item in value.items():
-            is_text = "@" in name and name not in ("@type", "@context")  # an unknown format's keys are posted too
-            label = self._without_quiet_names(name, "", is_quoted=is_quoted) if is_text else name
-            fields[label] = self._without_quiet_names(item, name, is_quoted=is_quoted)
-        return fields
+        return {name: self._without_quiet_names(item, name, is_quoted=is_quoted) for name, item in value.items()}
 
     def _without_sign(self, match: re.Match[str]) -> str:
         if match.lastgroup == "reference":

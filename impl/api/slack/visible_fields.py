@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeAlias
 
-from impl.api.slack import colors, labels
+from impl.api.slack import colors
+from impl.api.slack.field_names import has_content
 
 Fields: TypeAlias = dict[str, str]
 """The visible keys of an object, each with the kind of its value. A list may stand for any value."""
@@ -35,7 +36,7 @@ _FIELDS: Final[dict[str, Fields]] = {
         section="sections",
         action="potentialAction",
     ),
-    "field": _fields(label="title name text", verbatim="value"),
+    "field": _fields(label="title name text", text="value"),
     "file": {},
     # Slack and Mattermost
     "attachment": _fields(
@@ -117,8 +118,8 @@ _TEXT_KINDS: Final = frozenset({"text", "label", "block", "card"})
 def visible_part(payload: dict[str, Any]) -> dict[str, Any]:
     """Return a copy of a payload with only its visible fields."""
     visible: dict[str, Any] = _select(payload, "message")
-    if _has_only_foreign_fields(visible):
-        visible |= _select({"fields": labels.without_secrets(payload["fields"])}, "message")
+    if _has_only_foreign_fields(payload, visible):
+        return {}
     for key in ("color", "themeColor"):
         if colors.symbol_of(payload.get(key)):
             visible[key] = payload[key]
@@ -127,33 +128,38 @@ def visible_part(payload: dict[str, Any]) -> dict[str, Any]:
     return visible
 
 
-def _has_only_foreign_fields(visible: dict[str, Any]) -> bool:
-    """Return whether ``fields`` is all that a payload shows, without Slack's titles. Forms are reported that way."""
-    fields = visible.get("fields")
-    if isinstance(fields, dict):
-        fields = [fields]
-    if not isinstance(fields, list) or any(item for key, item in visible.items() if key != "fields"):
+def _has_only_foreign_fields(payload: dict[str, Any], visible: dict[str, Any]) -> bool:
+    """Return whether ``fields`` is all that a payload shows, and none is Slack's. Forms are reported that way."""
+    keys = [key for key in visible if key.rstrip().lower() == "fields"]
+    if not keys or has_content(visible | dict.fromkeys(keys)):
         return False
-    return not any(isinstance(field, dict) and "title" in field for field in fields)
+    return not any(_has_slack_field(payload[key]) for key in keys)
+
+
+def _has_slack_field(value: Any) -> bool:
+    """Return whether a value has a field with a title, or with no label at all."""
+    if isinstance(value, list):
+        return any(map(_has_slack_field, value))
+    if not isinstance(value, dict):
+        return False
+    keys = {key.lower() for key in value}
+    return "title" in keys or keys - {"short"} == {"value"}
 
 
 def _select(value: Any, kind: str) -> Any:
     """Return the visible part of a value of this kind, or None. The parser has limited the depth."""
-    if kind == "verbatim":  # no format shows a structure here, so it is as unknown as other fields
-        return labels.without_secrets(value) if isinstance(value, dict | list) else value
     if isinstance(value, list):
         return [_select(item, kind) for item in value]
     if not isinstance(value, dict):
         return value if kind in _TEXT_KINDS else None
 
     fields = _fields_of(value, kind)
-    secrets = labels.secret_texts(value) if kind in ("message", "attachment") else set()
     visible = {}
     for key, item in value.items():
         name = key.rstrip()  # the parser appends a space to a repeated key
         uncapitalized = name[:1].lower() + name[1:]  # programs in Go and PowerShell capitalize their keys
         item_kind = fields.get(name) or fields.get(uncapitalized, "hidden")
-        if item_kind != "hidden" and key not in secrets:
+        if item_kind != "hidden":
             visible[key] = _select(item, item_kind)
     return visible
 

@@ -100,8 +100,8 @@ async def test_level_decides_which_messages_are_counted(team):
 
 
 def in_every_field(text):
-    card = ("text", "pretext", "title", "author_name", "footer", "fallback", "description", "unknown")
-    yield from ({key: text} for key in ("text", "content", "message", "msg"))
+    card = ("text", "pretext", "title", "author_name", "footer", "fallback")
+    yield from ({key: text} for key in ("text", "content", "message"))
     yield from ({"attachments": [{key: text}]} for key in card)
     yield from ({"fields": [{key: text}]} for key in ("title", "value"))
     yield from ({"blocks": [{"type": kind, "text": text}]} for kind in ("mrkdwn", "markdown", "header", "TextBlock"))

@@ -1,10 +1,9 @@
-"""A webhook that answers 200 has posted all visible text, and other fields only if there is none."""
+"""A webhook that answers 200 has posted all visible text, and the value of no other field."""
 
 import json
 import re
 from itertools import count, product
 from random import Random
-from urllib.parse import urlencode
 
 import pytest
 import trio
@@ -38,11 +37,11 @@ async def post(body):
     return answer, [in_session(command)[1].text for command in service.commands if isinstance(command, WriteInSession)]
 
 
-async def assert_posted_whole(template, *, as_form=False):
+async def assert_posted_whole(template):
     """Post JSON in which each ``WORD`` is replaced with a unique one, and find them all in the chat."""
     numbers = count()
     body = re.sub("WORD", lambda _: f"w{next(numbers)}.w", template)
-    answer, texts = await post(urlencode({"payload": body}) if as_form else body)
+    answer, texts = await post(body)
 
     assert answer.status == 200, answer
     assert max(map(len, texts)) <= TEXT_MAX_CHARACTERS
@@ -66,19 +65,11 @@ def any_value(random, depth):
 
 @pytest.mark.long
 @settings(max_examples=examples(100))
-@given(st.integers().map(Random), st.booleans())
-def test_payload_of_any_shape_in_an_unknown_format_is_posted_whole(random, as_form):
-    template = f'{{"event":"WORD","details":{{{any_members(random, 4)}}}}}'
-    trio.run(lambda: assert_posted_whole(template, as_form=as_form))
-
-
-@pytest.mark.long
-@settings(max_examples=examples(100))
 @given(st.integers().map(Random))
 def test_payload_of_any_shape_posts_its_text_and_no_unknown_field(random):
     others, block, attachment = (any_members(random, 4) for _ in range(3))
     body = f'{{{others},"text":"deployed","blocks":[{{{block}}}],"attachments":[{{{attachment}}}]}}'
-    _, texts = trio.run(post, body.replace('"value":', '"name":'))  # a field's value is shown with all of its keys
+    _, texts = trio.run(post, body)
 
     assert "deployed" in "".join(texts)
     assert not re.search("unknown|private", "".join(texts))
@@ -94,13 +85,12 @@ async def test_text_and_link_of_a_block_of_any_type_are_posted():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("key", ["blocks", "attachments", "fields", "unknown"])
+@pytest.mark.parametrize("key", ["blocks", "attachments", "fields"])
 async def test_payload_past_the_limits_of_formatting_is_posted_whole_or_refused(key):
     def nested(depth):
-        outer = "unknown" if key == "unknown" else "blocks"
-        return f'{{"{outer}":' + '[{"title":"WORD","elements":' * depth + '"WORD"' + "}]" * depth + "}"
+        return '{"blocks":' + '[{"title":"WORD","elements":' * depth + '"WORD"' + "}]" * depth + "}"
 
-    await assert_posted_whole(json.dumps({key: [{"text": "*WORD* _WORD_"}] * 2100}))
+    await assert_posted_whole(json.dumps({key: [{"title": "WORD", "text": "*WORD* _WORD_"}] * 2100}))
     await assert_posted_whole(nested(99))
     answer, texts = await post(nested(150))
     assert "recursion limit" in answer.json["detail"]
@@ -149,10 +139,6 @@ SENDERS = {
         {"version": "1.0", "title": "Backup", "message": "disk full", "attachments": [], "type": "failure"},
         f"{RED} **Backup**\ndisk full",
     ),
-    "Alertmanager": (
-        {"status": "firing", "alerts": [{"labels": {"type": "disk", "channel": "b"}, "generatorURL": URL}]},
-        f"status: firing\nalerts:\n  labels:\n    type: disk\n    channel: b\n  generatorURL: {URL}",
-    ),
     "Grafana": (
         {"attachments": [{"color": "#36a64f", "title": "OK", "fallback": "OK", "footer": "v11", "ts": 1}]},
         f"{GREEN} **OK**\nv11",
@@ -164,10 +150,6 @@ SENDERS = {
     "GitLab": (
         {"username": "GitLab", "text": "", "attachments": [{"color": "danger", "title": f"<{URL}|#7> failed"}]},
         f"{RED} **[#7]({URL}) failed**",
-    ),
-    "Uptime Kuma": (
-        {"heartbeat": {"status": 0, "ping": None}, "monitor": {"name": "db"}, "msg": "db is down"},
-        "heartbeat:\n  status: 0\nmonitor:\n  name: db\nmsg: db is down",
     ),
     "Discord": (
         {"content": "*a*", "embeds": [{"title": "Up", "color": 65280, "fields": FACTS, "footer": {"text": "b"}}]},
@@ -182,27 +164,7 @@ SENDERS = {
         f"{RED} **Down**\n**Host**: db\n[Open]({URL})",
     ),
     "a lone embed": ({"title": "Down", "description": "db", "url": URL}, f"**[Down]({URL})**\ndb"),
-    "a script": ({"event": "locked out", "username": "bob", "token": "a"}, "event: locked out\nusername: bob"),
 }
-
-
-@pytest.mark.parametrize(
-    "secret",
-    [
-        *({key: "hunter2"} for key in ("password", "pushToken", "X-API-Key", "basic_auth_pass", "CLIENT_SECRET")),
-        {"SIGNING_KEY": "hunter2", "pwd": "hunter2"},
-        {"target": "https://ci.test/?job=7&access_token=hunter2"},
-        {"credentials": {"ann": "hunter2"}},
-        {"database": "postgres://ann:hunter2@db/shop"},
-        {"headers": '{"Authorization": "Bearer hunter2"}'},
-        {"target": f"https://chat.test/v1/webhooks/{WEBHOOK_TOKEN}hunter2"},
-    ],
-)
-async def test_credential_in_an_unknown_field_at_any_depth_is_not_posted(secret):
-    fields = secret | {"tokens_left": 5}
-    _, (text,) = await post(json.dumps(fields | {"a": [{"b": fields}], "attachments": [fields], "blocks": [fields]}))
-    assert "hunter2" not in text
-    assert text.count("tokens_left: 5") == 4
 
 
 @pytest.mark.parametrize("sender", SENDERS)
@@ -220,7 +182,7 @@ def with_context(value):
     return value
 
 
-@pytest.mark.parametrize("sender", sorted(SENDERS.keys() - {"Alertmanager", "Uptime Kuma", "a script"}))
+@pytest.mark.parametrize("sender", SENDERS)
 async def test_unknown_field_at_any_depth_does_not_change_a_supported_format(sender):
     payload, text = SENDERS[sender]
     assert (await post(json.dumps(with_context(payload))))[1] == [text]
@@ -236,6 +198,7 @@ async def test_unknown_field_at_any_depth_does_not_change_a_supported_format(sen
         {"attachments": [{"actions": [{"integration": {"url": "hunter2"}, "value": "hunter2"}]}]},
         {"potentialAction": [{"@type": "HttpPOST", "target": "hunter2", "body": "hunter2"}]},
         {"attachments": [{"content": {"actions": [{"type": "Action.Http", "url": "hunter2", "body": "hunter2"}]}}]},
+        {"fields": [{"value": {"host": "hunter2"}}, {"value": [{"key": "a", "value": "hunter2"}]}]},
         {"attachments": [{"job": "hunter2"}] * 2100},
     ],
 )
@@ -246,7 +209,7 @@ async def test_field_that_no_format_shows_in_its_place_is_not_posted(fields):
 @pytest.mark.parametrize(
     "fields",
     [
-        {"fields": [{"title": "WORD", "value": {"host": "WORD"}}]},
+        {"fields": [{"title": "WORD", "value": ["WORD", "WORD"]}]},
         {"blocks": [{"type": "video", "title": {"text": "WORD"}, "video_url": "WORD", "author_name": "WORD"}]},
         {"embeds": [{"author": {"name": "WORD"}, "image": {"url": "WORD"}, "description": "WORD"}]},
         {"components": [{"type": 1, "components": [{"type": 2, "label": "WORD", "url": "WORD"}]}]},

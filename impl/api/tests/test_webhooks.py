@@ -22,6 +22,11 @@ from impl.runtime import log_config
 
 TEXT = b'{"text":"up"}'
 SECRET = WEBHOOK_TOKEN[-20:]
+APPRISE_XML = b"""<?xml version='1.0' encoding='utf-8'?>
+<s:Envelope xmlns:s="http://schemas.xmlsoap.org/soap/envelope/"><s:Body><Notification>
+  <Version>1.1</Version><Subject>d</Subject><Message>e</Message><MessageType>success</MessageType>
+  <Attachments format="base64"><Attachment filename="a.log" mimetype="text/plain">dXA=</Attachment></Attachments>
+</Notification></s:Body></s:Envelope>"""
 
 
 def multipart(*parts):
@@ -70,7 +75,7 @@ async def test_bodies_as_tools_encode_them_are_posted(team):
         b'{"text":"a &amp; *b*","mrkdwn":false}': "a & \\*b*",
         b'{"text":"up","channel":"#other","username":"bob","blocks":null}': "up",
         b'{"text":"a","text":"b","keys":"c"}': "b\n\ntext: a",
-        b'{"release":1.10,"size":1e999}': "release: 1.10\nsize: 1e999",
+        b'{"title":1.10,"message":1e999}': "**1.10**\n1e999",
         b"text=R&D is down": "R&D is down",
         b"text=up&context=a&b&": "up",
         b"payload=" + TEXT + b"&debug": "up",
@@ -80,6 +85,9 @@ async def test_bodies_as_tools_encode_them_are_posted(team):
             "a.log\n```\n*a*\n```\n\nb.png (5 bytes, not posted: webhooks take only text)"
         ),
         b"<?xml version='1.0'?><a b='c'><Subject>d</Subject><Message>e</Message></a>": "**d**\ne",
+        b"<?xml version='1.0'?><message>up</message>": "up",
+        APPRISE_XML: "🟢 **d**\ne\n\na.log\n```\nup\n```",
+        b"a=1&" * 1000 + b"text=R&D&context=a": "R&D",
         TEXT.ljust(128 * 1024): "up",
     }
     for body in texts:
