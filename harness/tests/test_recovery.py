@@ -10,7 +10,7 @@ import trio
 from harness.simulation.cluster.machines import SIMULATED_LIMITS
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
-from impl.chat.commands import CreateChat, CreateUser, DeleteChat, ReadMessages, Send
+from impl.chat.commands import CreateChat, CreateUser, DeleteChat, LogIn, ReadMessages, Register, Send
 from impl.chat.snowflake import decode
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import DATABASE_VERSION, FORMAT_4_USER_VERSION, Origin, read_pragma
@@ -288,20 +288,24 @@ async def test_only_a_restored_cluster_has_files_that_earlier_releases_refuse(tm
         assert (machine.progress.users, len(machine.progress.epochs)) == (1, is_restored)
 
 
-async def test_member_restored_from_another_backup_is_refused_and_the_majority_serves(tmp_path, virtual_clock):
+@pytest.mark.parametrize("cause", ["another backup", "--keep-tokens"])
+async def test_member_restored_in_another_way_is_refused_and_the_majority_serves(tmp_path, virtual_clock, cause):
     async with ClusterOnDisk(tmp_path / "old", 1).running() as old:
         chat = await Chat().create(old)
         await chat.say(old, "in both")
+        bob = await ask(await old.leader(), Register("bob", "bob", "hash"))
+        await ask(await old.leader(), LogIn(bob.user_id, "hash", "secret", ""))
         first = await old.back_up(1, "first")
         await chat.say(old, "only in the second")
         second = await old.back_up(1, "second")
 
     new = ClusterOnDisk(tmp_path / "new", 3, first)
     new.config(3).data_dir.rename(tmp_path / "never started")
-    restore(new.config(3), second, same_name=True)
+    keep_tokens = cause == "--keep-tokens"
+    restore(new.config(3), first if keep_tokens else second, same_name=True, keep_tokens=keep_tokens)
     async with ScriptedCluster.running(new):
         assert (await chat.texts(await new.leader())) == ["in both"]
         for node_id, node in new.nodes.items():
-            assert "another backup" in node.status().alarms["foreign-peer"]
+            assert cause in node.status().alarms["foreign-peer"]
             assert node.statistics().peer_verifier.pins == (0 if node_id == 3 else 1)
             await new.stop(node_id)

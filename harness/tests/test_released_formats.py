@@ -47,6 +47,7 @@ from impl.chat.node.node import ChatNode
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import derived
 from impl.chat.store.database import FORMAT_3_USER_VERSION, FORMAT_4_USER_VERSION, Origin, open_read_only
+from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES
 from impl.chat.store.migration import ADDITIONS, FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, FORMAT_6_SCHEMA, REPLACEMENTS
 from impl.chat.store.tests.files import copy_of
 from impl.cli.restore import restore
@@ -287,13 +288,38 @@ def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_p
         assert contents(ChatStateMachine.open(copy, origin)) == wanted
 
 
-async def test_released_backup_is_restored(released: Path, tmp_path: Path, virtual_clock):
+def restore_released(released: Path, tmp_path: Path, *, keep_tokens: bool):
+    """Restore a backup as a cluster of one node, and return the content of ``expected.json``."""
     home = tmp_path / "group" / "node-1"
     home.mkdir(parents=True)
     config = 'cluster = "again"\nnode_id = 1\ndata_dir = "data"\nhttp = "127.0.0.1:1"\npeer = "127.0.0.1:2"\n'
     (home / "node.toml").write_text(config)
     expected = json.loads((released / "expected.json").read_text())
-    assert restore(load_config(home / "node.toml"), released / "chat.backup").base.index == expected["backup_index"]
+    header = restore(load_config(home / "node.toml"), released / "chat.backup", keep_tokens=keep_tokens)
+    assert header.base.index == expected["backup_index"]
+    return expected
+
+
+async def test_restore_of_a_released_backup_ends_its_tokens_and_changes_nothing_else(
+    released: Path, tmp_path: Path, virtual_clock
+):
+    def rows_by_table(folder: Path):
+        with open_read_only(folder / "group" / "node-1" / "data" / "chat.db") as connection:
+            return {one.name: connection.execute(one.select, {"horizon_ms": 0}).fetchall() for one in tables}
+
+    tables = (*LOGICAL_TABLES, *ADDED_TABLES)
+    restore_released(released, tmp_path / "kept", keep_tokens=True)
+    expected = restore_released(released, tmp_path, keep_tokens=False)
+    ended = ("sessions", "programs", "narrow_scopes", "backup_tokens", "push_subscriptions")
+    assert rows_by_table(tmp_path) == rows_by_table(tmp_path / "kept") | {name: [] for name in ended}
+
+    requests = [{"token": name, "path": "/v1/users/me", "status": 401} for name in expected.get("tokens", ())]
+    async with StoredCluster(tmp_path / "group").running() as group:
+        assert await wrong_responses(await group.leader(), expected, requests) == []
+
+
+async def test_released_backup_is_restored(released: Path, tmp_path: Path, virtual_clock):
+    expected = restore_released(released, tmp_path, keep_tokens=True)
     for chat in expected["chats"].values():
         chat["messages"] = [message for message in chat["messages"] if not message[5].startswith("last")]
     async with StoredCluster(tmp_path / "group").running() as group:

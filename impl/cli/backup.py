@@ -36,7 +36,7 @@ from impl.cli.path_limits import check_path_length
 from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import header_formats
 from impl.node.backups.backup_file import backup_draft, publish_backup
-from impl.node.backups.offline_backup import Recovered, all_copies, inventories_of, save_best_copy
+from impl.node.backups.offline_backup import Recovered, all_copies, inventories_of, losses_of, save_best_copy
 from impl.node.disk.copies import Copy, FindDatabases, Inventory, StateUnreadable
 from impl.node.disk.data_directory import check_owner
 from impl.plugin.process import ProcessFailed, running_plugin
@@ -204,7 +204,7 @@ def save(config: NodeConfig, file: Path, report: Report = lambda _: None) -> Sna
     with chat_inventories([config.data_dir], file) as ((inventory,), folder):
         if not inventory.reached.log_index and not inventory.damage:
             raise CannotSave(f"{config.data_dir} holds no entries: back up another node")
-        saved, recovered = save_inventories([inventory], folder, config, file, report, accepts_partial=False)
+        saved, recovered = save_inventories([inventory], folder, config, file, report, is_recovery=False)
     if inventory.damage:
         warning = f"{config.data_dir} is damaged: {inventory.damage}. The backup holds its intact parts."
         print_warning("\n".join([warning, *recovered.losses]))
@@ -250,9 +250,12 @@ def save_inventories(
     file: Path,
     report: Report,
     *,
-    accepts_partial: bool,
+    is_recovery: bool,
 ) -> tuple[Snapshot, Recovered]:
-    """Replay the best copy in ``folder``, and write the result to ``file``. Raises like ``save``."""
+    """Replay the best copy in ``folder``, and write the result to ``file``. Raises like ``save``.
+
+    A recovery accepts a partial copy. If it finds no loss, the file says so, for the machines that get only the file.
+    """
     disk = RealDisk()
     identity = inventories[0].identity
     has_accounts = any(inventory.has_accounts for inventory in inventories)
@@ -303,10 +306,12 @@ def save_inventories(
         with replay(copy) as machine:
             if machine.last_id < min_id:
                 raise StateUnreadable(f"{copy.state.database} holds less than it claims")
+            may_have_lost = any(losses_of(copy, inventories)) or agreement in PLUGIN_DOUBTS
+            store.is_lossless = is_recovery and not may_have_lost
             store.save(end, export)
 
     try:
-        recovered = save_best_copy(inventories, save_copy, accepts_partial=accepts_partial)
+        recovered = save_best_copy(inventories, save_copy, accepts_partial=is_recovery)
     except (UnusableEntry, SnapshotUnusable, ProcessFailed, sqlite3.Error) as error:
         raise CannotSave(
             f"the state of {config.data_dir} cannot be rebuilt in {file.parent}: {error}. Check the free space there, "

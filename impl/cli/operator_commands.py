@@ -509,17 +509,22 @@ def restore(
     same_name: Annotated[
         bool, typer.Option("--same-name", help="Allow reusing the name of the old cluster, if it is gone.")
     ] = False,
+    keep_tokens: Annotated[
+        bool,
+        typer.Option("--keep-tokens", help="Keep sessions and API tokens, even those revoked after the backup."),
+    ] = False,
 ) -> None:
     """Create the data directory of an initial member of a new cluster from a backup.
 
-    Run this once per initial member, with the same backup and that member's configuration, then start the nodes.
+    Run this once per initial member, with the same backup and options and that member's configuration, then start
+    the nodes. All sessions and API tokens end, so webhooks and backup tokens must be made again.
 
     Examples:
         telegraft restore chat.backup --config node.toml
     """
     from impl.cli import restore as command
 
-    raise typer.Exit(command.main(config, backup, same_name=same_name))
+    raise typer.Exit(command.main(config, backup, same_name=same_name, keep_tokens=keep_tokens))
 
 
 @app.command()
@@ -541,6 +546,7 @@ def recover(
     """Rebuild a cluster that has no intact majority from the best copies, and say what may be lost.
 
     Stop all nodes first. Their old files are kept. Repeat the command with the same file on each other machine.
+    If a write may be lost, all sessions and API tokens end.
 
     Examples:
         telegraft recover chat.backup --config node.toml --copy data-of-node-2

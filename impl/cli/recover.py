@@ -2,6 +2,9 @@
 
 It joins an offline backup of all the directories with a restore of each. The backup file is the commit point: once it
 exists, the command only restores, so it can be repeated after a failure and on the other machines.
+
+A lost write may have revoked a session or token, so they all end unless the recovery reports no loss. The file records
+which it is, because every member must restore the same state, whatever its own directory shows.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from impl.chat.node.write_times import time_of_backup, time_of_copy
 from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.cli.backup import CannotSave, chat_inventories, owner_of, progress_display, save_inventories
 from impl.cli.ownership import keeping_owner
-from impl.cli.restore import restore_chat
+from impl.cli.restore import TOKENS_ENDED, restore_chat
 from impl.node.backups.offline_backup import (
     CHOOSE_HISTORY,
     Recovered,
@@ -35,7 +38,7 @@ from impl.storage.errors import DiskFull, LogDamaged, NotFormatted, OrphanedNode
 from impl.storage.identity import IDENTITY_FILE, list_data_directory
 from impl.storage.initialization import last_quarantine_number
 from impl.storage.peer_pins import PINS_FILE
-from impl.storage.snapshot_file import payload
+from impl.storage.snapshot_file import payload, read_header
 from impl.storage.spans import Position
 from impl.storage.spare_copy import COPY_SUFFIX
 from impl.storage.sync_marker import SYNC_MARKER_FILE
@@ -48,6 +51,16 @@ NOTHING_LOST = "No acknowledged write is lost up to"
 FIRST_COPY = "the moment when the first of these directories was stopped or copied"
 
 IF_COPIES = "if these directories are copies of nodes that went on running, such as volume snapshots"
+
+TOKENS_KEPT = (
+    "Sessions and API tokens are kept. If the directories or the file are older copies, that includes those which "
+    "were revoked since: see `telegraft manual operations/backups`."
+)
+
+RECOVER_AGAIN = (
+    "Nothing was changed. Recover into a new file, with this directory among the sources; or, to give up those "
+    "writes, move the directory away"
+)
 
 
 def recover(configs: Sequence[NodeConfig], file: Path, copies: Sequence[Path] = ()) -> None:
@@ -63,13 +76,15 @@ def recover(configs: Sequence[NodeConfig], file: Path, copies: Sequence[Path] = 
     else:
         _save(file, configs[0], directories)
 
+    header, _ = read_header(RealDisk(), file)
     for config in configs:
         with keeping_owner(config.data_dir):
-            restore_chat(Environment(), config, file, same_name=True, replaces=True)
+            restore_chat(Environment(), config, file, same_name=True, keep_tokens=header.is_lossless, replaces=True)
         number = last_quarantine_number(list_data_directory(RealDisk(), config.data_dir))
         kept = f" The files that it had are in {config.data_dir / f'damaged-{number}'}." if number else ""
         print_confirmation(f"Node {config.node_id} is restored.{kept}")
 
+    print_confirmation(TOKENS_KEPT if header.is_lossless else f"A lost write may have been a logout. {TOKENS_ENDED}")
     voters = configs[0].voters
     print_confirmation(f"The voters of the new cluster: {_names(voters)}.")
     others = sorted(set(voters) - {config.node_id for config in configs})
@@ -148,7 +163,7 @@ def _save(file: Path, config: NodeConfig, directories: Sequence[Path]) -> None:
         raise CannotSave(f"{file} does not exist, and no directory holds data: pass a survivor's with --copy")
     with chat_inventories(directories, file) as (inventories, folder), progress_display() as report:
         _check_name(inventories[0].identity.cluster, config, directories[0])
-        _, recovered = save_inventories(inventories, folder, config, file, report, accepts_partial=True)
+        _, recovered = save_inventories(inventories, folder, config, file, report, is_recovery=True)
         states = [one.damage or f"intact up to {one.describe(Position.of(one.end))}" for one in inventories]
         outcome = _describe_losses(inventories, recovered)
     for inventory, state in zip(inventories, states, strict=True):
@@ -205,12 +220,16 @@ def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) 
             reached = describe_entry(best.end.log_index, time_of_copy(best))
             raise CannotRestore(
                 f"{directory} reaches {reached} of term {best.end.term}, but {file} ends at {last} "
-                f"of term {end.term}. Nothing was changed. Recover into a new file, with this "
-                "directory among the sources; or, to give up those writes, move the directory away"
+                f"of term {end.term}. {RECOVER_AGAIN}"
+            )
+        if inventory.reached > end and header.is_lossless:  # this member alone cannot end the tokens
+            raise CannotRestore(
+                f"{file} comes from a recovery that reported no loss, but ends at {last}, and {directory} had reached "
+                f"{inventory.describe(inventory.reached)}. {RECOVER_AGAIN}"
             )
         if inventory.reached > end:
             losses.append(known_loss(last, inventory))
-        elif inventory.may_lack_end:
+        elif inventory.may_lack_end and not header.is_lossless:
             losses.append(
                 f"The end of the log in {directory} is unknown. Later writes may be lost, unless the recovery that "
                 "wrote the file has ruled that out."

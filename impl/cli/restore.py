@@ -1,7 +1,8 @@
 """``telegraft restore``: bootstraps a new cluster from a backup.
 
 ``impl.node.backups.restore`` creates the data directory. The chat's state begins a new epoch in it, by which clients
-recognize the restore (``impl.chat.store.epochs``), and loses its claim secrets and reset codes.
+recognize the restore (``impl.chat.store.epochs``), and loses every secret that may have been revoked since the
+backup: claim secrets, reset codes, join links and, unless the operator keeps them, sessions and API tokens.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from pathlib import Path
 
 from impl.chat.node.data_directory import DATABASE, origin_of
 from impl.chat.node.write_times import time_of_backup
-from impl.chat.rules.accounts import revoke_restored_secrets
+from impl.chat.rules.accounts import delete_sessions, revoke_restored_secrets
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, update_user_version
 from impl.chat.store.epochs import Epoch, save_epoch
@@ -33,22 +34,41 @@ from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.snapshot_file import Header, payload
 from impl.storage.snapshots import SnapshotStore
 
+TOKENS_ENDED = (
+    "All sessions and API tokens have ended: everyone must log in again, and webhooks, backup tokens and other API "
+    "tokens must be made again."
+)
 
-def restore(config: NodeConfig, backup: Path, *, same_name: bool = False, disk: Disk | None = None) -> Header:
+TOKENS_KEPT = (
+    "Sessions and API tokens are kept, including any that were revoked after the backup. Pass --keep-tokens for every "
+    "member."
+)
+
+
+def restore(
+    config: NodeConfig, backup: Path, *, same_name: bool = False, keep_tokens: bool = False, disk: Disk | None = None
+) -> Header:
     """Create an initial member's data directory from a backup, and return the backup's header. Raises
     ``CannotRestore``, ``ConfigError`` and ``StorageError``, leaving no files behind."""
     if not backup.is_file():
         raise CannotRestore(f"{backup} does not exist: specify a file written by `telegraft backup`")
     check_path_length(config.data_dir)
-    return restore_chat(Environment(disk=disk or RealDisk()), config, backup, same_name=same_name)
+    environment = Environment(disk=disk or RealDisk())
+    return restore_chat(environment, config, backup, same_name=same_name, keep_tokens=keep_tokens)
 
 
 def restore_chat(
-    environment: Environment, config: NodeConfig, backup: Path, *, same_name: bool, replaces: bool = False
+    environment: Environment,
+    config: NodeConfig,
+    backup: Path,
+    *,
+    same_name: bool,
+    keep_tokens: bool = False,
+    replaces: bool = False,
 ) -> Header:
     """Do what ``restore`` does, in any environment. For ``replaces``, see ``restore_directory``."""
-    import_chat = partial(import_state, database_dir=environment.database_dir)
-    variant = partial(_import_variant, environment.disk, backup)
+    import_chat = partial(import_state, keep_tokens=keep_tokens, database_dir=environment.database_dir)
+    variant = partial(_import_variant, environment.disk, backup, keep_tokens=keep_tokens)
     try:
         return restore_directory(
             environment, config, backup, import_chat, same_name=same_name, replaces=replaces, import_variant=variant
@@ -59,13 +79,24 @@ def restore_chat(
         raise unwritable(config.data_dir, error, replaces=replaces) from error
 
 
-def _import_variant(disk: Disk, backup: Path) -> bytes:
-    """Mark a backup that has secrets to revoke, because a restore by a version before 0.4.0 keeps them."""
-    for table, row in read_rows(payload(disk, backup), ("claims", "offered_claims", "reset_codes")):
+def _import_variant(disk: Disk, backup: Path, *, keep_tokens: bool) -> bytes:
+    """Name what this restore removes from the backup and another might not.
+
+    Versions before 0.4.0 keep claim secrets and reset codes, and those before 0.11.0 keep sessions and API tokens.
+    """
+    has_secrets = False
+    has_tokens = False
+    for table, row in read_rows(payload(disk, backup), ("claims", "offered_claims", "reset_codes", "sessions")):
         has_ended = table == "reset_codes" and row[-1:] == [0]  # the column ``ends_ms``
-        if not has_ended:
-            return b"secrets revoked"
-    return b""
+        if table == "sessions":
+            has_tokens = True
+        elif not has_ended:
+            has_secrets = True
+
+    variant = b"secrets revoked" if has_secrets else b""
+    if has_tokens and not keep_tokens:
+        variant += b"tokens ended"
+    return variant
 
 
 def import_state(
@@ -76,6 +107,7 @@ def import_state(
     identity: Identity,
     base: Base,
     *,
+    keep_tokens: bool,
     database_dir: Path | None = None,
 ) -> None:
     """Build the new cluster's database, begin a new epoch in it, and save it as the first snapshot.
@@ -95,17 +127,19 @@ def import_state(
             with machine.database.conn as connection:
                 save_epoch(connection, Epoch(machine.last_id, 0))
                 revoke_restored_secrets(machine)
+                if not keep_tokens:
+                    delete_sessions(machine, "TRUE")  # triggers delete their scopes and push subscriptions
                 update_user_version(connection)
         store.save(base, machine.export_snapshot)
 
 
-def main(config_path: Path | None, backup: Path, *, same_name: bool) -> int:
+def main(config_path: Path | None, backup: Path, *, same_name: bool, keep_tokens: bool = False) -> int:
     """Run ``telegraft restore`` and return the exit status."""
     try:
         check_sqlite_version()
         config = load_config(config_path)
         with keeping_owner(config.data_dir):
-            header = restore(config, backup, same_name=same_name)
+            header = restore(config, backup, same_name=same_name, keep_tokens=keep_tokens)
     except Exception as raised:
         return report_errors(
             raised, (CannotRestore, ConfigError, StateUnusable, StorageError), (StorageFailed, DiskFull)
@@ -116,7 +150,8 @@ def main(config_path: Path | None, backup: Path, *, same_name: bool) -> int:
     print_confirmation(
         f"{config.data_dir} holds the state of cluster {header.cluster!r} up to entry {header.base.index}, as node "
         f"{config.node_id} of cluster {config.cluster!r}{also}; then start the node{'s' if others else ''}\n"
-        f"Writes after {last} are lost, including logouts and deletions. Stop all nodes of the old "
-        f"cluster for good. Clients are told to reload.{advice_for_root(config.data_dir)}"
+        f"Writes after {last} are lost, including password changes and deletions. Stop all nodes of the old "
+        f"cluster for good. Clients are told to reload.\n"
+        f"{TOKENS_KEPT if keep_tokens else TOKENS_ENDED}{advice_for_root(config.data_dir)}"
     )
     return 0

@@ -42,6 +42,7 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
     group: int
     base: Base
     has_accounts: bool = False  # copied from the identity file of the node that took the snapshot
+    is_lossless: bool = False  # the file was written by a recovery that reported no loss
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -56,9 +57,11 @@ class Encoder:
         self._blocks = self._payload_bytes = 0
 
     def header(self, header: Header) -> bytes:
-        fields = msgspec.structs.astuple(header)
-        # Without accounts, the header must match release 0.1.0 byte for byte, because nodes compare their snapshots.
-        body = _encoder.encode(fields if header.has_accounts else fields[:-1])
+        # Unset flags at the end are left out. Nodes compare their snapshots byte for byte, also with earlier releases.
+        fields = [*msgspec.structs.astuple(header)]
+        while fields[-1] is False:
+            fields.pop()
+        body = _encoder.encode(fields)
         self._crc = crc32c(body)
         return MAGIC + len(body).to_bytes(4, "big") + self._crc.to_bytes(4, "big") + body
 

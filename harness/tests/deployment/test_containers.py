@@ -208,6 +208,8 @@ def test_two_lost_volumes_make_no_new_cluster_until_the_survivor_is_restored(clu
     for node in lost:
         cluster.run_once(node, "telegraft recover /srv/survivor/chat.backup", **backup)
     cluster.start(*cluster.nodes)
+    cluster.until_ready(*cluster.nodes)
+    cluster.token = cluster.telegraft(survivor, "auth log-in ann", PASSWORD).strip()  # a write may have been lost
     cluster.check_messages(*cluster.nodes)
 
 

@@ -90,7 +90,7 @@ def test_an_open_page_shows_the_messages_of_the_recovered_cluster(tmp_path):
         assert "are lost" in telegraft("backup", tmp_path / "backup", "--config", configs[3])
         for node in NODES:
             shutil.rmtree(tmp_path / f"data-{node}")
-            telegraft("restore", tmp_path / "backup", "--config", configs[node], "--same-name")
+            telegraft("restore", tmp_path / "backup", "--config", configs[node], "--same-name", "--keep-tokens")
         for node in NODES:
             start(stack, configs[node])
         telegraft("cluster", "health", "--cluster", urls[1], "--wait", START_TIMEOUT_S)

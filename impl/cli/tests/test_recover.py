@@ -10,13 +10,15 @@ from itertools import count
 
 import pytest
 
+from impl.chat import commands
 from impl.chat.node.data_directory import DATABASE, open_chat_directory
 from impl.chat.snowflake import EPOCH_MS
 from impl.cli.backup import save
 from impl.cli.doctor.inspection import examine
 from impl.cli.doctor.report import format_report
 from impl.cli.init import format_node
-from impl.cli.recover import FIRST_COPY, IF_COPIES, NOTHING_LOST, recover
+from impl.cli.recover import FIRST_COPY, IF_COPIES, NOTHING_LOST, TOKENS_KEPT, recover
+from impl.cli.restore import TOKENS_ENDED, restore
 from impl.cli.tests.stopped_nodes import MEMBERS, config, dated, entry, stopped_follower, users_in
 from impl.node.backups.offline_backup import PartialCopy
 from impl.node.backups.restore import CannotRestore, check_backup
@@ -157,6 +159,7 @@ def test_snapshots_that_show_each_other_outdated_lose_nothing_up_to_a_time(tmp_p
     assert f"{NOTHING_LOST} 2025-01-01 00:00:04 UTC." in printed
     assert f"writes after {dated(5)} are lost" in printed
     assert reason in printed
+    assert TOKENS_ENDED in printed
     assert ("log is unknown" in printed, IF_COPIES in printed) == (False, False)
 
 
@@ -249,6 +252,54 @@ def write(node, entries, *, applies=False):
         opened.wal.append(HardState(entries[-1].term), entries)
         if applies:
             opened.machine.apply(entries)
+
+
+def log_in(*nodes):
+    """Append a registration and a login to the five entries of each node."""
+    user_id = 6000 << 22
+    writes = [commands.Register("t", "ann", "hash"), commands.LogIn(user_id, "hash", "secret", "")]
+    payloads = [commands.encode_command(commands.stamped(one, user_id + at)) for at, one in enumerate(writes)]
+    for node in nodes:
+        write(node, [Entry(index, 3, payload) for index, payload in enumerate(payloads, 6)])
+
+
+def sessions_in(node):
+    with closing(sqlite3.connect(node.data_dir / DATABASE)) as connection:
+        return connection.execute("SELECT count(*) FROM sessions").fetchone()[0]
+
+
+@pytest.mark.parametrize(("sources", "are_kept"), [(1, False), (2, True)])
+def test_every_machine_keeps_the_tokens_only_if_the_recovery_reports_no_loss(tmp_path, capfd, sources, are_kept):
+    nodes = [member(tmp_path), member(tmp_path, 2), config(tmp_path, 3, "old")]
+    log_in(*nodes[:2])
+    for node, copies in zip(nodes, ([one.data_dir for one in nodes[1:sources]], [], []), strict=True):
+        recover([node], tmp_path / "saved", copies)
+        assert (TOKENS_KEPT if are_kept else TOKENS_ENDED) in capfd.readouterr().out
+        assert sessions_in(node) == are_kept
+        assert examine(node.data_dir).base == examine(nodes[0].data_dir).base
+
+    later = config(tmp_path / "later", 1)
+    restore(later, tmp_path / "saved")
+    assert sessions_in(later) == 0
+
+
+def test_recovery_from_an_ordinary_backup_ends_the_tokens(tmp_path):
+    node = config(tmp_path, 1, "old").model_copy(update={"peers": {}})
+    format_node(node, join=False)
+    write(node, [entry(index, f"user-{index}") for index in range(1, 6)])
+    log_in(node)
+    save(node, tmp_path / "saved")  # the node may go on running after this
+    for file, sessions in (("recovered", 1), ("saved", 0)):
+        recover([node], tmp_path / file)
+        assert sessions_in(node) == sessions
+
+
+def test_file_that_keeps_the_tokens_is_refused_by_a_machine_that_shows_a_loss(tmp_path):
+    recover([member(tmp_path, node_id, stored=3) for node_id in (1, 2)], tmp_path / "saved")
+    damaged = member(tmp_path, 3)
+    damage_and_start(damaged, 4)
+    with pytest.raises(CannotRestore, match=r"reported no loss.*had reached entry 5.*Recover into a new file"):
+        recover([damaged], tmp_path / "saved")
 
 
 def other_history(tmp_path, last_index):

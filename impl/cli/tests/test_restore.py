@@ -380,7 +380,7 @@ def test_restore_revokes_pending_secrets_and_login_stays_required(tmp_path, is_c
 def test_restore_ends_join_links(tmp_path):
     create = commands.CreateJoinLink(USER_ID, "link", "", (), commands.MAX_LINK_MS)
     at = config(tmp_path, 1)
-    restore(at, backup_after(tmp_path, CLAIM, commands.WriteInSession(CLAIM.session_id, create)))
+    restore(at, backup_after(tmp_path, CLAIM, commands.WriteInSession(CLAIM.session_id, create)), keep_tokens=True)
 
     with closing(open_chat_directory(RealDisk(), at, at.data_dir / "chat.db")) as opened:
         registration = commands.RegisterByLink("t", "bob", "hash", "link")
@@ -399,10 +399,41 @@ def test_restore_ends_join_links(tmp_path):
 def test_incarnation_differs_from_that_of_earlier_versions_only_if_secrets_are_revoked(tmp_path, writes, has_secrets):
     backup = backup_after(tmp_path, *writes)
     at = config(tmp_path, 1)
-    restore(at, backup)
+    restore(at, backup, keep_tokens=True)
 
     earlier = members_of(Environment(), at, backup, b"").member(1)
     assert (read_identity(RealDisk(), at.data_dir).incarnation != earlier.incarnation) == has_secrets
+
+
+@pytest.mark.parametrize("has_session", [False, True])
+def test_incarnations_depend_on_the_choice_about_tokens_only_if_the_states_do(tmp_path, has_session):
+    log_out = commands.WriteInSession(SESSION_ID, commands.EndSession(USER_ID, SESSION_ID))
+    backup = backup_after(tmp_path, CLAIM, *(() if has_session else (log_out,)))
+    incarnations, digests = set(), set()
+    for keep_tokens in (False, True):
+        at = config(tmp_path / str(keep_tokens), 1)
+        restore(at, backup, keep_tokens=keep_tokens)
+        with closing(open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)) as opened:
+            incarnations.add(opened.identity.incarnation)
+            digests.add(opened.machine.digest())
+    assert len(incarnations) == len(digests) == (2 if has_session else 1)
+
+
+@pytest.mark.parametrize("keep_tokens", [False, True])
+def test_session_and_its_stored_responses_work_only_if_tokens_are_kept(tmp_path, capfd, monkeypatch, keep_tokens):
+    create_chat = commands.WriteInSession(SESSION_ID, commands.CreateChat(USER_ID, "t", "tea"))
+    make_token = commands.WriteInSession(SESSION_ID, commands.MakeToken(USER_ID, "token", "", True, 0, 0))
+    at = config(tmp_path, 1)
+    monkeypatch.setattr("impl.cli.restore.load_config", lambda _: at)
+    backup = backup_after(tmp_path, CLAIM, create_chat, make_token)
+    assert main(None, backup, same_name=False, keep_tokens=keep_tokens) == 0
+    assert ("webhooks, backup tokens" in capfd.readouterr().out) != keep_tokens
+
+    with closing(open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)) as opened:
+        for retry in (create_chat, make_token):
+            assert (apply_write(opened.machine, retry) == Rejected("session-ended", 0)) != keep_tokens
+        login = apply_write(opened.machine, commands.LogIn(USER_ID, "hash", "another secret", ""))
+        assert login.session_id > SESSION_ID
 
 
 def test_restore_uses_the_given_disk(tmp_path, backup):

@@ -138,7 +138,7 @@ def save_best_copy(
             )
         with suppress(StateUnreadable):
             save(copy, replace(_latest_end(inventories), index=index, term=term))
-            return Recovered(term, index, tuple(_losses(copy, newest, inventories)))
+            return Recovered(term, index, tuple(losses_of(copy, inventories)))
     raise PartialCopy(f"no usable copy of the state is left in {places}: use another node, or restore a backup")
 
 
@@ -151,7 +151,9 @@ def known_loss(last_kept: str, newest: Inventory) -> str:
     return f"The writes after {last_kept} are lost: {newest.directory} had reached {newest.describe(newest.reached)}."
 
 
-def _losses(copy: Copy, newest: Inventory, inventories: Sequence[Inventory]) -> Iterator[str]:
+def losses_of(copy: Copy, inventories: Sequence[Inventory]) -> Iterator[str]:
+    """Yield the sentences of ``Recovered.losses`` for a backup of this copy."""
+    newest = max(inventories, key=lambda inventory: inventory.reached)
     marks = [mark for inventory in inventories for mark in inventory.integrity.marks.values()]
     committed_index = max((mark.index for mark in marks), default=0)
     last_kept = describe_entry(copy.end.log_index, newest.time_of(copy))

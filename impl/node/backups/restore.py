@@ -72,8 +72,8 @@ def restore_directory(
 
     With ``replaces``, the directory may hold a node. Its files are moved aside once the new ones are complete.
 
-    ``import_variant`` returns a name for what ``import_state`` does to this backup, if earlier releases give another
-    state. It goes into the incarnations, so that members whose first states differ refuse each other.
+    ``import_variant`` returns a name for what ``import_state`` does to this backup, if other options or earlier
+    releases give another state. It goes into the incarnations, so members whose first states differ refuse each other.
     """
     disk = environment.disk
     header = check_backup(disk, backup)

@@ -95,7 +95,10 @@ def why_foreign(ours: Hello, theirs: Hello) -> str:
     if _pins_other_directory(theirs, ours):
         return "it knows another data directory of this node"
     if _initial_members_differ(ours, theirs):
-        return "it was initialized with other members, or restored from another backup"
+        return (
+            "it was initialized with other members, or restored from another backup, by another version of Telegraft "
+            "or with another choice about tokens (--keep-tokens)"
+        )
 
     # One disagreement among many agreements is a reformatted node that only one of the two has met.
     shared = _directories(ours) & _directories(theirs)

@@ -1,4 +1,4 @@
-"""A restore is all or nothing, and gives a cluster with the backup's state, a new epoch and no one-time secrets."""
+"""A restore is all or nothing, and gives a cluster with the backup's state, a new epoch and no old secrets."""
 
 import errno
 from contextlib import closing, suppress
@@ -15,7 +15,7 @@ from harness.simulation.cluster.claims import has_request, request_claim, secret
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.faults.file_damage import damage_file
-from impl.chat.commands import CatchUp, ClaimAdministration, Done, IssueResetCode, QueryInSession, Rejected
+from impl.chat.commands import CatchUp, ClaimAdministration, Done, IssueResetCode, LogIn, QueryInSession, Rejected
 from impl.chat.node.maintenance import PROPOSAL_TIMEOUT_S
 from impl.chat.rules.accounts import REVOKED_CLAIM
 from impl.chat.secrets import digest_of
@@ -46,12 +46,12 @@ def disk_with(backup, *, is_mounted=False):
     return disk
 
 
-def restore(machine, disk):
+def restore(machine, disk, *, keep_tokens=False):
     cluster = machine.cluster
     machine.database_dir = Path(mkdtemp(dir=cluster.folder))
     entropy = Random(10 * cluster.seed + machine.node_id)
     environment = Environment(disk=disk, limits=cluster.limits, entropy=entropy, database_dir=machine.database_dir)
-    return restore_chat(environment, machine.config(), BACKUP, same_name=True)
+    return restore_chat(environment, machine.config(), BACKUP, same_name=True, keep_tokens=keep_tokens)
 
 
 def names_on(disk):
@@ -124,18 +124,19 @@ async def test_restore_that_loses_power_at_any_step_starts_with_the_whole_backup
         assert_refused(machine, crashed)
 
 
-def restored_cluster(folder, size, backup, log, seed=2):
+def restored_cluster(folder, size, backup, log, seed=2, *, keep_tokens=False):
     """Return a stopped cluster that has lost power right after its restore, and the state with which it must begin."""
     cluster = ScriptedCluster(folder / f"restored-{seed}", size, seed, **SECURED)
     for machine in cluster.machines.values():
         disk = disk_with(backup, is_mounted=machine.node_id % 2)
-        assert restore(machine, disk).base.index == max(log.states)
+        assert restore(machine, disk, keep_tokens=keep_tokens).base.index == max(log.states)
         machine.disk = disk.crash(Random(machine.node_id))
         machine.incarnation = check_owner(machine.disk, machine.config()).incarnation
 
     claim = "" if log.state.administrators else REVOKED_CLAIM
     codes = tuple(code._replace(ends_ms=0) for code in log.state.reset_codes)
-    return cluster, log.state._replace(claim=claim, offered_claims=frozenset(), reset_codes=codes)
+    sessions = log.state.sessions if keep_tokens else ()
+    return cluster, log.state._replace(claim=claim, offered_claims=frozenset(), reset_codes=codes, sessions=sessions)
 
 
 def copy_out(disk, source, target):
@@ -214,7 +215,10 @@ async def test_restored_cluster_has_the_state_and_a_new_epoch_but_no_old_secret(
             assert machine.node.status().needs_sessions
             assert machine.raft.introduce(0).has_accounts
 
-        assert await cluster.commit(retried) == posted
+        assert await cluster.commit(retried) == Rejected("session-ended", 0)
+        (password,) = state.passwords
+        chat.session = (await cluster.commit(LogIn(chat.user, password.password, "new secret", ""))).session_id
+        assert await cluster.commit(chat.signed(retried.command)) == posted
         for secret in secrets:
             assert isinstance(await claim(chat, secret), Rejected)
         if not is_claimed:
@@ -241,7 +245,7 @@ async def test_subscribers_resume_only_from_positions_that_every_restore_has_kep
         backup, log = await back_up_and_go_on(chat)
 
     for seed in (2, 3, 4):
-        cluster, state = restored_cluster(tmp_path, 1, backup, log, seed)
+        cluster, state = restored_cluster(tmp_path, 1, backup, log, seed, keep_tokens=True)
         chat = replace(chat, cluster=cluster)
         machine = cluster.machines[1]
         async with cluster.running():
