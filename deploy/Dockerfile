@@ -2,7 +2,7 @@
 FROM python:3.11-slim-bookworm AS build
 COPY . /src
 RUN python -m venv /opt/telegraft \
- && /opt/telegraft/bin/pip install --no-cache-dir --constraint /src/constraints.txt '/src[certs,push]'
+ && /opt/telegraft/bin/pip install --no-cache-dir --constraint /src/constraints.txt '/src[push]'
 
 FROM python:3.11-slim-bookworm
 # New Docker volumes take the owner of these two directories.

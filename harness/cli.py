@@ -48,7 +48,6 @@ from harness.run.params import (
 from harness.shape import Shape, part_name
 from impl.cli.help import Application, PlainCommand, PlainGroup
 from impl.cli.options import JsonOption
-from impl.runtime.extras import missing_for_certificates
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, print_error
 from linearizability.display.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
@@ -250,8 +249,6 @@ def verify(
             results.expect(check)
     if omitted := [name for name in all_names if name not in results.checks]:
         results.notes.append(f"--only omitted {len(omitted)} of {len(all_names)} checks ({', '.join(omitted)}).")
-    if "fault run chat" in results.checks and (missing := missing_for_certificates()):
-        results.notes.append(f"The fault run had neither TLS nor logins ({missing}).")
     if "contracts" in results.checks and not full:
         results.notes.append("The slow contracts run only with --full.")
     results.notes.extend(NOT_COVERED)

@@ -2,7 +2,6 @@
 
 from harness.chat.options import check_workload as check_workload
 from harness.chat.params import ChatParams as RunParams  # noqa: F401
-from harness.chat.params import require_certificates as require_certificates
 from harness.run.options import *  # noqa: F403
 from harness.systems.run_setup import params_of_seed as params_of_seed
 from harness.systems.run_setup import run_class as run_class

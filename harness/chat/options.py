@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import typer
 
-from harness.chat.params import require_certificates
 from model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 
@@ -19,8 +18,6 @@ def check_workload(model: str, *, system: str, has_plugin: bool, sessions: bool,
         )
     if secured and (system or has_plugin):
         raise typer.BadParameter("--secured requires the chat workload", param_hint="--secured")
-    if secured:
-        require_certificates("--secured")
 
     if system and (has_plugin or sessions or bug):
         message = "--system cannot be combined with --state-machine, --sessions or --bug"

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, Self, dataclass_transform
 
-import typer
 from pydantic import Field, model_validator
 
 from harness.cluster.network.wire import Distance
@@ -23,7 +22,6 @@ from harness.run.params import (
     Subject,
 )
 from impl.cli.portable_paths import portable
-from impl.runtime.extras import missing_for_certificates
 from model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 if TYPE_CHECKING:
@@ -118,11 +116,6 @@ class ChatParams(NodeParams, metaclass=_ReleasedAsBase):
     def workload(self) -> None:
         return None
 
-    def with_local_code(self, file: str, finder: CodeFinder) -> Self:
-        if self.secured:
-            require_certificates("RUN_DIR")
-        return self
-
     def replay_command(self, out: Path) -> str:
         """Return a ``telegraft demo`` command if one has the same effect, and else a ``telegraft harness run``."""
         command = super().replay_command(out)
@@ -167,9 +160,3 @@ class PluginParams(NodeParams):
     def command_options(self, faults: Sequence[str], out: Path) -> list[str]:
         more = ["--state-machine", portable(self.state_machine, self.workdir), "--model", self.model]
         return super().command_options(faults, out) + more
-
-
-def require_certificates(parameter: str) -> None:
-    """Raise ``BadParameter`` if this installation cannot create the certificates of a secured run."""
-    if missing := missing_for_certificates():
-        raise typer.BadParameter(missing, param_hint=parameter)

@@ -175,7 +175,7 @@ class Chat(System):
         """Issue the node's certificate and return its TLS config keys.
 
         A certificate names no port, so it is valid behind the proxies and after a restart on other ports."""
-        from impl.cli.certificates import Authority  # needs the optional package cryptography
+        from impl.cli.certificates import Authority  # cryptography is slow to import
 
         authority = Authority(folder, self.settings.cluster)
         if not authority.file_of(node_id).exists():

@@ -51,7 +51,7 @@ def undeclared_imports(source: str, declared: set[str]) -> set[str]:
 @pytest.mark.parametrize("package", PACKAGES)
 def test_every_imported_library_is_declared(package: str) -> None:
     everything = names(REQUIRED).union(*map(names, EXTRAS.values()))
-    for_sources = names(REQUIRED + EXTRAS["certs"] + EXTRAS["push"]) if package == "impl" else everything
+    for_sources = names(REQUIRED + EXTRAS["push"]) if package == "impl" else everything
     files = sorted((ROOT / package).rglob("*.py"))
     assert files
     for file in files:

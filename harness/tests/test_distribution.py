@@ -31,7 +31,6 @@ NEEDS_A_LIBRARY = {
     "telegraft.harness.campaign.dask_cluster": "distributed",
     "telegraft.harness.tools.browser.session": "playwright",
     "telegraft.impl.chat.push.keys": "http_ece",
-    "telegraft.impl.cli.certificates": "cryptography",
     "telegraft.impl.cli.push_key": "http_ece",
     "telegraft.model_checks.contracts.crosshair_analysis": "crosshair",
     "telegraft.model_checks.proof.counterexample": "z3",
@@ -43,8 +42,8 @@ NEEDS_A_LIBRARY = {
 }
 """The modules that cannot be imported without an extra. A command calls ``missing_extra`` before it imports one."""
 
-TOOLS = {"api_fuzzing 1": "dev", "browser_check": "browser", "rolling_upgrade telegraft": "certs"}
-"""The maintainers' tools that work in an installation, and their extras."""
+TOOLS = {"api_fuzzing 1": "`dev` extra", "browser_check": "`browser` extra", "rolling_upgrade absent": "absent"}
+"""The maintainers' tools that work in an installation, and what each lacks in one without extras."""
 
 NEED_A_CHECKOUT = (
     "harness.mutation",
@@ -203,11 +202,11 @@ print(json.dumps(missing))
 
 
 @pytest.mark.nightly
-def test_every_tool_in_the_wheel_names_its_extra(run, sources: dict[str, str]):
+def test_every_tool_in_the_wheel_names_what_it_lacks(run, sources: dict[str, str]):
     programs = {Path(file).stem for file, source in sources.items() if "/tools/" in file and '"__main__"' in source}
     assert programs == {line.split()[0] for line in TOOLS}
-    for line, extra in TOOLS.items():
-        assert f"`{extra}` extra" in run("python", "-m", *f"telegraft.harness.tools.{line}".split(), exit_codes=(2, 3))
+    for line, lack in TOOLS.items():
+        assert lack in run("python", "-m", *f"telegraft.harness.tools.{line}".split(), exit_codes=(2, 3))
 
 
 def test_the_wheel_has_every_page_of_the_manual(wheel: Path):

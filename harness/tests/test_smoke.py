@@ -128,12 +128,8 @@ def test_every_command_has_a_smoke_test():
 @pytest.mark.parametrize(
     ("line", "extra"),
     [
-        ("certs smoke 1", "certs"),
-        ("cluster up --tls --nodes 1 --http-port {port}", "certs"),
         ("push-key push.pem", "push"),
         ("cluster up --push mailto:ops@example.org --nodes 1 --http-port {port}", "push"),
-        ("harness run --secured", "certs"),
-        ("bench load --workload team", "certs"),
         ("harness simulate --scheduler 127.0.0.1:{port}", "dask"),
         ("harness run --system pysyncobj", "systems"),
     ],
@@ -195,18 +191,14 @@ def test_scripted_day_passes(shell):
 
 @pytest.mark.nightly
 @pytest.mark.smoke("harness run", "certs")
-def test_secured_run_is_valid_with_the_extra_and_writes_ci_reports(shell, installation):
+def test_secured_run_is_valid_and_writes_ci_reports(shell):
     """With this seed, clients probed without a token before logins were required, which gave a false INVALID."""
-    shell.environment = installation.variables(installation.addition("certs"))
     assert "certs" in shell.run("certs smoke 1=127.0.0.1 2 3")
     record = shell.json("harness run --secured --seed 6 --duration 15 --junit junit.xml --markdown summary.md")
     assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
     suite = ElementTree.parse(shell.folder / "junit.xml").getroot()
     assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("1", "0", "0")
     assert "telegraft harness run: valid" in (shell.folder / "summary.md").read_text()
-
-    shell.environment = installation.variables()
-    shell.run("harness replay runs/latest", exit_code=2, error="`certs` extra")
 
 
 @pytest.mark.nightly

@@ -54,7 +54,6 @@ from impl.client.connections import open_http
 from impl.client.errors import RequestRejected
 from impl.client.operator import NodeApi, OperatorError
 from impl.node.service import NodeStatus
-from impl.runtime.extras import missing_for_certificates
 from impl.runtime.version import version
 from linearizability.verdict import EXIT_CODES, Verdict
 
@@ -325,8 +324,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m harness.tools.rolling_upgrade", description="Test an upgrade.")
     parser.add_argument("program", type=Path, help="the `telegraft` command of an earlier release")
     program = parser.parse_args(arguments).program
-    if missing := missing_for_certificates():
-        parser.error(missing)
     try:
         old_version = version_of(program)
     except BenchmarkError as error:

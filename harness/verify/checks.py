@@ -10,7 +10,6 @@ from harness.report.remarks import NO_COMMAND
 from harness.report.result import Result
 from harness.run.summary import headline_text
 from harness.verify.runner import Check, Record, Summary
-from impl.runtime.extras import missing_for_certificates
 from model_checks.contracts.contract import format_arguments
 from model_checks.profiles import DEFAULT_PROFILES as DEFAULT_PROFILES
 from model_checks.profiles import PROFILES
@@ -38,9 +37,7 @@ def _summarize_run(record: Record) -> Summary:
 
 def traced_run(name: str, seed: int, folder: Path) -> tuple[Check, Check]:
     """Return two checks to run in order: a fault-injection run that records traces, and the traces' validation."""
-    options = "--duration 15 --rate 10 --faults kill,pause,partition --trace"
-    if not missing_for_certificates():
-        options = f"--secured {options}"
+    options = "--secured --duration 15 --rate 10 --faults kill,pause,partition --trace"
     run = fault_run(name, options, seed, folder)
     command = f"telegraft model trace {shlex.quote(str(folder / name / 'latest'))}"
     return run, Check(f"trace validation {name}", command, lambda record: Summary(record["why"]), needs=(run.name,))

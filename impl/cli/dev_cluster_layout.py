@@ -102,7 +102,7 @@ def bootstrap(
 
 
 def _certify(folder: Path, nodes: int) -> None:
-    from impl.cli.certificates import Authority, CannotCertify  # needs cryptography
+    from impl.cli.certificates import Authority, CannotCertify  # cryptography is slow to import
 
     try:
         authority = Authority(folder, CLUSTER)

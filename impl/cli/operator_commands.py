@@ -23,7 +23,7 @@ from impl.cli.options import (
     operate,
     parse_chat_link,
 )
-from impl.runtime.extras import missing_for_certificates, missing_for_push
+from impl.runtime.extras import missing_for_push
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result, print_warning
 from impl.runtime.shutdown import sigterm_as_interrupt
@@ -84,22 +84,13 @@ def certs(
 ) -> None:
     """Create a certificate authority and node certificates for a small cluster.
 
-    Needs the `certs` extra.
-
     Examples:
         telegraft certs chat 1=10.0.0.1 2=10.0.0.2 3=10.0.0.3
         telegraft certs chat 2 --renew
     """
-    _require_cryptography()
     from impl.cli import certificates
 
     raise typer.Exit(certificates.main(folder, cluster, nodes, renew=renew))
-
-
-def _require_cryptography() -> None:
-    """Exit with a message if the optional ``cryptography`` package is missing."""
-    if missing := missing_for_certificates():
-        raise typer.Exit(print_error(missing))
 
 
 @app.command("push-key")
@@ -176,8 +167,6 @@ def up(
         telegraft cluster up --nodes 5 --tls --data-dir five
         telegraft cluster up --push mailto:ops@example.org
     """
-    if tls:
-        _require_cryptography()
     if push:
         _require_push()
     from impl.cli import dev_cluster

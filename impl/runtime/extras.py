@@ -28,12 +28,6 @@ def import_problem(module: str) -> str:
     return ""
 
 
-def missing_for_certificates() -> str:
-    """Return why this installation cannot create certificates, or "" if it can."""
-    missing = missing_extra("certs", "cryptography")
-    return f"cannot create certificates for TLS: {missing}" if missing else ""
-
-
 def missing_for_push() -> str:
     """Return why this installation cannot use Web Push, or "" if it can."""
     missing = missing_extra("push", "http_ece") or missing_extra("push", "py_vapid")

@@ -28,7 +28,6 @@ from impl.cli.dev_cluster import node_command
 from impl.client.connections import CA_VARIABLE, client_tls_context, open_http
 from impl.client.operator import NodeApi
 from impl.node.service import NodeStatus
-from impl.runtime.extras import missing_for_certificates
 
 if TYPE_CHECKING:
     from impl.cli.certificates import Authority
@@ -222,13 +221,8 @@ def tmpfs_warning(directory: Path | None, mounts: Path = MOUNTS) -> str:
 
 @contextmanager
 def temporary_authority(nodes: int) -> Iterator[Authority]:
-    """Create a CA with certificates for this many nodes. This process and its children trust it in the block.
-
-    Raises ``InputError`` without the extra that creates certificates.
-    """
-    if missing := missing_for_certificates():
-        raise InputError(missing)
-    from impl.cli.certificates import Authority
+    """Create a CA with certificates for this many nodes. This process and its children trust it in the block."""
+    from impl.cli.certificates import Authority  # cryptography is slow to import
 
     previous = os.environ.get(CA_VARIABLE)
     with tempfile.TemporaryDirectory(prefix="telegraft-certs-") as folder:

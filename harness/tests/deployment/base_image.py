@@ -56,13 +56,12 @@ def _bootstrap(release, archive, folder):
 
 
 def download_wheels(folder):
-    """Download the pinned packages that build and run Telegraft with the extras ``certs`` and ``push``."""
+    """Download the pinned packages that build and run Telegraft with the extra ``push``."""
     _, python_version = STAND_INS[base_name()]
     settings = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())
     requirements = [
         *settings["build-system"]["requires"],
         *settings["project"]["dependencies"],
-        *settings["project"]["optional-dependencies"]["certs"],
         *settings["project"]["optional-dependencies"]["push"],
     ]
     constraints = DEPLOY.parent / "constraints.txt"

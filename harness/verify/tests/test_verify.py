@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import sys
 from dataclasses import replace
 from pathlib import Path
 from xml.etree import ElementTree
@@ -138,17 +137,6 @@ def test_the_fault_run_is_secured_and_runs_alone_after_the_cheap_checks(tmp_path
     cheap, (run,), _ = checks.stages(full=False, seed=1, folder=tmp_path)
     assert "--secured" in run.command.split()
     assert checks.lockstep(3, 1) in cheap
-
-
-def test_without_the_certs_extra_the_fault_run_is_plain_and_a_note_says_so(verify, script, tmp_path, monkeypatch):
-    monkeypatch.setitem(sys.modules, "cryptography", None)
-    run, _ = checks.traced_run("chat", 1, tmp_path)
-    assert "--secured" not in run.command.split()
-
-    result = verify("--json", stages=[[script(run.name, "pass")]])
-    note = json.loads(result.stdout)["notes"][0]
-    assert result.exit_code == 0
-    assert "`certs` extra" in note
 
 
 @pytest.mark.parametrize("options", [[], ["--full"]])

@@ -133,6 +133,7 @@ def test_node_start_imports_no_module_of_other_commands(tmp_path):
         "typer",
         "httpx2",
         "hypercorn",
+        "cryptography",
         "starlette",
         "anyio",
         "prometheus_client",

@@ -1,7 +1,5 @@
 """The options of the operator's commands."""
 
-import sys
-
 import httpx2
 import pytest
 from typer.testing import CliRunner
@@ -61,12 +59,3 @@ def test_membership_changes_are_forced_only_with_the_flag(command, flags, monkey
     monkeypatch.setattr(Transport, "handle_async_request", answer)
     assert CliRunner().invoke(app, ["member", *command.split(), *flags]).exit_code == 0
     assert {change.get("force") for change in played.changes} == {True if flags else None}
-
-
-@pytest.mark.parametrize("command", [("certs", "chat", "1"), ("cluster", "up", "--tls")], ids=" ".join)
-def test_certs_without_cryptography_names_the_extra(command, monkeypatch, tmp_path):
-    monkeypatch.setitem(sys.modules, "cryptography", None)
-    monkeypatch.chdir(tmp_path)
-    result = CliRunner().invoke(app, command)
-    assert (result.exit_code, list(tmp_path.iterdir())) == (2, [])
-    assert "`certs` extra" in result.stderr

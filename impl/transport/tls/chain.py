@@ -1,7 +1,8 @@
 """Read the validity periods of a certificate and of its issuers from PEM files.
 
-Python's ``ssl`` describes only the remote side's certificate, and ``cryptography`` is optional, so the few fields
-needed are read from the DER bytes (RFC 5280, section 4.1). Nothing here decides trust: no signature is verified.
+Python's ``ssl`` describes only the remote side's certificate, and ``cryptography`` would slow a node's start, so the
+few fields needed are read from the DER bytes (RFC 5280, section 4.1). Nothing here decides trust: no signature is
+verified.
 """
 
 from __future__ import annotations
