@@ -113,6 +113,7 @@ async def ask_peers(config: NodeConfig) -> str:
         admit=record,
         introduce=introduce,
         security=peer_security(config),
+        loopback_only=config.dials_only_loopback,
     )
     report_at = trio.current_time() + FIRST_REPORT_S
     async with trio.open_nursery() as nursery:

@@ -41,14 +41,16 @@ from impl.node.environment import Environment
 from impl.raft import ProtocolViolation
 from impl.runtime import event_loop
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
-from impl.runtime.config import ConfigError, NodeConfig, is_loopback, load_config
+from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.file_limit import RESERVED_FILES, open_file_limit
 from impl.runtime.huge_pages import use_huge_pages_soon
 from impl.runtime.limits import DEFAULT_LIMITS
 from impl.runtime.log_config import configure_logging
 from impl.runtime.output import OUT, report_errors
+from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, SnapshotMissing, StorageError, StorageFailed
 from impl.transport.peer_tls import PeerSecurity, peer_security
+from impl.transport.plaintext import check_encryption, option_source
 from impl.transport.tcp import AddressUnusable, TcpNetwork
 from impl.transport.tls.certificates import CertificateFiles, CertificateUnusable
 from impl.ui.web import static_files
@@ -137,20 +139,6 @@ def days_until_expiry(environment: Environment, *secured: PeerSecurity | Https |
     """Return the days until the earliest certificate expiry, or None without certificates."""
     days = [one.certificates.expiry.days(environment.wall_clock_s()) for one in secured if one is not None]
     return min((left for left in days if left is not None), default=None)
-
-
-def warn_about_plaintext(config: NodeConfig) -> None:
-    """Log a warning for each non-loopback address that accepts unencrypted connections."""
-    for who, address, certificate, allow_plain in (
-        ("peers", config.peer, config.peer_certificate, config.peer_allow_plain),
-        ("clients", config.http, config.http_certificate, config.http_allow_plain),
-    ):
-        if (certificate is None or allow_plain) and not is_loopback(address):
-            log.warning(
-                f"{who} can connect without TLS on a non-loopback address",
-                address=address,
-                do="keep the port on a private network, or use TLS: see `telegraft manual operations/encryption`",
-            )
 
 
 def warn_if_waiting(node: ChatNode) -> None:
@@ -289,12 +277,12 @@ def main(
     try:
         config = load_config(config_path)
         check_paths(config)
+        check_encryption(config, RealDisk(), option_source(config_path))
         structlog.contextvars.bind_contextvars(node=config.node_id)
         if problem := long_path_problem(config.data_dir):
             log.warning("search and the installation of snapshots may fail", why=problem)
         raise_open_file_limit()
         warn_about_slow_checksums()
-        warn_about_plaintext(config)
         with keeping_owner(config.data_dir):
             if bootstrap:
                 trio.run(format_if_empty, config)

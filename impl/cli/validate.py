@@ -16,10 +16,11 @@ from impl.cli.path_limits import check_paths
 from impl.client.operator import InvalidUrl, is_url_of_a_node
 from impl.node.disk.data_directory import check_owner
 from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.output import print_error, print_result
+from impl.runtime.output import print_error, print_result, print_warning
 from impl.storage.disk import RealDisk
 from impl.storage.errors import NotFormatted, QuarantineInterrupted
 from impl.transport.peer_tls import peer_security
+from impl.transport.plaintext import UPGRADE_ADVICE, check_encryption, option_source
 
 
 def _check_https(config: NodeConfig) -> None:
@@ -69,6 +70,14 @@ def _check_push(config: NodeConfig) -> None:
         tls_context()
 
 
+def _warn_about_earlier_releases(config: NodeConfig) -> None:
+    """The node that runs beside this command may be older, and would not come back from a crash with these options."""
+    has_plain_peers = config.peer_allow_plain and config.peer_certificate is None
+    has_plain_clients = config.http_allow_plain and config.http_certificate is None
+    if has_plain_peers or has_plain_clients:
+        print_warning(f"this node allows plaintext, and has no certificate for it. {UPGRADE_ADVICE}")
+
+
 CHECKS: tuple[Callable[[NodeConfig], object], ...] = (
     peer_security,
     _check_https,
@@ -87,12 +96,17 @@ def main(config_path: Path | None, *, join: bool = False) -> int:
     except ConfigError as error:
         return print_error(error)
     status = 0
-    checks: list[Callable[[NodeConfig], object]] = [*CHECKS, partial(_check_data_directory, join=join)]
+    checks: list[Callable[[NodeConfig], object]] = [
+        *CHECKS,
+        partial(_check_data_directory, join=join),
+        partial(check_encryption, disk=RealDisk(), source=option_source(config_path)),
+    ]
     for check in checks:
         try:
             check(config)
         except OPERATOR_ERRORS as error:
             status = print_error(error)
+    _warn_about_earlier_releases(config)
     return status or print_result(
         f"valid: node {config.node_id} of cluster {config.cluster!r}, data in {config.data_dir}, "
         f"clients at {config.url}, peers at {config.reply_to}"

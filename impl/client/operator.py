@@ -111,6 +111,7 @@ class NodeApi:
         self.http = http
         self.leader_timeout_s = LEADER_TIMEOUT_S
         self._is_chosen = False
+        self._is_token_for_https_only = all(one.lower().startswith("https://") for one in self.urls)
         self._queues = Queues(AsyncScheduler())
         self._response_times_s: deque[float] = deque(maxlen=RECENT_RESPONSES)
 
@@ -121,8 +122,12 @@ class NodeApi:
         return min(max(STATUS_TIMEOUT_S, STATUS_ROUND_TRIPS * round_trip_s), REQUEST_TIMEOUT_S)
 
     def at(self, url: str | Sequence[str]) -> NodeApi:
-        """Return a ``NodeApi`` for the node at ``url`` that shares this one's HTTP client."""
+        """Return a ``NodeApi`` for the node at ``url`` that shares this one's HTTP client.
+
+        A cluster may advertise ``http://`` URLs. They get no token from an operator who named only HTTPS URLs.
+        """
         other = NodeApi(url, self.http)
+        other._is_token_for_https_only = self._is_token_for_https_only
         other._queues = self._queues
         other._response_times_s = self._response_times_s
         return other
@@ -208,6 +213,11 @@ class NodeApi:
             await ticket.wait_until(math.inf)
             return await self._retry(method, path, body, headers, timeout_s)
 
+    def _guard_token(self, request: httpx2.Request) -> httpx2.Request:
+        if self._is_token_for_https_only and request.url.scheme != "https":
+            request.headers.pop("Authorization", None)
+        return request
+
     async def _retry(
         self, method: str, path: str, body: Json | None, headers: dict[str, str] | None, timeout_s: float | None
     ) -> httpx2.Response:
@@ -219,7 +229,12 @@ class NodeApi:
             began_s = trio.current_time()
             try:
                 response = await self.http.request(
-                    method, self.url + path, json=body, headers=headers, timeout=timeout_s or REQUEST_TIMEOUT_S
+                    method,
+                    self.url + path,
+                    json=body,
+                    headers=headers,
+                    auth=self._guard_token,
+                    timeout=timeout_s or REQUEST_TIMEOUT_S,
                 )
             except httpx2.RequestError as error:
                 self._is_chosen = False

@@ -175,13 +175,15 @@ class NodeConfig(BaseModel):
     peer_ca: Path | None = None
     """The certificate authority that signs the certificates of all nodes."""
     peer_allow_plain: bool = False
-    """Allow plaintext connections with peers that have no certificate yet, while a running cluster migrates to TLS."""
+    """Accept the risk of [plaintext](docs/operations/encryption.md#run-without-tls) between nodes beyond loopback. With
+    ``peer_certificate``, the node uses TLS where it can, and still accepts peers without a certificate."""
     http_certificate: Path | None = None
     """The server certificate for clients. It enables HTTPS."""
     http_key: Path | None = None
     """The private key of ``http_certificate``, if it is not in that file."""
     http_allow_plain: bool = False
-    """Also serve plain HTTP on the same port, while clients migrate to TLS."""
+    """Accept the risk of [plain HTTP](docs/operations/encryption.md#run-without-tls) beyond loopback, as behind a
+    proxy. With ``http_certificate``, the port serves both HTTP and HTTPS."""
     proxies: tuple[IpRange, ...] = ()
     """IP addresses or CIDR ranges of trusted [proxies](docs/operations/reverse_proxy.md#client-addresses), such as
     ``["10.0.0.5", "10.1.0.0/16"]``. Their ``X-Forwarded-For`` header identifies the client for all per-address
@@ -288,8 +290,8 @@ class NodeConfig(BaseModel):
                 ) from error
 
     def _check_certificates(self) -> None:
-        """Raise ``ValueError`` if a TLS option is set without its certificate, or a peer certificate has no CA."""
-        for name in ("peer_key", "peer_ca", "peer_allow_plain", "http_key", "http_allow_plain"):
+        """Raise ``ValueError`` if a key or a CA is set without its certificate, or a peer certificate has no CA."""
+        for name in ("peer_key", "peer_ca", "http_key"):
             certificate = f"{name.partition('_')[0]}_certificate"
             if getattr(self, name) and getattr(self, certificate) is None:
                 raise ValueError(f"{name} is set without {certificate}: set both, or remove {name}")
@@ -315,6 +317,11 @@ class NodeConfig(BaseModel):
     def reply_to(self) -> str:
         """The ``host:port`` address at which other nodes reach this one."""
         return self.advertise_peer or self.peer
+
+    @property
+    def dials_only_loopback(self) -> bool:
+        """Whether the node's peers must be on this machine, because nothing protects or excuses its traffic."""
+        return self.peer_certificate is None and not self.peer_allow_plain
 
     @property
     def url(self) -> str:
@@ -352,10 +359,15 @@ def is_reachable(config: NodeConfig) -> bool:
 def is_loopback(address: str) -> bool:
     """Return whether ``host:port`` is a loopback address."""
     host, _ = parse_address(address)
+    return is_loopback_host(host)
+
+
+def is_loopback_host(host: str) -> bool:
+    """Return whether a host is a loopback address or ``localhost``. No name is resolved."""
     try:
         return ip_address(host).is_loopback
     except ValueError:
-        return host == "localhost"
+        return host.lower() == "localhost"
 
 
 def is_configured_by_environment() -> bool:

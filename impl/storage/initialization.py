@@ -116,6 +116,14 @@ def format_directory(
         lock.release()
 
 
+def has_run(disk: Disk, directory: Path) -> bool:
+    """Return whether a node has run in the directory, which need not exist. Raises ``StorageError``."""
+    try:
+        return any(name in RUNTIME_FILES for name in list_data_directory(disk, directory))
+    except NotFormatted:
+        return False
+
+
 def check_formatted(disk: Disk, directory: Path) -> list[str]:
     """Check that the directory is formatted, and return its sorted segment names.
 

@@ -4,6 +4,7 @@ Each node sends on streams it dialed and receives on streams it accepted, so one
 works. An unreachable peer is retried with backoff, or immediately when it dials in: it has probably just started and is
 about to request votes. Host names are resolved on every connect. A lookup cannot be canceled and may hang, so each link
 runs at most one, in its own thread. With or without TLS, streams are read ahead of clients when the node is busy.
+With ``loopback_only``, no other address is dialed, whether it comes from the cluster's configuration or a ``Hello``.
 
 *Sending.* ``send`` never blocks: it queues the message, or drops it if the queue is full or the link is down. When a
 stream ends or a queue overflows, ``on_loss`` makes Raft return to probing (but see ``OVERFLOW_REPORT_INTERVAL_S``).
@@ -42,6 +43,7 @@ import trio
 from impl.raft.messages import NodeId
 from impl.runtime import log_events
 from impl.runtime.accept import accept
+from impl.runtime.config import is_loopback_host
 from impl.runtime.event_loop import Wakeup
 from impl.runtime.formats import FORMAT_10
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -64,6 +66,7 @@ from impl.transport.links import LINGER_S, Address, Links
 from impl.transport.peer_tls import PeerSecurity, dial
 from impl.transport.retransmissions import Retransmissions
 from impl.transport.stream import DirectStream
+from impl.transport.tls.error_log import ErrorLog
 
 CONNECT_TIMEOUT_S = 2.0
 """Time to connect to each address of a peer. The kernel repeats a lost attempt after one second."""
@@ -267,6 +270,7 @@ class _Link:
     _limits: Limits
     _isolated: Callable[[], AbstractContextManager[None]]
     _resolve: Resolver
+    _may_dial: Callable[[NodeId, str], bool]
 
     def __post_init__(self) -> None:
         self.cancel_scope = trio.CancelScope()
@@ -397,6 +401,8 @@ class _Link:
         """Connect to the first of the peer's addresses that responds, or return None."""
         timeout_s = CONNECT_TIMEOUT_S if self._security is None else SECURE_CONNECT_TIMEOUT_S
         for address in await self._addresses():
+            if not self._may_dial(self._peer, address):
+                continue
             with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(timeout_s):
                 return await dial(self._peer, address, self._port, self._security)
         return None
@@ -497,6 +503,7 @@ class TcpNetwork:
         security: PeerSecurity | None = None,
         limits: Limits = DEFAULT_LIMITS,
         resolve: Resolver = resolve_on_thread,
+        loopback_only: bool = False,
     ) -> None:
         """Create the network. ``peers`` is the initial peer set. ``known`` has addresses of possible strangers and
         overrides those in a ``Hello``. ``admit`` raises ``NotAdmitted`` to reject a node (default: accept all).
@@ -514,6 +521,8 @@ class TcpNetwork:
         self._security = security
         self._limits = limits
         self._resolve = resolve
+        self._loopback_only = loopback_only
+        self._undialed_log = ErrorLog("a peer is not dialed without TLS")
         self._links: Links[_Link] = Links(self._new_link, lambda link: link.cancel_scope.cancel(), self._linger)
         self._inbound: dict[NodeId, _Inbound] = {}  # each peer's latest stream, which may have ended
         self._received_bytes: dict[NodeId, int] = {}
@@ -528,12 +537,21 @@ class TcpNetwork:
 
     def _new_link(self, peer: NodeId, address: Address) -> _Link:
         callbacks = self._on_loss, self._on_reply_hello
+        dialing = self._resolve, self._may_dial
         link = _Link(
-            self._introduce, peer, *address, *callbacks, self._security, self._limits, self._isolated, self._resolve
+            self._introduce, peer, *address, *callbacks, self._security, self._limits, self._isolated, *dialing
         )
         if self._nursery is not None:
             self._nursery.start_soon(link.run, self._random)
         return link
+
+    def _may_dial(self, peer: NodeId, ip_address: str) -> bool:
+        """Return whether the node may connect to this address, and log why not."""
+        if self._loopback_only and not is_loopback_host(ip_address):
+            reason = f"{ip_address} is beyond loopback: give this node a peer_certificate, or set peer_allow_plain"
+            self._undialed_log.warn(f"node {peer}", reason)
+            return False
+        return True
 
     def _linger(self, peer: NodeId, link: _Link) -> None:
         if self._nursery is None:

@@ -5,17 +5,13 @@ import os
 import signal
 from pathlib import Path
 
-import pytest
-import structlog
 import trio
 
-from impl.cli.node_process import days_until_expiry, https, warn_about_plaintext, watch_certificates
+from impl.cli.node_process import days_until_expiry, https, watch_certificates
 from impl.node.environment import Environment
 from impl.runtime.config import NodeConfig
 from impl.transport.peer_tls import peer_security
 from impl.transport.tls.tests.authority import files_of_node
-
-CERTIFICATES = {"peer_certificate": Path("a"), "peer_ca": Path("a"), "http_certificate": Path("a")}
 
 
 def config(http="127.0.0.1:1", peer="127.0.0.1:2", **more):
@@ -59,20 +55,3 @@ async def test_sighup_reloads_certificates(tmp_path, mock_clock):
         while clients.certificates.current is first:
             await trio.lowlevel.checkpoint()
         nursery.cancel_scope.cancel()
-
-
-@pytest.mark.parametrize(
-    ("options", "said"),
-    [
-        ({}, []),
-        ({"http": "localhost:1", "peer": "[::1]:2"}, []),
-        ({"http": "10.0.0.1:1", "peer": "10.0.0.1:2"}, ["peers", "clients"]),
-        ({"http": "10.0.0.1:1", "peer": "10.0.0.1:2", **CERTIFICATES}, []),
-        ({"http": "10.0.0.1:1", "peer": "10.0.0.1:2", **CERTIFICATES, "peer_allow_plain": True}, ["peers"]),
-        ({"http": "0.0.0.0:1", "http_allow_plain": True, **CERTIFICATES}, ["clients"]),
-    ],
-)
-def test_unencrypted_traffic_is_logged_at_startup(options, said):
-    with structlog.testing.capture_logs() as lines:
-        warn_about_plaintext(config(**options))
-    assert [line["event"].partition(" can connect without TLS")[0] for line in lines] == said

@@ -167,3 +167,21 @@ async def test_operator_error_reports_that_a_proxy_needs_https(autojump_clock):
     async with httpx2.AsyncClient(transport=httpx2.MockTransport(behind_nginx)) as http:
         with pytest.raises(OperatorError, match=r"http://a: .* use https://"):
             await NodeApi(["http://a", "http://down"], http).status()
+
+
+@pytest.mark.parametrize(
+    ("given", "advertised", "token"),
+    [("https://a", "http://b", None), ("https://a", "https://b", "Bearer t"), ("http://a", "http://b", "Bearer t")],
+)
+async def test_an_operator_who_chose_https_sends_no_token_to_a_plain_url_of_a_member(given, advertised, token):
+    received = []
+
+    def answer(request):
+        received.append(request.headers.get("Authorization"))
+        return httpx2.Response(200, json={})
+
+    async with open_http(10.0, httpx2.MockTransport(answer), token="t") as http:
+        api = NodeApi(given, http)
+        for one in (api.at(advertised), api.at(advertised).at(advertised), api):
+            await one.request("GET", "/v1/state-machine/digests", None)
+    assert received == [token, token, "Bearer t"]

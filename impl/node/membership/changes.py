@@ -32,7 +32,7 @@ from impl.raft.events import ANY_COMMITTED, Completed, Reason, Reconfigure, Refu
 from impl.raft.messages import Configuration, Member, NodeId
 from impl.raft.progress import Progress
 from impl.raft.quorum import has_quorum
-from impl.runtime.config import NodeConfig, parse_address
+from impl.runtime.config import NodeConfig, is_loopback, parse_address
 from impl.storage.identity import FIRST_INCARNATION
 from impl.storage.incarnation_file import is_same_directory
 
@@ -175,6 +175,7 @@ class Membership:
         for observe in self.on_change_request:
             observe(change, deadline)
 
+        self._check_addresses(change)
         if not change.force:
             await self._check_quorum(change, deadline)
         joining = set(change.voters) - all_voters(self._driver.core.configuration)
@@ -195,6 +196,17 @@ class Membership:
             with trio.move_on_at(deadline):
                 return await future.wait()
         raise OutcomeUnknown("the change was not committed in time; it may still commit")
+
+    def _check_addresses(self, change: Change) -> None:
+        """Raise ``NotDone`` if the change gives a member an address that this node would not dial."""
+        current = {member.node_id: member.peer for member in self._driver.core.configuration.members}
+        try:
+            for member in change.members:
+                if member.peer and member.peer != current.get(member.node_id):
+                    check_dialable(self._config, member.node_id, member.peer)
+        except NotDone:
+            self._counters.refused += 1
+            raise
 
     async def _check_quorum(self, change: Change, deadline: float) -> None:
         """Raise ``NotDone`` if the change would leave no reachable quorum. The Raft core checks everything else."""
@@ -261,6 +273,16 @@ class Membership:
 
     def statistics(self) -> MembershipStatistics:
         return msgspec.structs.replace(self._counters, waiting=len(self._open_changes) + len(self._open_transfers))
+
+
+def check_dialable(config: NodeConfig, node_id: NodeId, address: str) -> None:
+    """Raise ``NotDone`` if this node would have to talk to a member at ``address`` in plaintext, and may not."""
+    if config.dials_only_loopback and not is_loopback(address):
+        raise NotDone(
+            reasons.BAD_CHANGE,
+            f"node {node_id} is at {address!r}, which is beyond loopback, and node {config.node_id} has no "
+            "certificate: give every node a peer_certificate, or set peer_allow_plain on every node",
+        )
 
 
 def _encode_confirm(confirm: bool) -> bytes:

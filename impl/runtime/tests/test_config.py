@@ -67,7 +67,7 @@ def test_the_environment_overrides_the_file(tmp_path, monkeypatch):
         (GOOD.replace("127.0.0.1:9101", "0.0.0.0:9101"), ["peer is 0.0.0.0:9101", "advertise_peer"]),
         (GOOD.replace("127.0.0.1:9101", "[::]:9101"), ["peer is [::]:9101", "advertise_peer"]),
         ('peer_key = "a"\n' + GOOD, ["peer_key is set without peer_certificate"]),
-        ("http_allow_plain = true\n" + GOOD, ["http_allow_plain is set without http_certificate"]),
+        ('http_key = "a"\n' + GOOD, ["http_key is set without http_certificate"]),
         ('peer_certificate = "a"\n' + GOOD, ["peer_certificate is set without peer_ca"]),
         ("cluster = ", ["not a TOML file"]),
     ],

@@ -3,6 +3,7 @@
 import struct
 
 import pytest
+import structlog.testing
 import trio
 from msgspec import msgpack, structs
 
@@ -246,3 +247,18 @@ async def test_stream_of_pings_is_heard_until_it_must_end(hosts, node, ending, v
         await wire.send(message_frame(STRANGER))
         assert_refused(hosts, node, wire, STRANGER)
     assert wire.is_dropped
+
+
+@pytest.mark.parametrize("loopback_only", [False, True])
+async def test_a_node_that_is_kept_to_loopback_dials_no_other_address(hosts, loopback_only, virtual_clock):
+    node = Peer(hosts, 1, {}, loopback_only=loopback_only)
+    node.dns["far"] = ["10.0.0.3"]
+    node.dns["near"] = [host_of(4)]
+    await trio.sleep(PROMPT_S)
+    with structlog.testing.capture_logs() as lines:
+        node.set_peers({2: ("10.0.0.2", 9002), 3: ("far", 9003), 4: ("near", 9004)})
+        await trio.sleep(5)
+
+    assert {sock.dialed[1] for sock in node.dials} == ({9004} if loopback_only else {9002, 9003, 9004})
+    warned = sorted(line["who"] for line in lines if "peer_allow_plain" in line.get("reason", ""))
+    assert warned == (["node 2", "node 3"] if loopback_only else [])

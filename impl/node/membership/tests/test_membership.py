@@ -173,6 +173,22 @@ async def test_every_node_reports_who_leads_and_where_also_after_a_change(tmp_pa
         assert await told() == {(term + 1, successor, f"http://moved-{successor}")}
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("allows_plain", [False, True])
+async def test_a_member_beyond_loopback_is_added_only_if_plaintext_is_allowed(tmp_path, virtual_clock, allows_plain):
+    async with chatting(tmp_path, peer_allow_plain=allows_plain) as chat:
+        leader = chat.leader
+        members = (*map(chat.cluster.member, (1, 2, 3)), Member(4, 7, peer="10.0.0.4:9101"))
+        view = await leader.cluster(timeout_s=3)
+        adding = leader.reconfigure(view.configuration_index, view.configuration_term, members, (1, 2, 3), timeout_s=3)
+        if allows_plain:
+            await adding
+        else:
+            with pytest.raises(NotDone, match="peer_allow_plain"):
+                await adding
+        assert len((await leader.cluster(timeout_s=3)).members) == 3 + allows_plain
+
+
 async def test_a_change_names_the_term_of_the_one_before(tmp_path, virtual_clock):
     """Two leaders may have changed the cluster at the same index: only one of the changes was committed."""
     async with chatting(tmp_path) as chat:
