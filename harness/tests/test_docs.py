@@ -21,6 +21,8 @@ from impl.http.counters import HttpCounters
 from impl.node import alarms
 from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.runtime.config import PREFIX, NodeConfig
+from impl.storage.disk import RealDisk
+from impl.transport.plaintext import check_encryption, option_source
 from impl.transport.tcp import NetworkStatistics
 
 ROOT = Path(__file__).parents[2]
@@ -92,7 +94,8 @@ def test_environment_variables_set_options() -> None:
 def test_the_configuration_of_the_operating_guide_is_valid() -> None:
     text = TEXTS["docs/operations/operating.md"]
     (example,) = re.findall(r"```toml\n(.*?)```", text, re.DOTALL)
-    assert NodeConfig(**tomllib.loads(example)).node_id == 1
+    check_encryption(NodeConfig(**tomllib.loads(example)), RealDisk(), option_source(None))
+    assert NodeConfig(**tomllib.loads(example)).url == "https://10.0.0.1:8101"
 
 
 def test_the_configuration_of_the_deployment_guide_is_valid() -> None:

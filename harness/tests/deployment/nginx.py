@@ -120,6 +120,7 @@ class Nodes:
                 "proxies": ["127.0.0.0/31"],
             }
             config |= {"http_certificate": f"certs/node-{number}.pem"} if https else {}
+            config |= {"http_allow_plain": True} if name and not https else {}  # a name counts as beyond loopback
             (folder / f"{number}.toml").write_text(tomli_w.dumps(config))
 
     @contextmanager

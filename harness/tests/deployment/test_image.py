@@ -83,7 +83,17 @@ def wait_until_healthy(container):
         time.sleep(0.2)
 
 
-def test_image_with_its_defaults_keeps_a_message_across_a_restart(container):
+def test_image_with_its_defaults_refuses_to_start_without_certificates(container):
+    with container.running():
+        deadline = time.monotonic() + TIMEOUT_S
+        while container.is_running():
+            assert time.monotonic() < deadline, container.log()
+            time.sleep(0.2)
+    assert "telegraft certs" in container.log()
+
+
+def test_image_that_allows_plaintext_keeps_a_message_across_a_restart(container):
+    container.environment |= {"TELEGRAFT_PEER_ALLOW_PLAIN": "true", "TELEGRAFT_HTTP_ALLOW_PLAIN": "true"}
     unhealthy = container.check_health()
     assert unhealthy.returncode == 1, unhealthy.stderr
     assert "does not respond" in unhealthy.stdout, unhealthy.stderr
@@ -104,6 +114,8 @@ def test_image_with_its_defaults_keeps_a_message_across_a_restart(container):
 def test_image_with_its_own_certificates_serves_the_web_ui_over_tls(container):
     container.output_of("telegraft", "certs", "--dir", "/srv/certs", "chat", "1=127.0.0.1")
     container.environment["TELEGRAFT_HTTP_CERTIFICATE"] = "/srv/certs/node-1.pem"
+    container.environment["TELEGRAFT_PEER_CERTIFICATE"] = "/srv/certs/node-1.pem"
+    container.environment["TELEGRAFT_PEER_CA"] = "/srv/certs/ca.pem"
 
     with container.running():
         wait_until_healthy(container)
