@@ -32,7 +32,7 @@ from impl.raft.events import ANY_COMMITTED, Completed, Reason, Reconfigure, Refu
 from impl.raft.messages import Configuration, Member, NodeId
 from impl.raft.progress import Progress
 from impl.raft.quorum import has_quorum
-from impl.runtime.config import NodeConfig, is_loopback, parse_address
+from impl.runtime.config import NodeConfig, is_loopback_host, parse_address
 from impl.storage.identity import FIRST_INCARNATION
 from impl.storage.incarnation_file import is_same_directory
 
@@ -276,8 +276,12 @@ class Membership:
 
 
 def check_dialable(config: NodeConfig, node_id: NodeId, address: str) -> None:
-    """Raise ``NotDone`` if this node would have to talk to a member at ``address`` in plaintext, and may not."""
-    if config.dials_only_loopback and not is_loopback(address):
+    """Raise ``NotDone`` if a member's ``address`` is malformed, or needs plaintext that this node may not send."""
+    try:
+        host, _ = parse_address(address)
+    except ValueError as error:
+        raise NotDone(reasons.BAD_CHANGE, f"node {node_id}: {error}") from error
+    if config.dials_only_loopback and not is_loopback_host(host):
         raise NotDone(
             reasons.BAD_CHANGE,
             f"node {node_id} is at {address!r}, which is beyond loopback, and node {config.node_id} has no "

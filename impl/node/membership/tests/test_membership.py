@@ -189,6 +189,15 @@ async def test_a_member_beyond_loopback_is_added_only_if_plaintext_is_allowed(tm
         assert len((await leader.cluster(timeout_s=3)).members) == 3 + allows_plain
 
 
+async def test_a_member_with_a_malformed_address_is_refused(tmp_path, virtual_clock):
+    async with chatting(tmp_path, peer_allow_plain=True) as chat:
+        members = (*map(chat.cluster.member, (1, 2, 3)), Member(4, 7, peer="nowhere"))
+        view = await chat.leader.cluster(timeout_s=3)
+        expected = view.configuration_index, view.configuration_term
+        with pytest.raises(NotDone, match="not an address"):
+            await chat.leader.reconfigure(*expected, members, (1, 2, 3), timeout_s=3)
+
+
 async def test_a_change_names_the_term_of_the_one_before(tmp_path, virtual_clock):
     """Two leaders may have changed the cluster at the same index: only one of the changes was committed."""
     async with chatting(tmp_path) as chat:
