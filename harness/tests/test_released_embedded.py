@@ -37,7 +37,7 @@ async def check_service(nodes, answers: Path) -> None:
 
     for node in nodes:
         assert len(await retried(node.query)) == number
-        assert not {"replay-differs", "state-diverged", "snapshots-differ"} & set(node.status().alarms)
+        assert not {"state-diverged", "state-disputed"} & set(node.status().alarms)
 
 
 @since(embedded.FIRST_FORMAT)

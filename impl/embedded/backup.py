@@ -17,6 +17,7 @@ from impl.embedded.machine import StateMachine, StateMachineWithContext, check_m
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.records import decode_state
 from impl.embedded.replica import Replica
+from impl.embedded.state_hashes import last_confirmed_hash
 from impl.embedded.write_times import time_of_copy
 from impl.node import reasons
 from impl.node.backups.backup_file import backup_draft
@@ -120,6 +121,7 @@ def _save(
 
     def replay(copy: Copy, end: Base) -> None:
         replica = Replica(machine, config, disk, copy.state.read(), end)
+        replica.expect(last_confirmed_hash(copy.entries(), end.configuration))
         for entry in copy.entries():
             replica.apply([entry], commit=False)
 

@@ -18,7 +18,7 @@ class Options(TypedDict, total=False):
 
     cluster: str  # the name of the cluster, "embedded" by default; a node rejects peers and data with another
     version: int  # the newest version of your rules that this code can apply; 1 by default
-    check_results: bool  # whether a majority must get the same result before it is returned; true by default
+    check_results: bool  # whether results and states are checked against the majority's in the log; true by default
     machine_factory: Callable[[], Any]  # returns a new, independent state machine, to verify a sole voter's snapshots
     peer: str  # the address to listen on; by default this node's entry in ``peers``
     tick_ms: int  # the time unit of the Raft core

@@ -17,6 +17,9 @@ outcome of every acknowledged command, and whoever applies that command later is
 A receipt may be stuck, as when the disks are full. Reads must go on, so the nodes then report to each other, and each
 answers queries as far as a quorum shares its outcomes.
 
+Reports and receipts also carry hashes of the state (``impl.embedded.state_hashes``), which are checked in the same way.
+A receipt waits for a hash only while voters have reported different ones, and no quorum has decided between them.
+
 Reports are not acknowledged. They are repeated periodically, and to each new leader.
 """
 
@@ -30,11 +33,11 @@ import structlog
 import trio
 from msgspec import msgpack
 
-from impl.embedded.records import Outcome, Receipt
-from impl.embedded.replica import MISMATCH_ADVICE, Replica, name_of
+from impl.embedded.records import DigestHash, Outcome, Receipt, Report
+from impl.embedded.replica import MISMATCH_ADVICE, Mismatch, Replica, name_of
 from impl.embedded.state_hashes import StateHashes
 from impl.node import reasons
-from impl.node.alarms import DIVERGED, RESULTS_DISPUTED
+from impl.node.alarms import DISPUTED, DIVERGED, RESULTS_DISPUTED
 from impl.node.node import Node
 from impl.node.replication.futures import LeaderChanged
 from impl.node.service import NotDone, OutcomeUnknown
@@ -42,6 +45,7 @@ from impl.raft.configuration import all_voters
 from impl.raft.messages import NOBODY, NodeId
 from impl.raft.quorum import has_quorum
 from impl.runtime.event_loop import Wakeup
+from impl.runtime.formats import FORMAT_12
 
 OUTCOMES_KIND = 120
 """The kind of a follower's report. The number is part of the wire format."""
@@ -50,7 +54,7 @@ MAX_OUTCOMES = 1024
 """The most outcomes in one report or receipt: about 20 KB."""
 
 
-_decode_outcomes = msgpack.Decoder(list[Outcome]).decode
+_decode_report = msgpack.Decoder(list[Outcome] | Report).decode
 
 log = structlog.get_logger()
 
@@ -66,12 +70,13 @@ class Confirmation:
         self._needs_quorum = needs_quorum
 
         self._reports: dict[NodeId, dict[int, Outcome]] = {}  # each member's latest, by index
+        self._reported_hashes: dict[NodeId, tuple[DigestHash, ...]] = {}
         self._oldest_index = 0  # of the unconfirmed commands at the last periodic check
         self._agreed_without_receipt: set[Outcome] = set()
-        self._wants_hash = False  # even in a receipt without outcomes
+        self._wants_hash = False  # of commands that were not marked
         self._announced_index = 0  # the commit index for which it has last sent heartbeats
         self._disputed_index = 0  # at the last periodic check
-        self._logged_mismatch = ""
+        self._logged_mismatch: Mismatch | None = None
         self._wake = Wakeup()
 
         raft.on_broadcast[OUTCOMES_KIND] = self._receive
@@ -83,16 +88,37 @@ class Confirmation:
         """Return whether a result from the state at ``index`` may be released. Raises ``LeaderChanged``, so that the
         request is repeated, if that state was wrong or has been replaced."""
         replica = self._replica
+        awaits_hash = replica.awaits_hash()
         is_confirmed = not replica.awaits_receipt(index)
         if is_query and self._agreed_without_receipt:
             outcomes = [command.outcome for command in replica.unconfirmed[:] if command.outcome.entry_index <= index]
             is_confirmed = self._agreed_without_receipt.issuperset(outcomes)
         if replica.mismatch or replica.generation != generation:
             raise LeaderChanged
-        return is_confirmed
+        return is_confirmed and not awaits_hash
+
+    def check_undisputed(self) -> None:
+        """Raise ``NotDone`` while the states differ and no majority can tell whether this node's is the right one."""
+        if DISPUTED not in self._raft.alarms or not self._raft.versions.supports(FORMAT_12):
+            return  # an earlier release cannot cast the deciding vote, and an upgrade must cause no outage
+        if not has_quorum(self._core.configuration, [self._core.node_id]):  # a learner cannot silence a sole voter
+            raise NotDone(DISPUTED.name, self._raft.alarms.details()[DISPUTED.name])
+
+    def marks_entry(self) -> bool:
+        """On the leader, decide whether the members hash their states after the entry that is about to be logged."""
+        if not self._may_mark():
+            return False
+        self._hashes.note_marked()
+        return True
+
+    def _may_mark(self) -> bool:
+        if not self._needs_quorum or DISPUTED in self._raft.alarms:
+            return False
+        return self._hashes.may_mark() and self._raft.versions.supports(FORMAT_12)
 
     def check_room(self) -> None:
         """Raise ``NotDone`` if another command could not be confirmed."""
+        self.check_undisputed()
         if RESULTS_DISPUTED in self._raft.alarms:
             raise NotDone(RESULTS_DISPUTED.name, self.why_unconfirmed())
         if len(self._replica.unconfirmed) >= self._raft.limits.max_open_requests:
@@ -106,31 +132,35 @@ class Confirmation:
 
     def check(self) -> None:
         """Act on a change of the state or of the leader. Raises ``ReplayMismatch``, which stops the node."""
-        self._hashes.update_alarm()
         if self._replica.mismatch:
             self._leave_service(self._replica.mismatch)
-        elif self._replica.unconfirmed:
+        elif self._replica.unconfirmed or self._hashes.unconfirmed:
             self._wake.notify()
 
-    def _leave_service(self, mismatch: str) -> None:
+    def _leave_service(self, mismatch: Mismatch) -> None:
         configuration = self._core.configuration
         others = all_voters(configuration) - {self._core.node_id}
-        if not self._core.is_voter or not has_quorum(configuration, others):
-            raise self._replica.mismatch_error()
+        can_be_rebuilt = len(others) > 1 and has_quorum(configuration, others)
+        if not can_be_rebuilt or (mismatch.is_of_result and not self._core.is_voter):
+            raise mismatch.error()
 
         if mismatch != self._logged_mismatch:
             self._logged_mismatch = mismatch
-            log.error("a result differs from the majority's", detail=mismatch, do=MISMATCH_ADVICE)
+            log.error("a result or a state differs from the majority's", detail=mismatch.problem, do=mismatch.advice)
         if DIVERGED not in self._raft.alarms:
-            self._raft.suspect_state(mismatch)
+            self._raft.suspect_state(mismatch.problem)
 
     def forget(self, peer: NodeId) -> None:
         """Drop the report of a peer that may have restarted with other code."""
         self._reports.pop(peer, None)
+        self._reported_hashes.pop(peer, None)
 
     def _receive(self, source: NodeId, body: bytes) -> None:
         with suppress(msgspec.MsgspecError, ValueError):
-            self._record(source, _decode_outcomes(body))
+            decoded = _decode_report(body)
+            report = decoded if isinstance(decoded, Report) else Report(decoded, ())
+            self._record(source, report.outcomes)
+            self._reported_hashes[source] = report.hashes
             if self._core.role == "leader":
                 self._wake.notify()
 
@@ -149,8 +179,8 @@ class Confirmation:
 
             outcomes = self._own_outcomes()
             if core.role != "leader":
-                if outcomes:
-                    self._raft.requests.notify(core.leader_id, OUTCOMES_KIND, msgpack.encode(outcomes))
+                if outcomes or self._hashes.unconfirmed:
+                    self._raft.requests.notify(core.leader_id, OUTCOMES_KIND, self._encode_report(outcomes))
             elif core.log.term_at(self._replica.applied_index) == core.term:  # no earlier leader's receipt can follow
                 try:
                     await self._confirm(outcomes)
@@ -161,22 +191,26 @@ class Confirmation:
     def _own_outcomes(self) -> list[Outcome]:
         return [command.outcome for command in self._replica.unconfirmed[:MAX_OUTCOMES]]
 
+    def _encode_report(self, outcomes: list[Outcome]) -> bytes:
+        hashes = self._hashes.unconfirmed
+        if hashes and self._raft.versions.supports(FORMAT_12):
+            return msgpack.encode(Report(outcomes, hashes))
+        return msgpack.encode(outcomes)
+
     async def _confirm(self, own: list[Outcome]) -> None:
         """Log a receipt for the oldest commands, as far as a quorum agrees on them."""
         agreed = self._agreed(own)
         if agreed:
             self._raft.alarms.clear(RESULTS_DISPUTED)
 
-        state_hash = None
-        is_outvoted = agreed != own[: len(agreed)]
-        has_occasion = bool(agreed) if own else self._wants_hash
+        confirmed_hash = self._quorum_hash()
+        asks_for_hash = self._wants_hash and self.marks_entry()
         self._wants_hash = False
-        if has_occasion and not is_outvoted and self._hashes.is_due():
-            state_hash = await self._hashes.take()
 
         deadline = trio.current_time() + self._raft.limits.request_timeout_s
-        if agreed or state_hash is not None:
-            await self._raft.writes.write(Receipt(agreed, state_hash), deadline)
+        if agreed or confirmed_hash is not None or asks_for_hash:
+            receipt = Receipt(agreed, confirmed_hash=confirmed_hash, asks_for_hash=asks_for_hash)
+            await self._raft.writes.write(receipt, deadline)
         elif own and self._announced_index < own[0].entry_index:
             self._announced_index = self._core.commit_index
             await self._raft.reads.read_index(deadline)  # its heartbeats tell the followers to apply the commands
@@ -186,6 +220,8 @@ class Confirmation:
         self._record(self._core.node_id, own)
         if not self._needs_quorum:
             return own
+        if self._has_disputed_hash():
+            return []
 
         # Usually a quorum has reported exactly the same, which is cheaper to test at once.
         expected = self._reports[self._core.node_id].items()
@@ -200,6 +236,34 @@ class Confirmation:
                 break
             agreed.append(outcome)
         return agreed
+
+    def _members_by_hash(self) -> dict[DigestHash, list[NodeId]]:
+        """Return who has reported each hash that is later than the last in the log."""
+        self._reported_hashes[self._core.node_id] = self._hashes.unconfirmed
+        members = defaultdict(list)
+        for member, hashes in self._reported_hashes.items():
+            for reported in hashes:
+                if reported.entry_index > self._hashes.confirmed_index:
+                    members[reported].append(member)
+        return members
+
+    def _quorum_hash(self) -> DigestHash | None:
+        """Return the latest hash that a quorum has reported, if it is not logged yet."""
+        members = self._members_by_hash()
+        shared = [reported for reported in members if has_quorum(self._core.configuration, members[reported])]
+        return max(shared, default=None)
+
+    def _has_disputed_hash(self) -> bool:
+        """Return whether voters have different hashes of one entry, and no quorum shares that or a later one."""
+        members = self._members_by_hash()
+        if len({reported.entry_index for reported in members}) == len(members):
+            return False
+
+        voters = all_voters(self._core.configuration)
+        decided = self._quorum_hash()
+        decided_index = decided.entry_index if decided is not None else 0
+        indexes = [reported.entry_index for reported in members if not voters.isdisjoint(members[reported])]
+        return any(index > decided_index and indexes.count(index) > 1 for index in indexes)
 
     def _quorum_outcome(self, index: int) -> Outcome | None:
         for outcome, members in self._members_by_outcome(index).items():
@@ -217,8 +281,9 @@ class Confirmation:
     # --- periodic checks ---------------------------------------------------------------------------------------------
 
     def _hash_if_due(self) -> None:
-        """Make up for a hash that the last receipt had to omit."""
-        if self._core.role == "leader" and self._hashes.is_due():
+        """Have the state hashed if no confirmed hash covers the last command."""
+        is_covered = self._replica.changed_index <= self._hashes.confirmed_index
+        if self._core.role == "leader" and not is_covered and self._may_mark():
             self._wants_hash = True
             self._wake.notify()
 
@@ -228,7 +293,7 @@ class Confirmation:
         index = own[0].entry_index if own else 0
         self._agreed_without_receipt = set()
         if own and index == self._oldest_index and not self._replica.mismatch:
-            self._raft.requests.broadcast(OUTCOMES_KIND, msgpack.encode(own))
+            self._raft.requests.broadcast(OUTCOMES_KIND, self._encode_report(own))
             self._agreed_without_receipt = set(self._agreed(own))
         self._oldest_index = index
 

@@ -15,13 +15,13 @@ from impl.embedded.machine import StateMachine, StateMachineError, StateMachineW
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.node import Node
 from impl.embedded.replica import Replica
-from impl.embedded.state_hashes import last_state_hash
+from impl.embedded.state_hashes import StateHashes, last_confirmed_hash
 from impl.embedded.write_times import time_of_copy
 from impl.node.disk.data_directory import OpenDirectory, open_directory
 from impl.node.environment import Environment
 from impl.raft.configuration import initial_configuration
 from impl.raft.log import RaftLog
-from impl.raft.messages import Base, Entry
+from impl.raft.messages import Base, Configuration, Entry
 from impl.runtime.config import ConfigError
 from impl.runtime.output import leaf_exceptions
 from impl.storage.errors import AlreadyFormatted, NotFormatted
@@ -54,8 +54,9 @@ async def run_node(
             await run_blocking(check_factory, config.machine_factory, machine)
         if bootstrap or join:
             await run_blocking(partial(_format_if_empty, config, environment, join=join))
-        opened = await run_blocking(partial(_recover, machine, config, environment, bootstrap=bootstrap))
-        member = EmbeddedMember(config, environment, opened, security)
+        hashes = StateHashes(environment.timer_s)
+        opened = await run_blocking(partial(_recover, machine, hashes, config, environment, bootstrap=bootstrap))
+        member = EmbeddedMember(config, environment, opened, hashes, security)
     node = Node(member, config.keep_responses)
 
     failure: BaseException | None = None
@@ -107,13 +108,13 @@ def _format_if_empty(config: EmbeddedConfig, environment: Environment, *, join: 
 
 
 def _recover(
-    machine: object, config: EmbeddedConfig, environment: Environment, *, bootstrap: bool
+    machine: object, hashes: StateHashes, config: EmbeddedConfig, environment: Environment, *, bootstrap: bool
 ) -> OpenDirectory[Replica]:
     def open_replica(
         _: Identity, base: Base, entries: list[Entry], read_snapshot: Callable[[], Iterable[bytes] | None]
     ) -> Replica:
         log_end = entries[-1] if entries else base
-        return Replica(machine, config, environment.disk, read_snapshot(), log_end, last_state_hash(entries))
+        return Replica(machine, config, environment.disk, read_snapshot(), log_end, hashes)
 
     try:
         opened = open_directory(environment.disk, config, open_replica, limits=environment.limits, time_of=time_of_copy)
@@ -122,19 +123,32 @@ def _recover(
             f"{config.data_dir} holds no node; pass bootstrap=True to create a new cluster, or join=True to join one"
         ) from error
     try:
-        _check_peers(config, opened, bootstrap=bootstrap)
-    except ConfigError:
+        configurations = RaftLog(opened.entries, opened.base).configurations_since(0)
+        _check_peers(config, opened, configurations, bootstrap=bootstrap)
+        opened.machine.expect(last_confirmed_hash(_entries_to_replay(opened), configurations[-1]))
+    except BaseException:
         opened.close()
         raise
     return opened
 
 
-def _check_peers(config: EmbeddedConfig, opened: OpenDirectory[Replica], *, bootstrap: bool) -> None:
+def _entries_to_replay(opened: OpenDirectory[Replica]) -> Iterator[Entry]:
+    """Yield the entries after the snapshot. They are read again, because a long log is recovered without payloads."""
+    if not opened.entries:
+        return
+    first = max(opened.machine.applied_index + 1, opened.entries[0].index)
+    while entries := opened.wal.read(first, opened.entries[-1].index):
+        yield from entries
+        first = entries[-1].index + 1
+
+
+def _check_peers(
+    config: EmbeddedConfig, opened: OpenDirectory[Replica], configurations: list[Configuration], *, bootstrap: bool
+) -> None:
     """Raise ``ConfigError`` if ``peers`` lists nodes that would form a second cluster if they were bootstrapped.
 
     A few unknown nodes are tolerated, because they may have been added while this one was down.
     """
-    configurations = RaftLog(opened.entries, opened.base).configurations_since(0)
     current = configurations[-1]
     if current.member(config.node_id) is None:
         return  # it is still joining, or was removed

@@ -9,6 +9,14 @@ from typing import Any, Protocol
 
 from impl.runtime.config import ConfigError
 
+DIGEST_ADVICE = """\
+Replicas compare its result to find and repair a wrong state. Return the data that snapshot() saves, for example:
+
+    def state_digest(self):
+        return self.balances, self.last_id
+
+Leave out caches, and do not pickle or compress the result. See `telegraft manual embedding/library`"""
+
 
 @dataclass(frozen=True, slots=True)
 class Context:
@@ -20,11 +28,7 @@ class Context:
 
 
 class StateMachine(Protocol):
-    """The state to replicate. Its methods run one at a time, on any thread, and must not block.
-
-    An optional method ``state_digest()`` returns a value that is equal exactly if the states are. With it, a replica
-    that differs from the majority in any way is rebuilt.
-    """
+    """The state to replicate. Its methods run one at a time, on any thread, and must not block."""
 
     def apply(self, command: Any, /) -> Any:
         """Apply a command deterministically and return its result.
@@ -46,6 +50,12 @@ class StateMachine(Protocol):
         """Replace the whole state with a snapshot, which may come from another node."""
         ...
 
+    def state_digest(self) -> Any:
+        """Return a value that is equal exactly if the states are, also in another process and after ``restore``.
+
+        It may be anything that a command can return, of any size. The order of its dicts and sets is ignored."""
+        ...
+
 
 class StateMachineWithContext(Protocol):
     """A ``StateMachine`` whose ``apply`` takes the context."""
@@ -58,14 +68,16 @@ class StateMachineWithContext(Protocol):
 
     def restore(self, snapshot: bytes, /) -> None: ...
 
+    def state_digest(self) -> Any: ...
+
 
 class StateMachineError(Exception):
-    """The node has stopped because ``apply``, ``snapshot`` or ``restore`` failed, with the reason in ``__cause__``,
-    or because its code does not fit its data."""
+    """The node has stopped because a method of the state machine failed, with the reason in ``__cause__``, or
+    because its code does not fit its data."""
 
 
 class ReplayMismatch(StateMachineError):
-    """The node has stopped because ``apply`` gave a command another result than the cluster has acknowledged."""
+    """The node has stopped because its code gave another result or another state than the cluster has confirmed."""
 
 
 class ResultError(Exception):
@@ -80,6 +92,17 @@ def check_machine(machine: object) -> None:
         method = getattr(machine, name, None)
         if not callable(method) or inspect.iscoroutinefunction(method):
             raise ConfigError(f"The state machine must be an object with a synchronous method {name}()")
+    if not has_digest(machine):
+        raise ConfigError(f"{type(machine).__name__} needs a synchronous method state_digest(). {DIGEST_ADVICE}")
+
+
+def has_digest(machine: object) -> bool:
+    """Return whether the object has a usable ``state_digest``."""
+    method = getattr(machine, "state_digest", None)
+    stubs = StateMachine.state_digest, StateMachineWithContext.state_digest
+    if getattr(method, "__func__", None) in stubs:
+        return False  # it is inherited from a protocol, and would make all states equal
+    return callable(method) and not inspect.iscoroutinefunction(method)
 
 
 def check_factory(factory: Callable[[], object], machine: object) -> None:

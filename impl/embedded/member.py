@@ -16,13 +16,13 @@ from impl.embedded.config import EmbeddedConfig
 from impl.embedded.confirmation import Confirmation
 from impl.embedded.log_time import LogTime
 from impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Request, Response
-from impl.embedded.replica import Answer, CapturedState, Replica
+from impl.embedded.replica import Answer, Replica
 from impl.embedded.responses import anonymous_caller
 from impl.embedded.snapshot_replay import replay
 from impl.embedded.state_hashes import StateHashes
 from impl.embedded.values import fingerprint
 from impl.node import reasons
-from impl.node.alarms import DIVERGED, REPLAY_DIFFERS
+from impl.node.alarms import DIVERGED
 from impl.node.disk.data_directory import OpenDirectory
 from impl.node.environment import Environment
 from impl.node.membership.member_versions import ASSUMED
@@ -52,6 +52,7 @@ class EmbeddedMember:
         config: EmbeddedConfig,
         environment: Environment,
         opened: OpenDirectory[Replica],
+        hashes: StateHashes,
         security: PeerSecurity | None,
     ) -> None:
         self.config = config
@@ -68,7 +69,8 @@ class EmbeddedMember:
             encode_response=msgpack.encode,
             decode_response=msgpack.Decoder(Response).decode,
             hides_outcome=lambda _, response: response.status == "expired",
-            digest=CapturedState.digest,
+            is_quick=self.replica.is_quick,
+            digest=lambda state, _exported: state.digest(),
             replay=None if config.machine_factory is None else partial(replay, config, environment.disk),
             has_subscribers=lambda: config.check_results,  # the leader waits for this node's outcomes
             announce=lambda hello: replace(hello, schema=config.version),
@@ -78,7 +80,6 @@ class EmbeddedMember:
         )
         self.raft: Node[Replica] = Node(config, environment, opened, application)
         self.network = self.raft.tcp_network(security)
-        hashes = StateHashes(self.raft, environment.timer_s)
         self._confirmation: Confirmation = Confirmation(self.raft, hashes, needs_quorum=config.check_results)
         self._restart_time()
 
@@ -101,7 +102,7 @@ class EmbeddedMember:
         await self.raft.run(self.network, tasks, task_status=task_status)
 
     async def _erase_copies(self) -> None:
-        if not self.replica.is_unchecked_replay():  # which may yet raise an alarm
+        if not self.replica.is_unchecked_replay():  # which may yet stop the node
             await self.raft.copies.erase_expired()
 
     async def prepare_to_stop(self) -> None:
@@ -109,7 +110,7 @@ class EmbeddedMember:
         raft = self.raft
         timeout_s = HAND_OVER_ELECTION_TIMEOUTS * self.config.election_ticks * self.config.tick_ms / 1000
         # A snapshot would replace the entries from which the previous code can recover.
-        is_in_doubt = self.replica.is_unchecked_replay() or REPLAY_DIFFERS in raft.alarms
+        is_in_doubt = self.replica.is_unchecked_replay()
         if self.replica.changed_index and raft.alarms.blocking is None and not is_in_doubt:
             with trio.move_on_after(timeout_s):
                 await raft.snapshotter.cover(self.replica.changed_index)
@@ -200,6 +201,7 @@ class EmbeddedMember:
             needs_receipt=self.config.check_results,
             # An earlier release would ignore it, and then have other snapshots.
             finished_index=call.finished_index if self.raft.versions.supports(FORMAT_9) else 0,
+            asks_for_hash=self._confirmation.marks_entry(),
         )
         return msgpack.encode(command)
 
@@ -216,6 +218,7 @@ class EmbeddedMember:
                 index = min(index, self.replica.replayed_index)
             with trio.move_on_at(deadline):
                 await self.until(partial(self._confirmation.is_confirmed, index, answer.generation, is_query=True))
+                self._confirmation.check_undisputed()
                 return answer
             raise NotDone(reasons.READ_TIMEOUT, self._confirmation.why_unconfirmed())
 

@@ -44,6 +44,7 @@ class Command(Request, frozen=True, omit_defaults=True, tag=2):
     version: int
     needs_receipt: bool
     finished_index: int = 0  # the call's, once every member can read format 9
+    asks_for_hash: bool = False  # see ``impl.embedded.state_hashes``; once every member can read format 12
 
 
 class Outcome(NamedTuple):
@@ -55,18 +56,34 @@ class Outcome(NamedTuple):
 
 
 class StateHash(NamedTuple):
-    """A hash of the leader's state machine after one entry."""
+    """A hash of the leader's state machine after one entry, as it was logged before format 12."""
 
     entry_index: int
     is_of_digest: bool  # of ``state_digest`` rather than of ``snapshot``
     value: bytes
 
 
-class Receipt(msgspec.Struct, frozen=True, array_like=True, tag=3):
+class DigestHash(NamedTuple):
+    """The fingerprint of ``state_digest`` after one entry."""
+
+    entry_index: int
+    value: bytes
+
+
+class Receipt(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, tag=3):
     """A log entry with the outcomes that a quorum got for earlier commands, oldest first."""
 
     outcomes: list[Outcome]
     state_hash: StateHash | None = None
+    confirmed_hash: DigestHash | None = None  # a quorum got this too
+    asks_for_hash: bool = False
+
+
+class Report(msgspec.Struct, frozen=True):
+    """What a member has computed, and no receipt has confirmed yet. A report without hashes is sent as a plain list."""
+
+    outcomes: list[Outcome]
+    hashes: tuple[DigestHash, ...]
 
 
 class Unconfirmed(NamedTuple):

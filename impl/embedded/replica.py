@@ -27,7 +27,6 @@ from impl.embedded.records import (
     Request,
     Response,
     State,
-    StateHash,
     Status,
     Unconfirmed,
     VersionedState,
@@ -35,16 +34,16 @@ from impl.embedded.records import (
     decode_state,
 )
 from impl.embedded.responses import StoredResponses, anonymous_caller, command_hash
+from impl.embedded.state_hashes import LoggedHash, StateHashes, is_marked, record_of
 from impl.embedded.values import (
     CODEC_ERRORS,
     MAX_DESCRIPTION_LENGTH,
     MAX_VALUE_BYTES,
     abbreviated,
+    canonical,
     describe,
     fingerprint,
     serialize,
-    short_hash,
-    unordered_hash,
 )
 from impl.node import reasons
 from impl.node.service import NotDone
@@ -59,6 +58,27 @@ MISMATCH_ADVICE = (
     "Either apply() has changed, or it is not deterministic. Run the previous code, or make the change depend on "
     "context.version; see `telegraft manual embedding/upgrades`"
 )
+STATE_MISMATCH_ADVICE = (
+    "Either apply(), restore() or state_digest() has changed, or equal states have different digests. Run the previous "
+    "code, or make the change depend on context.version; see `telegraft manual embedding/upgrades`"
+)
+
+DIGEST_METHOD = "canonical state_digest"
+"""Releases before format 12 encode the digest differently, or have none, so their states are not compared with ours."""
+
+
+class Mismatch(NamedTuple):
+    """How a replica contradicts a receipt."""
+
+    problem: str
+    is_of_result: bool  # rather than of a hash of the state
+
+    @property
+    def advice(self) -> str:
+        return MISMATCH_ADVICE if self.is_of_result else STATE_MISMATCH_ADVICE
+
+    def error(self) -> ReplayMismatch:
+        return ReplayMismatch(f"The {self.problem}. {self.advice}")
 
 
 class Answer(NamedTuple):
@@ -74,7 +94,7 @@ class CapturedState(NamedTuple):
     """A replica's state at one index, for a snapshot or a comparison."""
 
     state: State
-    user_digest: bytes | None
+    user_digest: bytes
     is_unchecked_replay: bool
     mismatched_node: int  # this node's id if its state contradicts a receipt, or else 0
 
@@ -86,9 +106,9 @@ class CapturedState(NamedTuple):
     def data(self) -> bytes:
         return msgpack.encode(self.state)
 
-    def digest(self, exported: bytes) -> StateDigest:
+    def digest(self) -> StateDigest:
         """Return what replicas compare. Equal states and results may be serialized differently, as sets are. So only
-        the outcomes of the commands and the user's own digest count, and the bytes are a hint."""
+        the outcomes of the commands and the user's own digest count."""
         state = self.state
         statuses = [(response.index, response.status) for response in state.responses.values()]
         compared: list[object] = [statuses, self.user_digest]
@@ -97,14 +117,11 @@ class CapturedState(NamedTuple):
             # A state that is known to be wrong agrees with no other, so two of them cannot outvote a right one.
             compared += [state.time_ms, state.version, outcomes, self.mismatched_node]
 
-        value = hashlib.sha256(msgpack.encode(compared)).digest()
-        if self.user_digest is None:
-            return StateDigest(value, "outcomes", hint=exported)
-        return StateDigest(value, "state_digest")
+        return StateDigest(hashlib.sha256(msgpack.encode(compared)).digest(), DIGEST_METHOD)
 
     def write_to(self, write: Callable[[bytes], object]) -> None:
         if self.is_unchecked_replay:  # it would replace the entries from which the previous code can recover
-            raise SnapshotAbandoned("the results of the replayed commands are not checked yet")
+            raise SnapshotAbandoned("the replayed commands are not checked yet")
         write(self.data)
 
     def close(self) -> None:
@@ -112,7 +129,7 @@ class CapturedState(NamedTuple):
 
 
 class Replica:
-    """Applies each command once, and checks its outcome against the log's receipts."""
+    """Applies each command once, and checks its outcome and the state against the log's receipts."""
 
     uncommitted = 0
 
@@ -123,16 +140,18 @@ class Replica:
         disk: Disk,
         snapshot: Iterable[bytes] | None,
         log_end: Base | Entry,
-        logged_hash: StateHash | None = None,
+        hashes: StateHashes | None = None,
     ) -> None:
-        """Start from a snapshot, if there is one. ``log_end`` is the last entry in the data directory, and
-        ``logged_hash`` the last hash there (``impl.embedded.state_hashes``)."""
+        """Start from a snapshot, if there is one. ``log_end`` is the last entry in the data directory. A replica that
+        reports to no leader has no ``hashes``, and checks only the hash that ``expect`` gives it."""
         self.machine = machine
         self._takes_context = takes_context(machine)
         self._config = config
         self._disk = disk
         self._log_end = log_end
-        self._logged_hash = logged_hash if config.check_results else None
+        self._hashes = hashes
+        self._expected_hash: LoggedHash | None = None
+        self._expected_index = 0  # of its subject
         self.on_batch: list[Callable[[Sequence[Entry]], None]] = []
         """Observers of the entries that are about to be applied. They run on the state machine's thread."""
 
@@ -147,10 +166,8 @@ class Replica:
         self.changed_index = 0  # of the last command that this process has passed to ``apply``
         self.replayed_index = 0  # of the last such command that was in the log at the start
         self.generation = 0  # counts the times that a snapshot has replaced the state
-        self.mismatch = ""  # how the state contradicts a receipt
-        self.differing_index = 0  # at which the replay has contradicted the logged hash
-        self.has_unhashed_commands = False
-        self.snapshot_bytes = 0  # of the user's state, when it was last serialized
+        self._restored_index = 0  # of the last snapshot that has done so
+        self.mismatch: Mismatch | None = None
         self._failure: StateMachineError | None = None
         if snapshot is not None:
             self.restore(snapshot)
@@ -176,23 +193,33 @@ class Replica:
         for observe in self.on_batch:
             observe(entries)
 
+        records = [record_of(entry) for entry in entries]
+        indexes_to_hash = StateHashes.indexes_to_hash(entries, records)
         responses: list[Response | None] = []
         with self._fatal(lambda: f"apply log entry {self.applied_index + 1}"):
-            for entry in entries:
+            for entry, record in zip(entries, records, strict=True):
                 is_ours = entry.payload and entry.kind == NORMAL
-                responses.append(self._apply_entry(entry) if is_ours else None)
-                if self._logged_hash is not None and entry.index == self._logged_hash.entry_index:
-                    self._check_state(self._logged_hash)
+                responses.append(self._apply_entry(entry, record or decode_entry(entry.payload)) if is_ours else None)
+                if entry.index <= self._expected_index:
+                    self._check_replay(entry.index)
+                elif self._hashes is not None and entry.index in indexes_to_hash:
+                    with self._fatal(lambda: "compute state_digest()"):
+                        self._hashes.take(entry.index, self.machine.state_digest)
                 self.applied_index = entry.index
         return responses
 
-    def _apply_entry(self, entry: Entry) -> Response:
-        record = decode_entry(entry.payload)
+    def is_quick(self, entries: Sequence[Entry]) -> bool:
+        """Return whether applying these entries is known to take no slow hash of the state."""
+        if self._hashes is None or self._hashes.is_quick:
+            return True
+        return self.applied_index >= self._expected_index and not any(is_marked(record_of(entry)) for entry in entries)
+
+    def _apply_entry(self, entry: Entry, record: Request | Receipt) -> Response:
         is_replay = entry.index <= self._log_end.index and entry.term <= self._log_end.term
         if isinstance(record, Receipt):
             self._check_receipt(record)
             if self.mismatch and is_replay:
-                raise self.mismatch_error()
+                raise self.mismatch.error()
             return Response("ok")
 
         if isinstance(record, Command):
@@ -244,7 +271,6 @@ class Replica:
         if isinstance(request, Command) and request.needs_receipt:
             outcome = Outcome(index, status, fingerprint(result) if status == "ok" else b"")
             self.unconfirmed.append(Unconfirmed(outcome, request.request_id, abbreviated(request.command)))
-            self.has_unhashed_commands = True
         return Response(status, value, index, command_hash(request))
 
     # --- receipts ----------------------------------------------------------------------------------------------------
@@ -255,17 +281,24 @@ class Replica:
         return bool(oldest) and oldest[0].outcome.entry_index <= index
 
     def _check_receipt(self, receipt: Receipt) -> None:
-        """Compare outcomes with a receipt. If it repeats an earlier one, that one counts."""
-        if receipt.state_hash is not None and receipt.state_hash.entry_index >= self.changed_index:
-            self.has_unhashed_commands = False
+        """Compare outcomes and hashes with a receipt. If it repeats an earlier one, that one counts."""
+        count = self._check_outcomes(receipt.outcomes)
+        confirmed = receipt.confirmed_hash
+        if confirmed is not None and self._hashes is not None:
+            if self._hashes.contradicts(confirmed) and self._config.check_results and not self.mismatch:
+                self.mismatch = self._state_mismatch(confirmed.entry_index)
+            self._hashes.note_confirmed(confirmed.entry_index)
+        del self.unconfirmed[:count]  # last, or the event loop could take a wrong outcome as confirmed
 
-        logged = {outcome.entry_index: outcome for outcome in receipt.outcomes}
+    def _check_outcomes(self, outcomes: Sequence[Outcome]) -> int:
+        """Compare logged outcomes with this replica's, and return the number of unconfirmed commands up to the last."""
+        logged = {outcome.entry_index: outcome for outcome in outcomes}
         count = bisect_right(self.unconfirmed, max(logged, default=0), key=lambda command: command.outcome.entry_index)
         for command in self.unconfirmed[:count]:
-            expected = logged[command.outcome.entry_index]
+            expected = logged.get(command.outcome.entry_index, command.outcome)
             if command.outcome != expected and self._config.check_results and not self.mismatch:
-                self.mismatch = self._describe_mismatch(command, expected)
-        del self.unconfirmed[:count]  # last, or the event loop could take a wrong outcome as confirmed
+                self.mismatch = Mismatch(self._describe_mismatch(command, expected), is_of_result=True)
+        return count
 
     def _describe_mismatch(self, command: Unconfirmed, expected: Outcome) -> str:
         stored = self._responses.by_id.get(command.request_id)
@@ -287,32 +320,40 @@ class Replica:
             f"{name_of(command)} gives a different result: node {self._config.node_id} {here}, but the cluster {there}"
         )
 
-    def mismatch_error(self) -> ReplayMismatch:
-        return ReplayMismatch(f"The {self.mismatch}. {MISMATCH_ADVICE}")
-
     # --- hashes of the state -----------------------------------------------------------------------------------------
 
-    def hash_state(self) -> StateHash | None:
-        """Return a hash of the user's state, or None if that fails. Only a snapshot that is needed stops the node."""
-        try:
-            user_state, user_digest = self._serialize_state()
-        except Exception:
-            return None
-        if user_digest is None:
-            return StateHash(self.applied_index, is_of_digest=False, value=unordered_hash(user_state))
-        return StateHash(self.applied_index, is_of_digest=True, value=short_hash(user_digest))
+    def expect(self, logged: LoggedHash | None) -> None:
+        """Before the replay, take note of the last confirmed hash in the log (``impl.embedded.state_hashes``)."""
+        if logged is not None and self._config.check_results:
+            self._expected_hash = logged
+            self._expected_index = logged.state_hash.entry_index
 
-    def _check_state(self, logged: StateHash) -> None:
-        if not self.changed_index:
-            return  # the state comes from a snapshot, which newer code may encode differently
-        own = self.hash_state()
-        if own is not None and own.is_of_digest == logged.is_of_digest and own.value != logged.value:
-            self.differing_index = logged.entry_index
+    def _check_replay(self, index: int) -> None:
+        """Raise ``ReplayMismatch`` if the expected hash is that of another state after this entry."""
+        if self._expected_hash is None or index < self._expected_index:
+            return
+        if self.changed_index <= self._restored_index:
+            return  # no command was replayed, and newer code may have another digest for the state in a snapshot
+        with self._fatal(lambda: "compute state_digest()"):
+            is_same = self._expected_hash.is_of(self.machine.state_digest())
+        if not is_same:
+            self._check_outcomes(self._expected_hash.outcomes)  # a result that differs names its command
+            self.mismatch = self.mismatch or self._state_mismatch(index)
+            raise self.mismatch.error()
+
+    def _state_mismatch(self, index: int) -> Mismatch:
+        problem = (
+            f"commands up to log entry {index} give node {self._config.node_id} another state than the cluster had"
+        )
+        return Mismatch(problem, is_of_result=False)
+
+    def awaits_hash(self) -> bool:
+        """Return whether commands were replayed, and the hash that covers them is yet to be reached."""
+        return self.replayed_index > 0 and self.applied_index < self._expected_index
 
     def is_unchecked_replay(self) -> bool:
         """Return whether the log may still contradict the commands that were replayed so far."""
-        awaits_hash = self._logged_hash is not None and self.applied_index < self._logged_hash.entry_index
-        return awaits_hash or self.awaits_receipt(self.replayed_index)
+        return self.applied_index < self._expected_index or self.awaits_receipt(self.replayed_index)
 
     # --- queries and snapshots ---------------------------------------------------------------------------------------
 
@@ -331,17 +372,11 @@ class Replica:
         except CODEC_ERRORS as error:
             raise ResultError(f"Cannot return the result of the query: {error}") from None
 
-    def _serialize_state(self) -> tuple[bytes, bytes | None]:
-        """Return the results of the user's ``snapshot`` and, if there is one, ``state_digest``."""
-        user_state = bytes(memoryview(self.machine.snapshot()))  # rejects anything but a bytes-like object
-        self.snapshot_bytes = len(user_state)
-        state_digest = getattr(self.machine, "state_digest", None)
-        user_digest = msgpack.encode(state_digest(), order="deterministic") if callable(state_digest) else None
-        return user_state, user_digest
-
     def open_snapshot(self, *, verify: bool = False) -> CapturedState:
         with self._fatal(lambda: "take a snapshot"):
-            user_state, user_digest = self._serialize_state()
+            user_state = bytes(memoryview(self.machine.snapshot()))  # rejects anything but a bytes-like object
+        with self._fatal(lambda: "compute state_digest()"):
+            user_digest = canonical(self.machine.state_digest())
 
         common = self.applied_index, self._responses.evicted_index, dict(self._responses.by_id), user_state
         state = State(*common)
@@ -379,9 +414,10 @@ class Replica:
         self.time_ms = state.time_ms
         self.version = state.version
         self.unconfirmed = state.unconfirmed
-        self.mismatch = ""
-        self.differing_index = 0
-        self.snapshot_bytes = len(state.user_state)
+        if self._hashes is not None:
+            self._hashes.note_restored()
+        self.mismatch = None
+        self._restored_index = state.applied_index
         self.applied_index = state.applied_index
 
     def digest(self) -> str:

@@ -5,14 +5,13 @@ No record shows what the user's code did to its state, so a replay that differs 
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
 from impl.embedded.config import EmbeddedConfig
 from impl.embedded.machine import StateMachineError
 from impl.embedded.replica import CapturedState, Replica
-from impl.node.state_machine import ReplayDisputed, Replayed, StateDigest
+from impl.node.state_machine import ReplayDisputed, Replayed
 from impl.raft.messages import Base, Entry
 from impl.storage.disk import Disk
 
@@ -44,7 +43,7 @@ def replay(
 
     if state.mismatched_node:
         raise ReplayDisputed("a command gives another result in a replay of the log")
-    if _digest(restored) != _digest(state):
+    if restored.digest() != state.digest():
         raise ReplayDisputed("restore() does not give the state that snapshot() has saved")
     yield Replayed(state)
 
@@ -55,7 +54,3 @@ def _new_machine(config: EmbeddedConfig) -> object:
         return config.machine_factory()
     except Exception as error:
         raise ReplayDisputed("machine_factory fails") from error
-
-
-def _digest(state: CapturedState) -> StateDigest:
-    return state.digest(hashlib.sha256(state.data).digest())

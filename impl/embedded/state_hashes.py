@@ -1,90 +1,161 @@
-"""Notices a replay that gives the same results as before, but another state.
+"""Logs hashes of the state, which expose code that gives the same results as before, but another state.
 
-The leader adds a hash of its state to receipts. A node that starts looks up the last hash in its log, and compares it
-when its replay gets there. This works even if all nodes have the same changed code, and so agree with each other.
+Theory of operation
+-------------------
+A hash may take as long as a snapshot, so the members must agree on where to take one. The leader *marks* a log entry
+whenever its time budget allows, and each member hashes its ``state_digest`` after the last marked entry of a batch. The
+hashes travel with the outcomes (``impl.embedded.confirmation``), and one that a quorum shares is logged in a receipt.
+A cheap digest is thus logged with the receipt that acknowledges a command, and a costly one follows after a pause.
 
-A difference only raises an alarm: equal states may have different snapshots, and no quorum has confirmed the hash.
+A node that starts looks up the last hash in its log. Until its replay has passed that hash, it releases no answer and
+writes no snapshot. This works even if all nodes have the same changed code, and so agree with each other.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import math
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from typing import Any, NamedTuple
 
 import msgspec
+from msgspec import msgpack
 
-from impl.embedded.records import Receipt, StateHash, decode_entry
-from impl.embedded.replica import MISMATCH_ADVICE, Replica
-from impl.node.alarms import DISPUTED, DIVERGED, REPLAY_DIFFERS, SNAPSHOTS_DIFFER
-from impl.node.comparison.rounds import PAUSE_RATIO
-from impl.node.node import Node
-from impl.raft.messages import NORMAL, Entry
+from impl.embedded.records import Command, DigestHash, Outcome, Receipt, Request, StateHash, decode_entry
+from impl.embedded.values import fingerprint, short_hash
+from impl.node.comparison.rounds import MAX_OUTLIER_WAIT_S, PAUSE_RATIO
+from impl.raft.configuration import all_voters
+from impl.raft.messages import NORMAL, Configuration, Entry
 
-MAX_STATE_BYTES = 1024 * 1024
-"""A larger state is not hashed, because a command would wait for its snapshot."""
-
-THREAD_SWITCH_S = 0.0005
-"""The cost of any hash, besides the time that it takes on the state machine's thread."""
+QUICK_HASH_S = 0.001
+"""A hash that takes no longer may run on the event loop, and many entries in flight may be marked for it."""
 
 MAX_DEFERRED_PAUSE_S = 1.0
 """A pause must follow each hash. This much of it may be deferred, so that a short burst is hashed completely."""
 
-MAX_PAUSE_S = 30.0
-"""The longest pause after a hash, which also seems slow if the process was frozen."""
+PACE_HASHES = 3
+"""The pause follows the quickest of this many hashes, because one also seems slow if the process was frozen."""
+
+MARK_TIMEOUT_S = 1.0
+"""How long the leader waits for its marked entry to be applied, before it marks another for a slow hash."""
+
+MAX_UNCONFIRMED_HASHES = 16
 
 
-def last_state_hash(entries: Sequence[Entry]) -> StateHash | None:
-    """Return the last hash in recovered entries. Its receipt need not be committed, because its subject is."""
-    for entry in reversed(entries):
-        if entry.kind == NORMAL and entry.payload:
-            with suppress(msgspec.MsgspecError, ValueError):  # reported if the entry is applied
-                record = decode_entry(entry.payload)
-                if isinstance(record, Receipt) and record.state_hash is not None:
-                    return record.state_hash
+class LoggedHash(NamedTuple):
+    """A hash that a replay must reach, and the outcomes in its receipt."""
+
+    state_hash: DigestHash | StateHash
+    outcomes: Sequence[Outcome] = ()
+
+    def is_of(self, digest: Any) -> bool:
+        """Return whether this is the hash of a result of ``state_digest``."""
+        if isinstance(self.state_hash, StateHash):
+            return self.state_hash.value == short_hash(msgpack.encode(digest, order="deterministic"))
+        return self.state_hash.value == fingerprint(digest)
+
+
+def record_of(entry: Entry) -> Request | Receipt | None:
+    """Return the record in an entry. Return None if it has none, or one that stops the node when it is applied."""
+    if entry.kind == NORMAL and entry.payload:
+        with suppress(msgspec.MsgspecError, ValueError):
+            return decode_entry(entry.payload)
     return None
 
 
+def is_marked(record: Request | Receipt | None) -> bool:
+    return isinstance(record, Command | Receipt) and record.asks_for_hash
+
+
+def last_confirmed_hash(entries: Iterable[Entry], configuration: Configuration) -> LoggedHash | None:
+    """Return the last hash that a quorum has confirmed in a log, which ends with ``configuration`` in force.
+
+    Its receipt need not be committed, because its subject is. Before format 12, a leader logged its own hash, which
+    counts only if the leader was a quorum by itself, and hashed a digest rather than a snapshot.
+    """
+    confirmed = None
+    of_last_voters = None
+    for entry in entries:
+        record = record_of(entry)
+        if entry.kind != NORMAL:
+            of_last_voters = None
+        elif isinstance(record, Receipt) and record.confirmed_hash is not None:
+            confirmed = LoggedHash(record.confirmed_hash, record.outcomes)
+            of_last_voters = None
+        elif isinstance(record, Receipt) and record.state_hash is not None and record.state_hash.is_of_digest:
+            of_last_voters = LoggedHash(record.state_hash, record.outcomes)
+
+    if of_last_voters is not None and len(all_voters(configuration)) == 1:
+        return of_last_voters
+    return confirmed
+
+
 class StateHashes:
-    """Paces one node's hashes, and reports the result of its replay."""
+    """Takes and paces the hashes of one replica. The event loop may read it while a worker thread takes one."""
 
-    def __init__(self, raft: Node[Replica], timer_s: Callable[[], float]) -> None:
-        self._raft = raft
-        self._replica = raft.machine
+    def __init__(self, timer_s: Callable[[], float]) -> None:
         self._timer_s = timer_s
-        self._pause_end_s = timer_s()
+        self.unconfirmed: tuple[DigestHash, ...] = ()
+        """This replica's hashes after ``confirmed_index``, oldest first."""
+        self.confirmed_index = 0
+        """The subject of the last hash in an applied receipt."""
 
-    def is_due(self) -> bool:
-        """Return whether the state has changed since the last logged hash, and may be hashed now."""
-        replica = self._replica
-        if not replica.has_unhashed_commands or replica.snapshot_bytes > MAX_STATE_BYTES:
-            return False
-        if self._pause_end_s - self._timer_s() > MAX_DEFERRED_PAUSE_S:
-            return False
-        return not any(kind in self._raft.alarms for kind in (REPLAY_DIFFERS, SNAPSHOTS_DIFFER, DISPUTED, DIVERGED))
+        self._durations_s: deque[float] = deque(maxlen=PACE_HASHES)
+        self._pause_end_s = -math.inf
+        self._mark_timeout_s = -math.inf
+        self.is_quick = False
 
-    async def take(self) -> StateHash | None:
-        """Return a hash of the current state, or None if the state machine cannot give one."""
-        return await self._raft.applier.between_batches(self._timed_hash)
+    # --- on the leader -----------------------------------------------------------------------------------------------
 
-    def _timed_hash(self, replica: Replica) -> StateHash | None:
+    def may_mark(self) -> bool:
+        """Return whether the time budget allows another hash."""
+        now_s = self._timer_s()
+        return now_s >= self._mark_timeout_s and self._pause_end_s - now_s <= MAX_DEFERRED_PAUSE_S
+
+    def note_marked(self) -> None:
+        if not self.is_quick:
+            self._mark_timeout_s = self._timer_s() + MARK_TIMEOUT_S
+
+    # --- on every member ---------------------------------------------------------------------------------------------
+
+    @staticmethod
+    def indexes_to_hash(entries: Sequence[Entry], records: Sequence[Request | Receipt | None]) -> tuple[int, int]:
+        """Return the last marked entry of a batch, and the subject of its last confirmed hash; 0 stands for none.
+
+        The second is in the same batch only on a member that is catching up.
+        """
+        marked_index = 0
+        confirmed_index = 0
+        for entry, record in zip(entries, records, strict=True):
+            if is_marked(record):
+                marked_index = entry.index
+            if isinstance(record, Receipt) and record.confirmed_hash is not None:
+                confirmed_index = record.confirmed_hash.entry_index
+        return marked_index, confirmed_index
+
+    def take(self, index: int, state_digest: Callable[[], Any]) -> None:
+        """Hash the state after the entry at ``index``."""
         started_s = self._timer_s()
-        state_hash = replica.hash_state()
-        ended_s = self._timer_s()
+        own = DigestHash(index, fingerprint(state_digest()))
+        duration_s = self._timer_s() - started_s
+        self.unconfirmed = (*self.unconfirmed, own)[-MAX_UNCONFIRMED_HASHES:]
 
-        cost_s = ended_s - started_s + THREAD_SWITCH_S
-        pause_end_s = max(self._pause_end_s, started_s) + PAUSE_RATIO * cost_s
-        self._pause_end_s = min(pause_end_s, ended_s + MAX_PAUSE_S)
-        return state_hash
+        self._durations_s.append(duration_s)
+        pause_s = min(PAUSE_RATIO * min(self._durations_s), MAX_OUTLIER_WAIT_S)
+        self._pause_end_s = max(self._pause_end_s, started_s) + pause_s
+        self._mark_timeout_s = -math.inf
+        self.is_quick = duration_s <= QUICK_HASH_S
 
-    def update_alarm(self) -> None:
-        """Keep the alarm active for as long as the previous code could recover the logged state."""
-        index = self._replica.differing_index
-        newest = self._raft.snapshots.newest
-        if not index or (newest is not None and newest.base.index >= index):
-            self._raft.alarms.clear(REPLAY_DIFFERS)
-        elif REPLAY_DIFFERS not in self._raft.alarms:
-            self._raft.alarms.activate(
-                REPLAY_DIFFERS,
-                f"the replay of the log up to entry {index} gives another state than before, so acknowledged commands "
-                f"may have lost their effect. {MISMATCH_ADVICE}",
-            )
+    def contradicts(self, confirmed: DigestHash) -> bool:
+        """Return whether this replica has got another hash after the same entry."""
+        return any(own.entry_index == confirmed.entry_index and own != confirmed for own in self.unconfirmed)
+
+    def note_confirmed(self, index: int) -> None:
+        self.confirmed_index = max(self.confirmed_index, index)
+        self.unconfirmed = tuple(own for own in self.unconfirmed if own.entry_index > index)
+
+    def note_restored(self) -> None:
+        """Forget a state that was replaced, perhaps by a much larger one."""
+        self.unconfirmed = ()
+        self.is_quick = False

@@ -6,7 +6,6 @@ import dataclasses
 import hashlib
 import math
 import reprlib
-import zlib
 from enum import Enum
 from typing import Any
 
@@ -25,7 +24,6 @@ CODEC_ERRORS = (TypeError, ValueError, OverflowError, RecursionError, msgspec.Ms
 
 _SCALARS = frozenset({type(None), bool, int, str, bytes})
 _MAP_MARK = b"\xc1"  # begins no MessagePack value
-_BYTE_WEIGHTS = [hashlib.shake_128(bytes([number])).digest(256) for number in range(4)]
 
 _printer = reprlib.Repr()
 _printer.maxstring = _printer.maxother = 80
@@ -43,12 +41,6 @@ def serialize(value: Any, limit_bytes: float = MAX_VALUE_BYTES) -> bytes:
 
 def short_hash(data: bytes) -> bytes:
     return hashlib.blake2b(data, digest_size=8).digest()
-
-
-def unordered_hash(data: bytes) -> bytes:
-    """Return a hash that ignores the order of the bytes, and so that of the sets and dicts in most encodings."""
-    sums = [zlib.adler32(data.translate(weights)) & 0xFFFF for weights in _BYTE_WEIGHTS]  # its low half is a plain sum
-    return short_hash(msgpack.encode([len(data), *sums]))
 
 
 def fingerprint(value: Any) -> bytes:

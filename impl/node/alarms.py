@@ -113,19 +113,6 @@ SNAPSHOT_UNVERIFIED = AlarmKind(
     "If the replicated program has changed, run the previous one and take a backup. Otherwise, have the state rebuilt",
     stops_service=False,
 )
-SNAPSHOTS_DIFFER = AlarmKind(
-    "snapshots-differ",
-    Action.FIX,
-    "Define state_digest(), so that the node can tell and repair it",
-    stops_service=False,
-)
-REPLAY_DIFFERS = AlarmKind(
-    "replay-differs",
-    Action.FIX,
-    "Correct its program. If only the encoding of the state differs, take a backup on this node to accept it, and "
-    "define state_digest()",
-    stops_service=False,
-)
 RESULTS_DISPUTED = AlarmKind(
     "results-disputed", Action.FIX, "Start any missing voters, and correct the program", stops_service=False
 )

@@ -11,6 +11,8 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
+import msgspec
+
 from impl.raft.messages import Entry
 from impl.storage.errors import is_out_of_space
 
@@ -34,12 +36,11 @@ class ReplayDisputed(NotVerified):
     """A replay gives no state or another one, and the user's code may be at fault. The message must quote no data."""
 
 
-class StateDigest(NamedTuple):
-    """What replicas compare. Equal states must have equal values."""
+class StateDigest(msgspec.Struct, frozen=True, array_like=True):
+    """What replicas compare. Equal states must have equal values. A third field of earlier releases is ignored."""
 
     value: bytes
     method: str = "snapshot"  # values of different methods are not compared, so an upgrade may change the method
-    hint: bytes = b""  # may differ between equal states, so a difference only raises an alarm
 
 
 class SnapshotSource(Protocol):
@@ -189,6 +190,8 @@ class Application:
     """The state machine may wait for another process, so it always runs on a worker thread."""
     is_short: Callable[[Any], bool] = lambda query: True
     """Return whether a query is cheap enough to run on the event loop."""
+    is_quick: Callable[[Sequence[Entry]], bool] = lambda entries: True
+    """Return whether a batch of entries is cheap enough to be applied on the event loop."""
     use_idle_time: Callable[[Any], None] = lambda machine: None
     """Let the state machine do work that it has put off, while the leader waits for a commit. It must be as short as a
     batch of entries, and change no response. May raise ``storage_errors``. Never called with ``may_block``."""

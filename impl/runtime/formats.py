@@ -52,6 +52,9 @@ FORMAT_10: Final = 10
 FORMAT_11: Final = 11
 """The first format whose nodes accept a third connection, for pings that test whether large messages pass."""
 
+FORMAT_12: Final = 12
+"""The first format whose embedded nodes all have a digest, and log the hashes of it that a majority confirms."""
+
 # The other files of a data directory.
 LOG_SEGMENT: Final = 2
 SNAPSHOT_FILE: Final = 1  # the container around an exported state

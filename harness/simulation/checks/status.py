@@ -20,8 +20,8 @@ STOPPING_ALARMS = frozenset(
     | {"state-rebuilding", "link-stalled"}
 )
 SERVING_ALARMS = frozenset(
-    {"state-disputed", "snapshot-lost", "snapshots-differ", "clock-skew", "log-end-lost", "foreign-peer"}
-    | {"replay-differs", "results-disputed", "snapshot-unverified", "long-round-trip"}
+    {"state-disputed", "snapshot-lost", "clock-skew", "log-end-lost", "foreign-peer"}
+    | {"results-disputed", "snapshot-unverified", "long-round-trip"}
 )
 """The alarms that take a node out of service, and those that do not, as ``docs/operations/monitoring.md`` has them."""
 

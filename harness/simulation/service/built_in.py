@@ -32,6 +32,9 @@ class Checksum:
     def restore(self, snapshot: bytes) -> None:
         self._value = int.from_bytes(snapshot)
 
+    def state_digest(self) -> int:
+        return self._value
+
 
 async def _write_and_read(client: Client) -> None:
     await client.execute(client.random.randbytes(client.random.choice((0, 8, 8, 500))))

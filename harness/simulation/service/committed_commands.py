@@ -137,8 +137,6 @@ class ObservedMachine:
         self._was_restored = False
         self.is_damaged = False
         self._applied: list[int] = []  # the indexes of the commands in the current batch
-        if self._instance.has_digest:
-            self.state_digest = self._instance.digest
 
     def observe(self, replica: Replica) -> None:
         """Check that the replica passes on exactly the commands that the log demands."""
@@ -206,6 +204,11 @@ class ObservedMachine:
     def snapshot(self) -> bytes:
         with self._commands.diagnosing():
             return self._instance.snapshot()
+        return b""  # the run has failed
+
+    def state_digest(self) -> bytes:
+        with self._commands.diagnosing():
+            return self._instance.digest()
         return b""  # the run has failed
 
     def damage(self, snapshot: bytes) -> None:

@@ -94,15 +94,10 @@ class Instance:
         _or_diagnosis("restore", partial(self.machine.restore, snapshot))
         return self
 
-    @property
-    def has_digest(self) -> bool:
-        return callable(getattr(self.machine, "state_digest", None))
-
-    def digest(self) -> Any:
-        """Return the serialized ``state_digest``, or None if the state machine has none."""
-        if not self.has_digest:
-            return None
-        return _or_diagnosis("state_digest", lambda: msgpack.encode(self.machine.state_digest(), order="deterministic"))
+    def digest(self) -> bytes:
+        """Return the result of ``state_digest`` in the encoding that nodes compare."""
+        digest: bytes = _or_diagnosis("state_digest", lambda: canonical(self.machine.state_digest()))
+        return digest
 
 
 def _or_diagnosis(method: str, call: Callable[[], Any]) -> Any:

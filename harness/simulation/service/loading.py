@@ -11,6 +11,7 @@ from typing import Any
 from harness.run.wrappers import import_file as import_file  # saved wrappers import it from here
 from harness.simulation.service.definition import Service
 from harness.simulation.service.diagnosis import ServiceUnusable, described
+from impl.embedded.machine import DIGEST_ADVICE, has_digest
 
 BUILT_IN = "built-in"
 
@@ -70,6 +71,8 @@ def _check_machine(factory: Callable[[], Any]) -> None:
         if not any(_takes(method, count) for count in counts):
             expected = " or ".join(map(str, counts))
             raise ServiceUnusable(f"{type(machine).__name__}.{name}() must have {expected} parameters besides self")
+    if not has_digest(machine) or not _takes(machine.state_digest, 0):
+        raise ServiceUnusable(f"{type(machine).__name__} needs a synchronous method state_digest(). {DIGEST_ADVICE}")
     if machine is other:
         raise ServiceUnusable("each node needs its own state machine, but the function returns the same object twice")
 

@@ -66,7 +66,7 @@ class Reference:
         if new_result != old_result:
             detail = f"{written} and {old_result.text}, but with the upgraded code it {new_result.text}"
             raise Diagnosis(INCOMPATIBLE_UPGRADE, joined(detail, advice))
-        if old.main.has_digest and new.main.has_digest and old.main.digest() != new.main.digest():
+        if old.main.digest() != new.main.digest():
             detail = f"{written}, and the upgraded code then has another state_digest()"
             raise Diagnosis(INCOMPATIBLE_UPGRADE, joined(detail, advice))
 

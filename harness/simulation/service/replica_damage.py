@@ -1,7 +1,7 @@
 """Changes the memory of one replica of the built-in service, and checks that the damage neither spreads nor lasts.
 
-At first only its snapshots differ, so it must raise an alarm and store the majority's. At the next command its result
-differs too, so it must be rebuilt. The other clients pause, because the replica answers queries wrongly until then.
+A comparison or the next command must expose it, and it must then be rebuilt. The other clients pause, because the
+replica answers queries wrongly until then.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from harness.simulation.service.clients import ServiceClients
 from harness.simulation.service.coverage import REBUILT
 from harness.simulation.service.history import Call
 from impl.embedded.records import decode_state
-from impl.embedded.replica import MISMATCH_ADVICE
-from impl.node.alarms import DIVERGED, SNAPSHOTS_DIFFER
+from impl.embedded.replica import MISMATCH_ADVICE, STATE_MISMATCH_ADVICE
+from impl.node.alarms import DIVERGED
 from impl.node.service import NotDone
 from impl.storage.safety_copies import SET_ASIDE_FILE
 from impl.storage.snapshot_file import payload
@@ -43,33 +43,32 @@ async def check_damaged_replica(clients: ServiceClients, limit_s: float) -> None
     name = f"node {machine.node_id}"
 
     def explains(other: NodeProcess, _message: str, fields: Mapping[str, Any]) -> bool:
-        is_alarm = fields.get("alarm") in (SNAPSHOTS_DIFFER.name, DIVERGED.name)
-        return other is process and (is_alarm or fields.get("do") == MISMATCH_ADVICE)
+        is_alarm = fields.get("alarm") == DIVERGED.name
+        return other is process and (is_alarm or fields.get("do") in (MISMATCH_ADVICE, STATE_MISMATCH_ADVICE))
 
     async def compare_and_back_up(_: object) -> None:
-        while True:
+        while machine.observed.is_damaged:
             with suppress(NotDone):
-                await raft.compare()
                 async with raft.backup(fresh=True, timeout_s=limit_s):
-                    if SNAPSHOTS_DIFFER in raft.alarms:
-                        return
+                    pass
             await trio.sleep(RETRY_S)
 
     journal.note("fault", f"the state in the memory of {name} is damaged", machine.node_id)
     cluster.explanations.append(explains)
     wrong_state = bytes(byte ^ 1 for byte in machine.observed.snapshot())
     machine.observed.damage(wrong_state)
+    if random.random() < 0.5:
+        await clients.execute(Call(0, "execute", b"after the damage", started_s=trio.current_time()), random)
     with trio.move_on_after(limit_s) as waiting:
         await machine.call(compare_and_back_up)
     if waiting.cancelled_caught:
-        journal.fail("unnoticed-damage", f"{name} differs from the others, but raises no alarm or gets no snapshot")
+        journal.fail("unnoticed-damage", f"{name} differs from the others, but is not rebuilt")
     for file in snapshots_of(machine.disk):
         if decode_state(b"".join(payload(machine.disk, file))).user_state == wrong_state:
             journal.fail("damage-spread", f"{name} stores its damaged state in {file.name}")
 
-    await clients.execute(Call(0, "execute", b"after the damage", started_s=trio.current_time()), random)
-    if await wait_out(lambda: machine.observed.is_damaged or DIVERGED in raft.alarms, limit_s):
-        journal.fail("damage-remains", f"{limit_s:g} s after a wrong result, {name} is not rebuilt and in service")
+    if await wait_out(lambda: DIVERGED in raft.alarms, limit_s):
+        journal.fail("damage-remains", f"{limit_s:g} s after it was rebuilt, {name} is not in service")
     if not machine.disk.exists(DATA_DIR / SET_ASIDE_FILE):
         journal.fail("wrong-repair", f"{name} is rebuilt without setting its state aside")
     journal.coverage[REBUILT] += 1

@@ -6,17 +6,15 @@ The clients work under the faults, then on the healed cluster, and then on a new
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import trio
 from msgspec.structs import replace
 
 from harness.randomness import substream
 from harness.simulation.checks.repairs import AFTER_RESTORE
-from harness.simulation.cluster.machines import NodeProcess
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.simulation import MAX_OVERTIME_S, Simulation, new_cluster
@@ -33,7 +31,6 @@ from harness.simulation.service.nemesis import ServiceNemesis
 from harness.simulation.service.operators import Backup
 from harness.simulation.service.other_process import check_in_other_process
 from harness.simulation.service.replica_damage import check_damaged_replica
-from impl.node.alarms import REPLAY_DIFFERS, SNAPSHOTS_DIFFER
 
 HEALTHY_COMMANDS = 4
 """The commands on a healthy cluster, because the faults may have prevented all earlier ones."""
@@ -82,7 +79,6 @@ class ServiceSimulation(Simulation):
 
     def _put_under_test(self, cluster: ServiceCluster) -> None:
         """Give the clients' cluster its nemesis and its checks."""
-        cluster.explanations.append(self._explains)
         self._nemesis = ServiceNemesis(self.plan, self._clients)
         self.cluster = cluster
         self.nemesis = self._nemesis
@@ -92,10 +88,6 @@ class ServiceSimulation(Simulation):
         cluster = new_cluster(ServiceCluster, plan, self.clock, self._folder / name)
         cluster.network.on_send.append(self._digest_segment)
         return cluster
-
-    def _explains(self, _process: NodeProcess, _message: str, fields: Mapping[str, Any]) -> bool:
-        """A user's equal states may have different snapshots. The reference checks that they are equal."""
-        return fields.get("alarm") in (SNAPSHOTS_DIFFER.name, REPLAY_DIFFERS.name) and self.plan.service != BUILT_IN
 
     async def _main(self) -> None:
         with forbid_escapes(), self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):

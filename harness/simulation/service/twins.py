@@ -20,6 +20,7 @@ from harness.simulation.service.attributes import changes, contents_of, shared_v
 from harness.simulation.service.diagnosis import Diagnosis, described
 from harness.simulation.service.instance import Factory, Instance, Result, Step
 from harness.simulation.service.outside_calls import OutsideCalls
+from impl.embedded.values import short_hash
 
 RESTORE_SHARE = 0.5
 """The share of the commands after which twins are restored. Some damage shows only after several commands in a row."""
@@ -60,6 +61,7 @@ class Twins:
         self._restored = Instance(factory)  # its state keeps moving to a new object, as at a restart
         self._overwritten = Instance(factory)  # its state keeps moving to an outdated object, as on a slow follower
         self._outdated = Instance(factory)
+        self._answers: dict[tuple[bytes, str], Result] = {}  # by the hash of the digest, and the query
 
         self._initial_shared = shared_values(self._idle.machine)
         self._initial_snapshot = self._idle.snapshot()
@@ -90,6 +92,8 @@ class Twins:
         for twin in (self._restored, self._overwritten):
             if symptom := self._disagreement(step, result, twin, "a replica that was restored from a snapshot"):
                 raise self.explain(symptom, twin, was_restored=True)
+        if step.context is None:
+            self._check_digest(step, result)
         if restores_after(step):
             self._restore_twins()
         return result
@@ -107,6 +111,15 @@ class Twins:
         again = self.main.run(step)
         if again != result:
             raise self.explain(f"{step} {result.text}, and if it is repeated, it {again.text}", self._saved)
+
+    def _check_digest(self, step: Step, result: Result) -> None:
+        """Two states in which a query has different answers must have different digests."""
+        earlier = self._answers.setdefault((short_hash(self.main.digest()), repr(step.request)), result)
+        if earlier != result:
+            detail = (
+                f"{step} {earlier.text} in one state and {result.text} in another, but both have one state_digest()"
+            )
+            raise Diagnosis(diagnosis.INCOMPLETE_DIGEST, joined(detail, "Return all of the state from it"))
 
     def _check_command(self, step: Step, result: Result, before: bytes) -> None:
         if changed := self.state_changes(self._initial_snapshot, self._idle.snapshot()):

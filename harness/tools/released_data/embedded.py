@@ -56,6 +56,9 @@ class Printer:
         self.jobs = json.loads(snapshot)
         self.restored_jobs = len(self.jobs)
 
+    def state_digest(self) -> object:
+        return self.jobs
+
 
 class DatingPrinter(Printer):
     """Also keeps the context of each job."""

@@ -37,6 +37,9 @@ class Journal:
         self.items = json.loads(snapshot)
         self.restored += 1
 
+    def state_digest(self):
+        return self.items
+
 
 async def retried(call, *arguments, **options):
     """Repeat a call until it has a definite outcome, as a user does with a request id."""

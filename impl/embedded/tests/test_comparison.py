@@ -36,8 +36,6 @@ class Total:
     def restore(self, snapshot):
         self.value = json.loads(snapshot)
 
-
-class TotalWithDigest(Total):
     def state_digest(self):
         return b"%d" % self.value
 
@@ -83,7 +81,7 @@ async def test_replica_that_refuses_what_the_majority_applies_is_rebuilt(tmp_pat
 
 
 async def test_replica_with_another_state_digest_is_rebuilt(tmp_path):
-    machines = [TotalWithDigest(padding=padding) for padding in (2, 1, 0)]
+    machines = [Total(padding=padding) for padding in (2, 1, 0)]
     machines[2].value = 1
     await assert_third_is_rebuilt(tmp_path, machines, b"16")
 
@@ -96,23 +94,12 @@ async def test_state_that_was_set_aside_is_listed_and_then_erased(tmp_path, monk
         assert not [*tmp_path.glob(f"*/{SET_ASIDE_FILE}"), *tmp_path.glob("*/set-aside/*")]
 
 
-async def test_replicas_with_differing_snapshot_bytes_raise_an_alarm_and_keep_working(tmp_path):
+async def test_replicas_with_differing_snapshot_bytes_store_their_own_without_an_alarm(tmp_path):
     async with compared(tmp_path, [Total(padding=padding) for padding in range(3)]) as nodes:
         await until(lambda: len([*tmp_path.glob("*/snapshots/*[0-9]")]) == 3)
-        assert [[*node.status().alarms] for node in nodes] == [["snapshots-differ"]] * 3
+        assert not any(node.status().alarms for node in nodes)
         assert [await node.query(timeout_s=PATIENCE_S) for node in nodes] == [15] * 3
         assert not [*tmp_path.glob(f"*/{SET_ASIDE_FILE}")]
-
-
-async def test_replica_with_other_bytes_than_the_majority_stores_their_snapshot(tmp_path):
-    machines = [Total(), Total(), Total()]
-    machines[2].value = 9000
-    async with compared(tmp_path, machines) as nodes:
-        await until(lambda: [*tmp_path.glob("3/snapshots/*[0-9]")])
-        assert [*nodes[2].status().alarms] == ["snapshots-differ"]
-
-    async with compared(tmp_path, [Total(), Total(), Total()]) as nodes:
-        assert [await node.query(timeout_s=PATIENCE_S) for node in nodes] == [30] * 3
 
 
 async def test_state_digest_that_returns_text_is_compared(tmp_path):

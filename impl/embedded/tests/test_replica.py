@@ -15,7 +15,7 @@ from impl.embedded.machine import takes_context
 from impl.embedded.records import Command, Receipt, Request
 from impl.embedded.replica import Replica
 from impl.embedded.responses import anonymous_id
-from impl.embedded.values import fingerprint, unordered_hash
+from impl.embedded.values import fingerprint
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Base, Entry
 from impl.storage.disk import RealDisk
@@ -37,6 +37,9 @@ class Echo:
 
     def restore(self, snapshot):
         self.applied = msgpack.decode(snapshot)
+
+    def state_digest(self):
+        return self.applied
 
 
 def replica_of(machine=None, source=None, log_end=0, node_id=1, **options):
@@ -175,7 +178,7 @@ def test_two_states_that_contradict_a_receipt_do_not_confirm_each_other():
         replica = replica_of(Echo(len), node_id=node_id)
         apply(replica, record)
         apply(replica, receipt_for(record))
-        digests.add(replica.open_snapshot().digest(b"").value)
+        digests.add(replica.open_snapshot().digest().value)
     assert len(digests) == 2
 
 
@@ -212,7 +215,6 @@ def test_fingerprint_ignores_the_order_of_dicts_and_sets_and_the_type_of_numbers
 
 def test_stored_fingerprint_does_not_change():
     assert fingerprint({"b": [1.5, {2, 1}], "a": Box(b"x")}).hex() == "642eed2ed66f0bcf"
-    assert unordered_hash(b"marmalade").hex() == "07fd74f60590bb03"
 
 
 @pytest.mark.parametrize(

@@ -11,12 +11,7 @@ from telegraft.embedded import ConfigError, NotDone
 pytestmark = pytest.mark.long
 
 
-class Digested(Journal):
-    def state_digest(self):
-        return self.items
-
-
-class Lossy(Digested):
+class Lossy(Journal):
     def snapshot(self):
         return json.dumps(self.items[:1]).encode()
 
@@ -26,7 +21,7 @@ class Unrestorable(Journal):
         raise KeyError("bug")
 
 
-class Unstable(Digested):
+class Unstable(Journal):
     """Equal states have different snapshots."""
 
     def snapshot(self):
@@ -62,10 +57,9 @@ async def test_verified_snapshots_replace_the_log_without_touching_the_live_mach
         assert await retried(node.query) == [*"abcd"]
 
 
-@pytest.mark.parametrize("kind", [Journal, Digested])
-async def test_damaged_state_does_not_replace_the_log_and_a_restart_repairs_it(tmp_path, kind):
-    machine = kind()
-    async with alone(tmp_path / "node", machine, machine_factory=kind, keep_entries=0) as node:
+async def test_damaged_state_does_not_replace_the_log_and_a_restart_repairs_it(tmp_path):
+    machine = Journal()
+    async with alone(tmp_path / "node", machine, machine_factory=Journal, keep_entries=0) as node:
         await retried(node.execute, "a", request_id="a")
         await node.backup(tmp_path / "first")
         before = snapshots(tmp_path / "node")
@@ -77,7 +71,7 @@ async def test_damaged_state_does_not_replace_the_log_and_a_restart_repairs_it(t
         assert "snapshot-unverified" in node.status().alarms
     assert snapshots(tmp_path / "node") == before
 
-    async with alone(tmp_path / "node", kind()) as node:
+    async with alone(tmp_path / "node") as node:
         assert await retried(node.query) == ["a", "b"]
 
 

@@ -33,7 +33,7 @@ import structlog
 import trio
 
 from impl.node import reasons
-from impl.node.alarms import DISPUTED, DIVERGED, FENCED, SNAPSHOTS_DIFFER, Alarms
+from impl.node.alarms import DISPUTED, DIVERGED, FENCED, Alarms
 from impl.node.comparison.tally import TRUSTED, Reading, Round, Tally
 from impl.node.environment import Environment
 from impl.node.membership.member_versions import MemberVersions
@@ -600,8 +600,7 @@ class Comparisons:
         """Act on this node's result: rebuild a diverged state, and update the alarms."""
         assert part.was_read, "a node concludes only from a state that it has read"
         index = part.round.index
-        has_odd_hint = part.tally.has_odd_hint(self._node_id)
-        self._last = LastComparison("unconfirmed" if has_odd_hint else part.result, index, age_ms=0)
+        self._last = LastComparison(part.result, index, age_ms=0)
         self._last_s = self.environment.timer_s()
 
         if part.result == "diverged":
@@ -617,15 +616,6 @@ class Comparisons:
             )
         elif part.result != "unconfirmed":
             self.alarms.clear(DISPUTED)
-
-        if has_odd_hint:
-            self.alarms.activate(
-                SNAPSHOTS_DIFFER,
-                f"its snapshot at entry {index} matches that of no majority: either its state differs, or equal states "
-                "give different bytes",
-            )
-        elif part.result == "confirmed":
-            self.alarms.clear(SNAPSHOTS_DIFFER)
 
     # --- status ------------------------------------------------------------------------------------------------------
 

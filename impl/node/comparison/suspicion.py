@@ -19,7 +19,6 @@ class Suspicion:
         self._alarms = alarms
         self.reason = reason  # one of ``state_marker``
         self.evidence: Participation | None = None  # the last round in which the state differed
-        self.outvoted: Participation | None = None  # the round of a snapshot that is to be fetched instead
         self.raised = Wakeup()
 
     def check_invariants(self) -> None:
@@ -46,11 +45,6 @@ class Suspicion:
         self.reason = DIFFERED
         peers = ", ".join(map(str, agreeing))
         self.leave_service(f"its state at entry {part.round.index} differs from that of nodes {peers}")
-
-    def note_outvoted(self, part: Participation) -> None:
-        """Fetch the majority's snapshot in place of the one that this node has drafted in a round."""
-        self.outvoted = part
-        self.raised.notify()
 
     def leave_service(self, problem: str) -> None:
         """Stay out of service until a comparison has confirmed the state, or has led to its replacement."""

@@ -93,19 +93,6 @@ class Tally:
             return "alone"
         return "unconfirmed"
 
-    def identical(self) -> list[NodeId]:
-        """Return the agreeing members whose hint a quorum shares."""
-        return [member for member in self.agreeing() if not self.has_odd_hint(member)]
-
-    def has_odd_hint(self, member: NodeId) -> bool:
-        """Return whether a member has the agreed digest, but no quorum shares its hint."""
-        digests = self._digests()
-        agreeing = self.agreeing()
-        if member not in agreeing:
-            return False
-        identical = [peer for peer in agreeing if digests[peer] == digests[member]]
-        return not has_quorum(self._configuration, identical)
-
     def is_final(self, member: NodeId) -> bool:
         """Return whether further readings cannot change what a member concludes."""
-        return member in self.readings and bool(self.agreeing()) and not self.has_odd_hint(member)
+        return member in self.readings and bool(self.agreeing())

@@ -4,9 +4,6 @@ The node goes out of service, and creates the file ``diverged`` so that it stays
 confirmed snapshot from a member of the majority, sets its state aside, installs the snapshot, and applies its log from
 there. It serves again once a comparison has confirmed the result. Any step may be interrupted and repeated.
 
-A state that differs only in its hint may be right, so it stays in service. But the node then stores the majority's
-snapshots instead of its own: if the state is wrong, it does not spread, and a restart repairs it.
-
 A node that has lost both its snapshot and its state gets them back in the same way, from any peer.
 
 Raft is not involved: the node keeps its log and its vote, and goes on replicating.
@@ -27,7 +24,7 @@ import structlog
 import trio
 
 from impl.node.alarms import DIVERGED, Alarms
-from impl.node.comparison.rounds import Comparisons, Participation
+from impl.node.comparison.rounds import Comparisons
 from impl.node.comparison.suspicion import Suspicion
 from impl.node.comparison.tally import TRUSTED
 from impl.node.disk.data_directory import FETCHED
@@ -41,7 +38,7 @@ from impl.node.snapshots.retention import RetainedSnapshots
 from impl.node.snapshots.taker import Snapshotter
 from impl.node.snapshots.transfer import ChunkRequests
 from impl.node.snapshots.transfer_progress import TransferProgress
-from impl.node.threads.disk_io import RunBlocking, run_once_space_allows
+from impl.node.threads.disk_io import RunBlocking
 from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.messages import Base, NodeId
 from impl.runtime import log_events
@@ -128,13 +125,6 @@ class Rebuilder:
         attempts = count()
         while True:
             await self.suspicion.raised.wait()
-            part = self.suspicion.outvoted
-            if part is not None:
-                with suppress(DiskFull):
-                    await self._replace_snapshot(part, next(attempts))
-                await run_once_space_allows(self.run_blocking, self._incoming.clear)
-                self.suspicion.outvoted = None  # if a snapshot is still due, another round follows
-
             while DIVERGED in self.alarms:
                 is_rebuilding = self.suspicion.evidence is not None
                 with suppress(DiskFull):
@@ -143,14 +133,6 @@ class Rebuilder:
                     # The first rebuild starts at once. A repeated one pauses, because all members export for it.
                     is_first_evidence = self.suspicion.evidence is not None and not is_rebuilding
                     await trio.sleep(0 if is_first_evidence else self.comparisons.min_pause_s)
-
-    async def _replace_snapshot(self, part: Participation, attempt: int) -> None:
-        """Adopt the majority's snapshot. Each attempt asks the next of the members that have it."""
-        sources = part.tally.identical()
-        snapshot = await self._copy_snapshot(sources[attempt % len(sources)], part.round.index)
-        if snapshot is not None:
-            self.snapshots.adopt(snapshot, is_confirmed=True)
-            await self.snapshots.remove_older()
 
     async def _try_to_return(self, attempt: int) -> None:
         """Rebuild the state if it is known to differ, and return to service if a new comparison confirms it."""
@@ -164,7 +146,7 @@ class Rebuilder:
         evidence = self.suspicion.evidence
         if evidence is not None:
             await self.run_blocking(create_marker, self.environment.disk, self.data_dir, DIFFERED)
-            sources = evidence.tally.identical() or evidence.tally.agreeing()
+            sources = evidence.tally.agreeing()
             await self._rebuild(sources[attempt % len(sources)], evidence.round.index)
 
         if self.suspicion.reason == UNVERIFIED and not self.comparisons.versions.supports(FORMAT_6):

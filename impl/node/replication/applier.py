@@ -187,7 +187,7 @@ class Applier(Generic[M]):
         if is_small_and_urgent and len(entries) > 1:
             is_small_and_urgent = self._batch_length(entries) == len(entries)
         is_first_in_line = not self._entries and not self._counters.waiting_queries
-        if is_small_and_urgent and is_first_in_line and self._is_idle and self._can_run_inline():
+        if is_small_and_urgent and is_first_in_line and self._is_idle and self._can_apply_inline(entries):
             try:
                 replies = self.machine.apply(entries, commit=False)
             except self.storage_errors:
@@ -439,7 +439,7 @@ class Applier(Generic[M]):
         """
         queries = _take_due(heap, index_after, count)
         try:
-            if (heap is self._queries or not queries) and self._can_run_inline():
+            if (heap is self._queries or not queries) and self._can_apply_inline(entries):
                 replies, query_results = self._apply_and_query(entries, queries)
             else:
                 replies, query_results = await self._run_blocking(self._apply_and_query, entries, queries)
@@ -458,6 +458,9 @@ class Applier(Generic[M]):
         """Return whether short queries and a few entries can run on the event loop, with no risk of blocking it."""
         is_disk_healthy = not self._disk_monitor.is_full_for(WRITER) and not self._disk_monitor.may_hang
         return is_disk_healthy and not self._application.may_block
+
+    def _can_apply_inline(self, entries: Sequence[Entry]) -> bool:
+        return self._can_run_inline() and self._application.is_quick(entries)
 
     async def _replace(self, base: Base) -> None:
         """Replace the state with the stored snapshot at ``base``.

@@ -1,4 +1,4 @@
-"""Writes a snapshot from the export of a comparison, and keeps it only if a majority confirms its bytes.
+"""Writes a snapshot from the export of a comparison, and keeps it only if a majority confirms its digest.
 
 So a damaged state replaces neither this node's log nor a peer's state, and sending a snapshot needs no further
 confirmation.
@@ -14,13 +14,12 @@ from functools import partial
 import trio
 
 from impl.node.comparison.rounds import Participation, ReadState
-from impl.node.comparison.suspicion import Suspicion
 from impl.node.snapshots.attempts import Attempts
 from impl.node.snapshots.retention import RetainedSnapshots
 from impl.node.snapshots.schedule import SnapshotSchedule
 from impl.node.snapshots.transfer_progress import TransferProgress
 from impl.node.threads.disk_io import RunBlocking
-from impl.raft.messages import Base, NodeId
+from impl.raft.messages import Base
 from impl.storage.errors import DiskFull
 from impl.storage.snapshots import Snapshot, SnapshotStore, SnapshotWriter
 
@@ -59,12 +58,10 @@ class _Draft:
 class ConfirmedWriter:
     """Decides in each comparison whether its export becomes a snapshot."""
 
-    node_id: NodeId
     schedule: SnapshotSchedule
     transfers: TransferProgress
     snapshots: RetainedSnapshots
     attempts: Attempts
-    suspicion: Suspicion
     run_blocking: RunBlocking
 
     def __post_init__(self) -> None:
@@ -89,8 +86,7 @@ class ConfirmedWriter:
     async def export(self, part: Participation, read: ReadState) -> None:
         """Export the state for a comparison round, and also write it as a snapshot if one is wanted.
 
-        The snapshot is kept only if the round confirms the state. If a majority has the same digest but exported
-        different bytes, the majority's snapshot is fetched instead.
+        The snapshot is kept only if the round confirms the state.
         """
         base = self.attempts.base_at(part.round.index) if self._wants_snapshot() else None
         if base is None or self.snapshots.has_confirmed(base.index):
@@ -103,9 +99,7 @@ class ConfirmedWriter:
             snapshot = None
             try:
                 await read(draft.write)
-                if part.tally.has_odd_hint(self.node_id) and part.tally.identical():
-                    self.suspicion.note_outvoted(part)
-                elif part.result == "confirmed":
+                if part.result == "confirmed":
                     snapshot = await self.run_blocking(draft.finish)
                 elif not part.was_read:
                     self.attempts.note_failure("the state machine abandoned the export")

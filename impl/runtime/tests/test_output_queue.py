@@ -45,7 +45,7 @@ from impl.runtime import output_queue
 from telegraft.embedded import open_node
 output_queue.EXIT_TIMEOUT_S = 0
 async def main():
-    machine = types.SimpleNamespace(apply=abs, query=abs, snapshot=bytes, restore=len)
+    machine = types.SimpleNamespace(apply=abs, query=abs, snapshot=bytes, restore=len, state_digest=bytes)
     async with open_node(machine, node_id=1, peers={1: sys.argv[2]}, data_dir=sys.argv[1], bootstrap=True) as node:
         assert await node.execute(-1, timeout_s=30) == 1
 trio.run(main)

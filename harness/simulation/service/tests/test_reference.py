@@ -50,6 +50,9 @@ class Toggles:
     def restore(self, snapshot):
         self.items, self.last = json.loads(snapshot)
 
+    def state_digest(self):
+        return self.items, self.last
+
 
 def toggles(**methods):
     return type("Changed", (Toggles,), {"__module__": __name__, **methods})
@@ -212,6 +215,9 @@ def diagnose(machine, **options):
         (LosesOrder, "incomplete-snapshot", "the order of self.items"),
         (LosesAlias, "incomplete-snapshot", "self.view is the same object as self.items"),
         (Merges, "incomplete-restore", "is missing before snapshot()"),
+        (toggles(state_digest=lambda self: self.last), "incomplete-digest", "but both have one state_digest()"),
+        (toggles(state_digest=id), "state-machine-exception", "state_digest() raises TypeError"),
+        (toggles(state_digest=lambda self: id(self)), "not-deterministic", "has another state_digest()"),
         (toggles(value=lambda _: 1 / 0), "state-machine-exception", "apply('c') raises ZeroDivisionError at test_"),
         (toggles(value=lambda _: {1}), "state-machine-exception", "snapshot() raises TypeError"),
         (toggles(query=lambda *_: object()), "state-machine-exception", "cannot be sent to a client"),

@@ -41,6 +41,9 @@ class Register:
     def restore(self, snapshot):
         self.value = json.loads(snapshot)
 
+    def state_digest(self):
+        return self.value
+
 
 class KeepsMaximum(Register):
     def apply(self, command):
@@ -90,6 +93,7 @@ HASHED = Service(IteratesOverSet, write_and_read)
 REFUSING = Service(RefusesAll, write_and_read)
 MISSPELLED = Service(Register, misspelled)
 NO_METHODS = Service(dict, write_and_read)
+NO_DIGEST = Service(type("Plain", (Register,), {"state_digest": None}), write_and_read)
 UNKNOWN_MODEL = Service(Register, write_and_read, model="registr")
 UNFIT_MODEL = Service(Register, write_and_read, model="queue")
 BROKEN_INVARIANT = Service(Register, write_and_read, invariants=[lambda machine: machine.valeu])
@@ -159,10 +163,10 @@ def test_node_that_misreports_a_command_fails_without_a_model(monkeypatch, name)
     assert failure.evidence[-1].end_s == failure.time_s
 
 
-def test_damaged_replica_that_raises_no_alarm_fails(monkeypatch):
+def test_damaged_replica_that_is_not_rebuilt_fails(monkeypatch):
     plan = plan_for("", service="built-in", voters=3)
     assert run_plan(plan).coverage[REBUILT] == 1
-    monkeypatch.setattr(Tally, "has_odd_hint", lambda *_: False)
+    monkeypatch.setattr(Tally, "result", lambda *_: "unconfirmed")
     assert run_plan(plan).failure.property == "unnoticed-damage"
 
 
@@ -177,6 +181,7 @@ def test_run_whose_commands_are_all_refused_is_unknown(tmp_path):
     [
         ("MISSPELLED", "the operations raise AttributeError at test_run.py:"),
         ("NO_METHODS", "dict needs a synchronous method apply()"),
+        ("NO_DIGEST", "Plain needs a synchronous method state_digest()"),
         ("UNKNOWN_MODEL", "unknown model 'registr'"),
         ("UNFIT_MODEL", "the model fails"),
         ("BROKEN_INVARIANT", "no attribute 'valeu'"),

@@ -88,7 +88,7 @@ class _View:
 
     def digest(self, exported):
         method = self._state.machine.exports.method
-        return StateDigest(repr((method, replace(self._content, layout=0))).encode(), method, exported)
+        return StateDigest(repr((method, replace(self._content, layout=0))).encode(), method)
 
     def close(self):
         self._state.views.discard(self)

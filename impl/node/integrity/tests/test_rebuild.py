@@ -8,9 +8,8 @@ import trio
 from msgspec.structs import replace
 
 from harness.simulation.cluster.machines import DATA_DIR
-from harness.simulation.faults.file_damage import snapshots_of
 from impl.node import reasons
-from impl.node.alarms import DISPUTED, SNAPSHOTS_DIFFER
+from impl.node.alarms import DISPUTED
 from impl.node.comparison.rounds import COMPARISON_KIND, MIN_PAUSE_S, MIN_PEER_TIMEOUT_S
 from impl.node.disk.state_marker import UNVERIFIED, create_marker
 from impl.node.integrity.rebuild import CHUNK_KIND, FETCH_KIND
@@ -196,21 +195,10 @@ async def test_unreadable_state_stops_its_node_if_no_majority_has_another(tmp_pa
         await until(lambda: isinstance(follower.exit_error, Unreadable), SLACK_S)
 
 
-async def test_equal_state_with_other_bytes_stays_in_service_but_stores_the_majoritys_snapshots(
-    tmp_path, virtual_clock
-):
-    async with summing(tmp_path) as (cluster, leader, odd, other):
-        before = await odd.call(odd.raft.snapshotter.take)
+async def test_equal_state_with_other_bytes_is_confirmed_and_stored(tmp_path, virtual_clock):
+    async with summing(tmp_path) as (_, _, odd, _):
         odd.state.content = replace(odd.state.content, layout=1)
         assert await odd.compare() == {}
-        await trio.sleep(DELIVERY_S)
-        assert [machine for machine in (leader, odd, other) if SNAPSHOTS_DIFFER in machine.raft.alarms] == [odd]
-        assert odd.raft.comparisons.last().result == "unconfirmed"
-
-        await silent_source(odd)
-        await cluster.write(SNAPSHOT_ENTRIES)
-        await until(lambda: odd.raft.snapshots.newest != before)
-        assert odd.stored_content().layout == 0
-        await until(lambda: len(snapshots_of(odd.disk)) == 1, SLACK_S)
-        odd.state.content = replace(odd.state.content, layout=0)
-        await odd.compare()
+        await odd.call(odd.raft.snapshotter.take)
+        assert odd.stored_content().layout == 1
+        assert not odd.rebuilds
