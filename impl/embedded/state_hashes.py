@@ -16,7 +16,6 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 import msgspec
@@ -24,15 +23,18 @@ from msgspec import msgpack
 
 from impl.embedded.records import Command, DigestHash, Outcome, Receipt, Request, StateHash, decode_entry
 from impl.embedded.values import fingerprint, short_hash
-from impl.node.comparison.rounds import MAX_OUTLIER_WAIT_S, PAUSE_RATIO
+from impl.node.comparison.rounds import MAX_OUTLIER_WAIT_S
 from impl.raft.configuration import all_voters
 from impl.raft.messages import NORMAL, Configuration, Entry
 
 QUICK_HASH_S = 0.001
 """A hash that takes no longer may run on the event loop, and many entries in flight may be marked for it."""
 
-MAX_DEFERRED_PAUSE_S = 1.0
-"""A pause must follow each hash. This much of it may be deferred, so that a short burst is hashed completely."""
+PAUSE_RATIO = 100
+"""The pause after a hash, as a multiple of its duration."""
+
+MAX_DEFERRED_PAUSE_S = 2.0
+"""This much of the pauses may be deferred, so that a short burst is hashed completely."""
 
 PACE_HASHES = 3
 """The pause follows the quickest of this many hashes, because one also seems slow if the process was frozen."""
@@ -41,6 +43,8 @@ MARK_TIMEOUT_S = 1.0
 """How long the leader waits for its marked entry to be applied, before it marks another for a slow hash."""
 
 MAX_UNCONFIRMED_HASHES = 16
+
+_MARKABLE = Command, Receipt
 
 
 class LoggedHash(NamedTuple):
@@ -58,14 +62,16 @@ class LoggedHash(NamedTuple):
 
 def record_of(entry: Entry) -> Request | Receipt | None:
     """Return the record in an entry. Return None if it has none, or one that stops the node when it is applied."""
-    if entry.kind == NORMAL and entry.payload:
-        with suppress(msgspec.MsgspecError, ValueError):
-            return decode_entry(entry.payload)
-    return None
+    if entry.kind != NORMAL or not entry.payload:
+        return None
+    try:
+        return decode_entry(entry.payload)
+    except (msgspec.MsgspecError, ValueError):
+        return None
 
 
 def is_marked(record: Request | Receipt | None) -> bool:
-    return isinstance(record, Command | Receipt) and record.asks_for_hash
+    return isinstance(record, _MARKABLE) and record.asks_for_hash
 
 
 def last_confirmed_hash(entries: Iterable[Entry], configuration: Configuration) -> LoggedHash | None:
@@ -127,10 +133,10 @@ class StateHashes:
         """
         marked_index = 0
         confirmed_index = 0
-        for entry, record in zip(entries, records, strict=True):
-            if is_marked(record):
+        for entry, record in zip(reversed(entries), reversed(records), strict=True):
+            if not marked_index and is_marked(record):
                 marked_index = entry.index
-            if isinstance(record, Receipt) and record.confirmed_hash is not None:
+            if not confirmed_index and type(record) is Receipt and record.confirmed_hash is not None:
                 confirmed_index = record.confirmed_hash.entry_index
         return marked_index, confirmed_index
 

@@ -7,10 +7,11 @@ import hashlib
 import math
 import reprlib
 from enum import Enum
+from operator import add
 from typing import Any
 
 import msgspec
-from msgspec import Raw, msgpack
+from msgspec import msgpack
 
 MAX_VALUE_BYTES = 1024 * 1024
 """Size limit for one serialized command, or for its result."""
@@ -49,18 +50,25 @@ def fingerprint(value: Any) -> bytes:
 
 
 def canonical(value: Any, depth: int = 0) -> bytes:
-    """Encode a value with its dicts and sets sorted, and equal numbers alike. msgspec sorts only comparable keys."""
+    """Encode a value with its dicts and sets sorted, and equal numbers alike. msgspec sorts only comparable keys.
+
+    A container of scalars takes a faster path, which gives the same bytes.
+    """
     if type(value) in _SCALARS or depth > MAX_SORTED_DEPTH:
         return msgpack.encode(value)
 
     if isinstance(value, dict):
+        if _SCALARS.issuperset(map(type, value)) and _SCALARS.issuperset(map(type, value.values())):
+            return _MAP_MARK + _array(sorted(map(add, map(msgpack.encode, value), map(msgpack.encode, value.values()))))
         pairs = [canonical(key, depth + 1) + canonical(item, depth + 1) for key, item in value.items()]
         return _MAP_MARK + _array(sorted(pairs))
     if isinstance(value, list | tuple):
-        if _SCALARS.issuperset(map(type, value)):  # the same bytes, much faster
+        if _SCALARS.issuperset(map(type, value)):
             return msgpack.encode(value)
         return _array([canonical(item, depth + 1) for item in value])
     if isinstance(value, set | frozenset):
+        if _SCALARS.issuperset(map(type, value)):
+            return _array(sorted(map(msgpack.encode, value)))
         return _array(sorted([canonical(item, depth + 1) for item in value]))
 
     if isinstance(value, Enum):
@@ -79,7 +87,9 @@ def _simplest_number(value: float) -> float:
 
 
 def _array(items: list[bytes]) -> bytes:
-    return msgpack.encode(list(map(Raw, items)))
+    """Return the MessagePack array of encoded items. Each None takes one byte, so the rest is the header."""
+    header = msgpack.encode([None] * len(items))[: -len(items) or None]
+    return header + b"".join(items)
 
 
 def _fields(value: Any) -> dict[Any, Any] | None:

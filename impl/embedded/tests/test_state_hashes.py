@@ -320,7 +320,7 @@ def test_slow_hashes_are_paced_and_marked_one_at_a_time_but_a_freeze_adds_no_pau
 
     for index in (3, 4):
         hashes.take(index, lambda: mock_clock.jump(1))
-    mock_clock.jump(40)
+    mock_clock.jump(90)
     assert not hashes.may_mark()
     mock_clock.jump(10)
     assert hashes.may_mark()
