@@ -24,7 +24,7 @@ from impl.embedded.backup import backup_member
 from impl.embedded.machine import ResultError
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.records import Call, Response
-from impl.embedded.replica import Answer
+from impl.embedded.replica import Answer, Replica
 from impl.embedded.responses import anonymous_id
 from impl.embedded.values import CODEC_ERRORS, fingerprint, serialize
 from impl.node import reasons
@@ -82,9 +82,12 @@ class Node:
         return _result_of_query(await self._call(partial(self._member.query, query, consistency, timeout_s)))
 
     async def digest(self) -> tuple[int, str]:
-        """Return the applied index and a hash of the state. Replicas at one index must have the same hash."""
-        applier = self._member.raft.applier
-        return await self._call(lambda: applier.between_batches(lambda state: (state.applied_index, state.digest())))
+        """Return the applied index and the hash that replicas compare. Replicas at one index must have the same hash."""
+
+        def compute(replica: Replica) -> tuple[int, str]:
+            return replica.applied_index, replica.open_snapshot().digest().value.hex()
+
+        return await self._call(partial(self._member.raft.applier.between_batches, compute))
 
     def status(self) -> NodeStatus:
         """Return this node's role, term, leader and log indexes, without disk or network access."""

@@ -253,6 +253,9 @@ async def test_untidy_machine_is_neither_stopped_nor_rebuilt(tmp_path):
                 await retried(cluster.nodes[node_id].execute, items[-1], request_id=items[-1])
             await until_hashed(cluster.nodes[node_id])
             assert await retried((await cluster.restart(node_id)).query) == items
+        await until_hashed(*cluster.nodes.values())
+        digests = {await node.digest() for node in cluster.nodes.values()}
+        assert len(digests) == len({index for index, _ in digests})
         assert not any(node.status().alarms or node.status().safety_copies for node in cluster.nodes.values())
 
 
