@@ -82,7 +82,7 @@ class Node:
         return _result_of_query(await self._call(partial(self._member.query, query, consistency, timeout_s)))
 
     async def digest(self) -> tuple[int, str]:
-        """Return the applied index and the hash that replicas compare. Replicas at one index must have the same hash."""
+        """Return the applied index and a hash of the state. It is equal on all correct replicas at that index."""
 
         def compute(replica: Replica) -> tuple[int, str]:
             return replica.applied_index, replica.open_snapshot().digest().value.hex()
