@@ -80,7 +80,7 @@ class Confirmation:
         self._wake = Wakeup()
 
         raft.on_broadcast[OUTCOMES_KIND] = self._receive
-        raft.clock.on_check += [self._update_dispute, self._share_if_stuck, self._hash_if_due]
+        raft.clock.on_check += [self._update_dispute, self._hash_if_due, self._share_if_stuck]
 
     # --- for requests ------------------------------------------------------------------------------------------------
 
@@ -281,7 +281,11 @@ class Confirmation:
     # --- periodic checks ---------------------------------------------------------------------------------------------
 
     def _hash_if_due(self) -> None:
-        """Have the state hashed if no confirmed hash covers the last command."""
+        """Have the state hashed if no confirmed hash covers the last command, and no new commands bring a mark."""
+        oldest = self._replica.unconfirmed[:1]
+        if oldest and oldest[0].outcome.entry_index != self._oldest_index:
+            return
+
         is_covered = self._replica.changed_index <= self._hashes.confirmed_index
         if self._core.role == "leader" and not is_covered and self._may_mark():
             self._wants_hash = True

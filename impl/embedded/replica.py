@@ -34,7 +34,7 @@ from impl.embedded.records import (
     decode_state,
 )
 from impl.embedded.responses import StoredResponses, anonymous_caller, command_hash
-from impl.embedded.state_hashes import LoggedHash, StateHashes, is_marked, record_of
+from impl.embedded.state_hashes import LoggedHash, StateHashes, has_mark, record_of
 from impl.embedded.values import (
     CODEC_ERRORS,
     MAX_DESCRIPTION_LENGTH,
@@ -212,7 +212,7 @@ class Replica:
         """Return whether applying these entries is known to take no slow hash of the state."""
         if self._hashes is None or self._hashes.is_quick:
             return True
-        return self.applied_index >= self._expected_index and not any(is_marked(record_of(entry)) for entry in entries)
+        return self.applied_index >= self._expected_index and not has_mark(entries)
 
     def _apply_entry(self, entry: Entry, record: Request | Receipt) -> Response:
         is_replay = entry.index <= self._log_end.index and entry.term <= self._log_end.term

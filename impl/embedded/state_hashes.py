@@ -30,6 +30,9 @@ from impl.raft.messages import NORMAL, Configuration, Entry
 QUICK_HASH_S = 0.001
 """A hash that takes no longer may run on the event loop, and many entries in flight may be marked for it."""
 
+WORKER_COST_S = 0.002
+"""What a slower hash costs besides its duration, because its batch moves to a worker thread."""
+
 PAUSE_RATIO = 100
 """The pause after a hash, as a multiple of its duration."""
 
@@ -45,6 +48,7 @@ MARK_TIMEOUT_S = 1.0
 MAX_UNCONFIRMED_HASHES = 16
 
 _MARKABLE = Command, Receipt
+_TRUE = msgpack.encode(True)
 
 
 class LoggedHash(NamedTuple):
@@ -72,6 +76,11 @@ def record_of(entry: Entry) -> Request | Receipt | None:
 
 def is_marked(record: Request | Receipt | None) -> bool:
     return isinstance(record, _MARKABLE) and record.asks_for_hash
+
+
+def has_mark(entries: Sequence[Entry]) -> bool:
+    """Return whether an entry is marked. The mark is the last field of a record, so most need not be decoded."""
+    return any(is_marked(record_of(entry)) for entry in entries if entry.payload.endswith(_TRUE))
 
 
 def last_confirmed_hash(entries: Iterable[Entry], configuration: Configuration) -> LoggedHash | None:
@@ -148,7 +157,10 @@ class StateHashes:
         self.unconfirmed = (*self.unconfirmed, own)[-MAX_UNCONFIRMED_HASHES:]
 
         self._durations_s.append(duration_s)
-        pause_s = min(PAUSE_RATIO * min(self._durations_s), MAX_OUTLIER_WAIT_S)
+        cost_s = min(self._durations_s)
+        if cost_s > QUICK_HASH_S:
+            cost_s += WORKER_COST_S
+        pause_s = min(PAUSE_RATIO * cost_s, MAX_OUTLIER_WAIT_S)
         self._pause_end_s = max(self._pause_end_s, started_s) + pause_s
         self._mark_timeout_s = -math.inf
         self.is_quick = duration_s <= QUICK_HASH_S

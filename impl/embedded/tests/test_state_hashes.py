@@ -260,13 +260,14 @@ async def test_untidy_machine_is_neither_stopped_nor_rebuilt(tmp_path):
 
 
 @with_nodes
-async def test_no_hash_is_taken_while_a_member_announces_format_11(tmp_path, monkeypatch):
+async def test_digests_that_differ_cause_no_outage_while_a_member_announces_format_11(tmp_path, monkeypatch):
     monkeypatch.setattr("impl.node.node.FORMAT", 11)
     async with running(tmp_path, count=2, machine=Silent) as cluster:
         cluster.machines[2].state_digest = lambda: "another"
         await retried(cluster.nodes[1].execute, "tea", request_id="a")
         await cluster.nodes[1]._member.raft.compare()
         assert await retried(cluster.nodes[1].query) == ["tea"]
+        assert not cluster.nodes[1]._member._confirmation._hashes.unconfirmed
 
 
 def test_replay_gives_no_answer_and_no_snapshot_before_it_reaches_the_hash():
