@@ -19,8 +19,8 @@ It checks the session, and passes the request to one of six modules:
 
 A new command is a type in its union, and a function with its ``case`` in one of these six.
 
-``search``, ``subscriptions`` and ``plugin`` specify the rest of the service. ``permissions`` states what users may rely
-on, for the model checker.
+``logins``, ``search``, ``subscriptions`` and ``plugin`` specify the rest of the service. ``permissions`` states what
+users may rely on, for the model checker.
 
 Two modules are no part of today's rules. ``old_rules`` replays the log entries of earlier releases. ``compat`` keeps
 their function names working, including this package's own ``apply`` and ``write``, which know no accounts.
@@ -34,5 +34,6 @@ from spec.chat.compat import apply as apply
 from spec.chat.compat import write as write
 from spec.chat.old_rules import RULES_V6 as RULES_V6
 from spec.chat.old_rules import RULES_V7 as RULES_V7
+from spec.chat.old_rules import RULES_V10 as RULES_V10
 
 compat.add_released_names(sys.modules[__name__])

@@ -74,22 +74,24 @@ class State(NamedTuple):
     administrators: frozenset[int] = frozenset()  # user ids
     claim: str = ""  # digest of the secret from ``AskForSessions``; empty once it is used or revoked
     personal: personal.State = personal.State()
-    is_registration_closed: bool = False  # for all but administrators
+    is_registration_closed: bool = False  # by an administrator
     reset_codes: tuple[ResetCode, ...] = ()
     offered_claims: frozenset[str] = frozenset()  # digests of further secrets, from ``OfferClaim``
     files: tuple[FileRecord, ...] = ()  # in the order of their ids
     push_subscriptions: tuple[PushSubscription, ...] = ()  # in the order of their sessions' ids
     join_links: tuple[JoinLinkRecord, ...] = ()  # in the order of their ids
+    is_registration_opened: bool = False  # by an administrator
+    standby_claims: frozenset[str] = frozenset()  # like ``offered_claims``, but they do not make login mandatory
 
     @property
     def claims(self) -> frozenset[str]:
         """The digests of all secrets that make an administrator."""
-        return (self.offered_claims | {self.claim}) - {""}
+        return (self.offered_claims | self.standby_claims | {self.claim}) - {""}
 
     @property
     def needs_sessions(self) -> bool:
-        """Whether callers have to log in."""
-        return bool(self.administrators or self.claims)
+        """Whether callers have to log in at every node. Until then, each node decides (``spec.chat.logins``)."""
+        return bool(self.administrators or self.claim or self.offered_claims)
 
 
 # --- commands and queries of clients ---------------------------------------------------------------------------
@@ -497,6 +499,7 @@ class Sessions(NamedTuple):
 
 class Registration(NamedTuple):
     open: bool
+    closes_by_default: bool = False  # no administrator has decided, and it is closed wherever login is required
 
 
 class PushSubscriptions(NamedTuple):
@@ -529,7 +532,7 @@ class LinkedChat(NamedTuple):
 
 
 class JoinOffer(NamedTuple):
-    invited_by: str  # the issuer's username
+    invited_by: str  # the issuer's username; empty for a claim
     chats: tuple[LinkedChat, ...]  # those that a newcomer would join now, in the link's order
     ends_ms: int
 

@@ -10,8 +10,9 @@ log position and each query against the state it reads, so every node rejects ev
 secret. Hashes are slow and salted, so a node verifies the password before proposing the command, which names the hash
 that was used. The command is rejected if the hash has changed since.
 
-*Registration* is open to anyone who can reach a node until an administrator closes it. Then only administrators can
-register users, from their sessions or by ``join_links``. A retried registration still gets its stored response.
+*Registration* is open while login is not required, or while the cluster has neither an administrator nor a chat. An
+administrator can also open or close it. While it is closed, only administrators can register users, from their sessions
+or by ``join_links``, and a claim admits one. A retried registration still gets its stored response.
 
 *Reset codes.* An administrator can issue a code with which a user sets a new password without the old one or a session.
 A user has at most one. It ends after ``RESET_CODE_MS``, and when the password changes, so it works only once.
@@ -204,6 +205,8 @@ def execute_write(state: State, command: AccountWrite, session_id: int, step_lim
             return join_links.create(state, command)
         case RevokeJoinLink():
             return join_links.revoke(state, command)
+        case RegisterByLink() if command.secret in state.claims:
+            return register_by_claim(state, command)
         case RegisterByLink():
             return register_by_link(state, command)
         case _:
@@ -236,40 +239,52 @@ def query(state: State, command: AccountQuery) -> Reply:
 # --- registration ----------------------------------------------------------------------------------------------
 
 
-def register(state: State, command: Register) -> tuple[State, Reply]:
+def register(state: State, command: Register, rule: chat.Rule = chat.execute) -> tuple[State, Reply]:
     """Create a user with a password. A retry does not change the password."""
     creation = chat.CreateUser(command.txn_id, command.username, command.proposed_id)
-    changed, reply = chat.transact(state.chat, creation, chat.execute)
+    changed, reply = chat.transact(state.chat, creation, rule)
     if isinstance(reply, UserCreated) and changed.last_id > state.chat.last_id:  # not a retry
         state = with_password(state, reply.user_id, command.password)
     return state._replace(chat=changed), reply
 
 
-def register_by_link(state: State, command: RegisterByLink) -> tuple[State, Reply]:
+def register_by_claim(state: State, command: RegisterByLink) -> tuple[State, Reply]:
+    """Register a user as an administrator, which uses up all claims."""
+    changed, reply = register(state, Register(command.txn_id, command.username, command.password, command.proposed_id))
+    if isinstance(reply, UserCreated) and changed.chat.last_id > state.chat.last_id:  # not a retry
+        changed, _ = administrators.claim_administration(changed, ClaimAdministration(reply.user_id, command.secret))
+    return changed, reply
+
+
+def register_by_link(state: State, command: RegisterByLink, rule: chat.Rule = chat.execute) -> tuple[State, Reply]:
     """Register a user into the chats of a link. A retry gets its stored response even if the link has ended since."""
     registration = Register(command.txn_id, command.username, command.password, command.proposed_id)
     if has_stored_response(state, registration):
-        return register(state, registration)
+        return register(state, registration, rule)
 
     link = join_links.valid_link(state, command.secret)
     if link is None:
         return state, Rejected("invalid-join-link", 0)
 
-    state, reply = register(state, registration)
+    state, reply = register(state, registration, rule)
     if isinstance(reply, UserCreated):
         state = join_links.admit(state, link, reply.user_id)
     return state, reply
 
 
 def set_registration(state: State, command: SetRegistration) -> tuple[State, Reply]:
-    """Close or reopen registration."""
+    """Close or open registration."""
     if command.actor not in state.administrators:
         return state, Rejected("not-an-administrator", 0)
-    return state._replace(is_registration_closed=not command.is_open), Done()
+    return state._replace(is_registration_closed=not command.is_open, is_registration_opened=command.is_open), Done()
 
 
 def find_registration(state: State) -> Registration:
-    return Registration(not state.is_registration_closed)
+    if state.is_registration_closed:
+        return Registration(open=False)
+    if state.is_registration_opened or not (state.administrators or state.chat.chats):
+        return Registration(open=True)
+    return Registration(open=not state.needs_sessions, closes_by_default=True)
 
 
 def find_account(state: State, command: FindAccount) -> Account | Rejected:
@@ -283,7 +298,7 @@ def find_account(state: State, command: FindAccount) -> Account | Rejected:
 def may_register(state: State, command: Register | chat.CreateUser, user_id: int) -> bool:
     """Return whether a user may be created now. ``user_id`` is the session's user, or 0 without a session."""
     # A retry must get its stored response even if registration has been closed since.
-    return not state.is_registration_closed or user_id in state.administrators or has_stored_response(state, command)
+    return find_registration(state).open or user_id in state.administrators or has_stored_response(state, command)
 
 
 def has_stored_response(state: State, command: Register | chat.CreateUser) -> bool:

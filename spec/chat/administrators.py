@@ -1,13 +1,13 @@
 """The rules for becoming an administrator, and for the reset codes that administrators issue.
 
-Development clusters, and clusters that predate accounts, trust the user id in a command. This ends
-permanently with the first administrator, since the last one cannot be removed. Any other new cluster begins with
-``AskForSessions`` and requires sessions from then on. Its first administrator is the user who presents a claim.
+The state trusts the user id in a command until it has an administrator, and never again, since the last one cannot be
+removed. Until then, a node may require logins by itself (``spec.chat.logins``). Its first administrator is the user who
+presents a claim. Releases before 0.11.0 began such a cluster with ``AskForSessions``, which ends the trust at once.
 
-*Claims* are secrets on the nodes' disks. The node that bootstraps the cluster has the first, and while that is pending,
-each other node offers its own. Later, a node offers one only at the request of an operator with access to its disk,
-which revokes all others. A claim makes a user an administrator or, if nobody can log in, serves as the reset code of an
-existing administrator. Either use ends all claims.
+*Claims* are secrets on the nodes' disks. While there is no administrator, each node that requires logins offers its
+own. Later, a node offers one only at the request of an operator with access to its disk, which revokes all others.
+A claim makes a user an administrator, registers a new one even if registration is closed, or serves as the reset code
+of an existing administrator. Each use ends all claims.
 """
 
 from __future__ import annotations
@@ -47,17 +47,15 @@ def ask_for_sessions(state: State, command: AskForSessions) -> tuple[State, Repl
 def offer_claim(state: State, command: OfferClaim) -> tuple[State, Reply]:
     """Add a claim: a secret with which a user can become an administrator.
 
-    A claim that an operator requested replaces all others. A cluster that does not require login accepts no claims,
-    because having one would make login mandatory.
+    A claim that an operator requested replaces all others. No claim changes whether login is mandatory.
     """
-    if not command.claim or not state.needs_sessions:
+    if not command.claim or (state.administrators and not command.is_requested):
         return state, Rejected("wrong-claim", 0)
 
-    if command.is_requested:
-        state = without_claims(state)
-    elif not state.claim:  # an unrequested claim is accepted only while the cluster's initial claim is pending
-        return state, Rejected("wrong-claim", 0)
-    return state._replace(offered_claims=state.offered_claims | {command.claim}), Done()
+    remaining = without_claims(state) if command.is_requested else state
+    if state.needs_sessions:
+        return remaining._replace(offered_claims=remaining.offered_claims | {command.claim}), Done()
+    return remaining._replace(standby_claims=remaining.standby_claims | {command.claim}), Done()
 
 
 def claim_administration(state: State, command: ClaimAdministration) -> tuple[State, Reply]:
@@ -81,7 +79,8 @@ def set_administrator(state: State, command: SetAdministrator) -> tuple[State, R
     if command.is_one:  # the user is to become an administrator
         if not password_of(state, command.user_id):
             return state, Rejected("no-password", 0)
-        return state._replace(administrators=state.administrators | {command.user_id}), Done()
+        administrators = state.administrators | {command.user_id}
+        return state._replace(administrators=administrators, standby_claims=frozenset()), Done()
 
     if state.administrators == {command.user_id}:
         return state, Rejected("last-administrator", 0)

@@ -4,6 +4,8 @@ The token's creator is the author, with an author's rights, but the message is n
 mentions and notifies like anyone else's. The label is recorded with the message, so revoking the token changes nothing.
 It is a user's text, so it is erased with the message.
 
+A webhook ends for good when its creator leaves its chat or is removed from it.
+
 A ``Message`` does not hold its label. Wherever it appears, also as a quote, it is shown with ``chats.bot_of``.
 """
 
@@ -28,6 +30,18 @@ def send_as_bot(state: State, command: SendAsBot, token: Session | None) -> tupl
         label = token.label if token.label.strip() else DEFAULT_LABEL
         service = chat.with_chat(service, subject._replace(bots=(*subject.bots, (subject.as_of, label))))
     return state._replace(chat=service), reply
+
+
+def without_ended_webhooks(state: State, chat_id: int, user_id: int) -> State:
+    """Drop the user's webhooks for a chat that are older than the user's last departure from it."""
+    messages = chat.chat_of(state.chat, chat_id).messages
+    departure_id = max((each.message_id for each in messages if chat.departing_user(each) == user_id), default=0)
+
+    def has_ended(token: Session) -> bool:
+        is_own_webhook = (token.scope, token.user_id, token.only_chat) == ("webhook", user_id, chat_id)
+        return is_own_webhook and token.session_id < departure_id
+
+    return state._replace(sessions=tuple(session for session in state.sessions if not has_ended(session)))
 
 
 def without_erased_labels(service: chat.State) -> chat.State:

@@ -12,14 +12,14 @@ invitations, delete others' messages, change the name or topic, and make the cha
 with a lower role, and on those users' messages. Only the owner assigns roles. A moderator who leaves loses the role.
 The owner keeps the role and may always rejoin. If the owner's account is closed, the chat passes to a ``successor``.
 
-*Admission.* Anyone may join an open chat. A private chat admits its *guests*, who are its current and former members
-and the users invited to it. An invitation is *pending* until it is accepted, declined or revoked, and stays valid if
-the chat becomes private. Removing a user ends the membership, the invitation and the right to rejoin, whichever the
-user has. A *ban* does the same, and keeps the user from joining or being invited, even to an open chat.
-``spec.chat.permissions`` states what users may rely on.
+*Admission.* Anyone may join an open chat. A private chat admits its *guests*, who are its members and the users invited
+to it. A guest who has left needs a new invitation, except for the owner. An invitation is *pending* until it is
+accepted, declined or revoked, and stays valid if the chat becomes private. Removing a user ends the membership and the
+invitation, whichever the user has. A *ban* does the same, and keeps the user from joining or being invited, even to an
+open chat. ``spec.chat.permissions`` states what users may rely on.
 
 *Withdrawal.* A ban also withdraws the pending invitations that the user sent. A user sees only the last invitation to a
-chat, so the chat remembers what that *replaced*: other members' invitations, or the right to rejoin. Those stay valid.
+chat, so the chat remembers what that *replaced*: other members' invitations, or being a guest. Those stay valid.
 
 *Deletion* erases the text of a message and its edits from the state, and so from everything derived from it afterward.
 A deleted message cannot be edited. Reactions can be deleted too.
@@ -76,6 +76,9 @@ OWN_RIGHT = 0
 
 MAX_REPLACED = 8
 """The maximum number of replaced invitations that a chat keeps per user. It keeps the earliest."""
+
+BROADCAST_NAMES = frozenset({"all", "channel", "here", "everyone"})
+"""A mention of one of these names addresses every member."""
 
 NO_RANK = 0
 MODERATOR_RANK = 1
@@ -201,6 +204,13 @@ def query(state: State, command: Query) -> Reply:
 
 
 def create_user(state: State, new_id: int, command: CreateUser) -> tuple[State, Reply]:
+    """Add a user, unless every mention of the name would notify everyone."""
+    if notifies_everyone(command.username):
+        return state, Rejected("username-taken", len(state.users))
+    return add_user(state, new_id, command)
+
+
+def add_user(state: State, new_id: int, command: CreateUser) -> tuple[State, Reply]:
     """Add a user under a name that no account has ever had."""
     if command.username in state.closed_names or any(user.username == command.username for user in state.users):
         return state, Rejected("username-taken", len(state.users))
@@ -315,11 +325,12 @@ def join(state: State, chat: Chat, new_id: int, command: Join) -> tuple[State, R
         return state, Unchanged(chat.as_of)
     if command.actor in chat.banned:
         return state, Rejected("banned", chat.as_of)
-    if chat.guests is not None and not is_admitted(chat, command.actor):
+    if not may_join(chat, command.actor):
         return state, Rejected("not-invited", chat.as_of)
 
     chat = without_invitation(chat, command.actor)
-    chat = with_guest(chat, command.actor)  # a member may rejoin after leaving
+    chat = with_guest(chat, command.actor)
+    chat = without_departure(chat, command.actor)
     return post(state, chat, new_id, "join", command, "", chat.members | {command.actor})
 
 
@@ -330,11 +341,13 @@ def leave(state: State, chat: Chat, new_id: int, command: Leave) -> tuple[State,
     if is_direct(chat):
         return state, Rejected("not-allowed", chat.as_of)
 
-    return post(state, without_member(chat, command.actor), new_id, "leave", command)
+    chat = without_member(chat, command.actor)
+    chat = chat._replace(departed=chat.departed | {command.actor})
+    return post(state, chat, new_id, "leave", command)
 
 
 def make_private(state: State, chat: Chat, new_id: int, command: MakePrivate) -> tuple[State, Reply]:
-    """Make the chat private. Its members and its owner become its first guests: the users who may join it."""
+    """Make the chat private. Its members and its owner become its first guests."""
     if rank_of(chat, command.actor) == NO_RANK:
         return state, Rejected("not-allowed", chat.as_of)
     if chat.guests is not None:
@@ -368,6 +381,7 @@ def decline(state: State, chat: Chat, new_id: int, command: Decline) -> tuple[St
         return state, Unchanged(chat.as_of)
 
     chat = without_invitation(chat, command.actor)
+    chat = without_departure(chat, command.actor)
     if command.actor != chat.owner:
         chat = without_admission(chat, command.actor)
     return post(state, chat, new_id, "decline", command)
@@ -399,10 +413,7 @@ def manage(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[Stat
 
 
 def remove(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
-    """End a user's membership, role and right to rejoin.
-
-    Removing a non-member revokes that user's invitation and right to rejoin.
-    """
+    """End a user's membership, role and admission. Removing a non-member revokes that user's invitation."""
     user = command.user_id
     if user in chat.members:
         chat = without_admission(chat, user)
@@ -412,7 +423,7 @@ def remove(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[Stat
 
 
 def uninvite(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
-    """End a non-member's invitation and right to rejoin."""
+    """End a non-member's invitation and admission."""
     if command.user_id in chat.members or not is_admitted(chat, command.user_id):
         return state, Unchanged(chat.as_of)
 
@@ -556,6 +567,19 @@ def without_member(chat: Chat, user_id: int) -> Chat:
     return chat._replace(members=chat.members - {user_id}, moderators=chat.moderators - {user_id})
 
 
+def without_departure(chat: Chat, user_id: int) -> Chat:
+    return chat._replace(departed=chat.departed - {user_id})
+
+
+def may_join(chat: Chat, user_id: int) -> bool:
+    """Return whether a user who is neither a member nor banned may join the chat."""
+    if chat.guests is None or user_id in chat.invited:
+        return True
+    if user_id in chat.departed and user_id != chat.owner:
+        return False
+    return user_id in chat.guests
+
+
 def is_admitted(chat: Chat, user_id: int) -> bool:
     """Return whether the user is a guest of the chat or has a pending invitation to it."""
     return user_id in (chat.guests or ()) or user_id in chat.invited
@@ -603,8 +627,8 @@ def invitees_of(chat: Chat, user_id: int) -> list[int]:
 def withdraw_invitation(chat: Chat, user_id: int, inviter: int) -> Chat:
     """Return the chat without the invitation that ``inviter`` sent to the user.
 
-    If that was the pending invitation, the user falls back on what it had replaced: another member's invitation, or the
-    user's own right to rejoin. A user who has neither can no longer join a private chat.
+    If that was the pending invitation, the user falls back on what it had replaced: another member's invitation, or
+    being a guest. A user who has neither can no longer join a private chat.
     """
     if (user_id, inviter) in chat.replaced:
         return chat._replace(replaced=chat.replaced - {(user_id, inviter)})
@@ -772,6 +796,11 @@ def affected_members(message: Message) -> tuple[int, ...]:
 
 
 # --- helpers ---------------------------------------------------------------------------------------------------
+
+
+def notifies_everyone(username: str) -> bool:
+    """Return whether a mention of the name is a broadcast. Final dots and dashes may be punctuation."""
+    return username.rstrip(".-") in BROADCAST_NAMES
 
 
 def user_exists(state: State, user_id: int) -> bool:

@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 from spec.chat import accounts, administrators, chats, erasure, old_rules, service, sessions
 from spec.chat.account_types import AccountWrite, CloseAccount, ForgetTexts, Reply, Request, State
-from spec.chat.old_rules import RULES_V7, differs
+from spec.chat.old_rules import RULES_V7, RULES_V10, differs
 from spec.chat.types import Chat, Manage, Message, SendAbout, WriteOnChat
 
 ChatResult: TypeAlias = tuple[chats.State, chats.Reply]
@@ -59,15 +59,17 @@ def add_released_names(package: ModuleType) -> None:
     )
 
 
-def apply(state: chats.State, command: chats.Command, rules_version: int = RULES_V7) -> ChatResult:
+def apply(state: chats.State, command: chats.Command, rules_version: int = RULES_V10) -> ChatResult:
     """Apply a command of ``spec.chat.types`` to a state without accounts, as a history records it."""
     if isinstance(command, chats.Query):
         return state, chats.query(state, command)
     return chats.transact(state, command, partial(write, rules_version=rules_version))
 
 
-def write(state: chats.State, command: chats.Write, new_id: int, rules_version: int = RULES_V7) -> ChatResult:
+def write(state: chats.State, command: chats.Write, new_id: int, rules_version: int = RULES_V10) -> ChatResult:
     """Execute a write that is not a retry, without storing its response."""
+    if isinstance(command, Manage) and rules_version >= RULES_V7:  # only its effect on webhooks has changed since
+        return chats.execute(state, command, new_id)
     if differs(command, 0, rules_version):
         return old_rules.write_on_chat(state, command, new_id, rules_version)
     return chats.execute(state, command, new_id)
@@ -78,7 +80,7 @@ def _write_on_chat(state: chats.State, new_id: int, command: WriteOnChat, rules_
 
 
 def _execute_on_chat(
-    state: chats.State, chat: Chat, new_id: int, command: WriteOnChat, rules_version: int = RULES_V7
+    state: chats.State, chat: Chat, new_id: int, command: WriteOnChat, rules_version: int = RULES_V10
 ) -> ChatResult:
     if rules_version < RULES_V7:
         return old_rules.execute_on_chat(state, chat, new_id, command, rules_version)
@@ -111,23 +113,23 @@ def _dispatch(state: State, request: Request, session_id: int, step_limit: int, 
 
 def _write_chat(state: State, command: chats.Write, step_limit: int, rules_version: int) -> Result:
     if differs(command, step_limit, rules_version):
-        return old_rules.write_chat(state, command, step_limit, rules_version)
+        return old_rules.dispatch(state, command, 0, step_limit, rules_version)
     return service.write_chat(state, command, step_limit)
 
 
 def _write_account(
-    state: State, command: AccountWrite, session_id: int, step_limit: int = 0, rules_version: int = RULES_V7
+    state: State, command: AccountWrite, session_id: int, step_limit: int = 0, rules_version: int = RULES_V10
 ) -> Result:
     if differs(command, step_limit, rules_version):
-        return old_rules.write_account(state, command, session_id, step_limit, rules_version)
+        return old_rules.dispatch(state, command, session_id, step_limit, rules_version)
     return accounts.execute_write(state, command, session_id, step_limit)
 
 
-def _administer(state: State, command: AccountWrite, rules_version: int = RULES_V7) -> Result:
+def _administer(state: State, command: AccountWrite, rules_version: int = RULES_V10) -> Result:
     return _write_account(state, command, 0, 0, rules_version)
 
 
-def _erase(state: State, command: CloseAccount | ForgetTexts, limit: int, rules_version: int = RULES_V7) -> Result:
+def _erase(state: State, command: CloseAccount | ForgetTexts, limit: int, rules_version: int = RULES_V10) -> Result:
     return _write_account(state, command, 0, limit, rules_version)
 
 

@@ -4,6 +4,9 @@ A link lends its issuer's rights, and no more. It admits only to those of its ch
 it is used. It ends when it expires, when an administrator revokes it, and for good when the issuer stops being an
 administrator. An ended link is rejected exactly like one that never existed.
 
+Whoever is removed or banned from a private chat may hold a link to it, and could return with a new account. A removal
+or a ban therefore takes that chat out of every link.
+
 Links expire by *clock time*: the latest stamp, without the offset of the latest correction. Unlike log time, it counts
 the days during which the cluster was switched off. A clock that jumps ahead thus ends links early, which is harmless.
 """
@@ -103,6 +106,13 @@ def admit(state: State, link: JoinLinkRecord, user_id: int) -> State:
     return state._replace(chat=service, personal=state.personal._replace(markers=tuple(markers)), join_links=links)
 
 
+def without_chat(state: State, chat_id: int) -> State:
+    links = [
+        link._replace(chat_ids=tuple(other for other in link.chat_ids if other != chat_id)) for link in state.join_links
+    ]
+    return state._replace(join_links=tuple(links))
+
+
 def follow_correction(before: State, after: State) -> State:
     """If a correction has set clock time back, move the ends of links with it, so that none is extended or revived."""
     back_ms = max(clock_ms(before) - clock_ms(after), 0)
@@ -123,6 +133,8 @@ def list_links(state: State, command: ListJoinLinks) -> JoinLinks | Rejected:
 
 
 def find_offer(state: State, command: FindJoinLink) -> JoinOffer | Rejected:
+    if command.secret in state.claims:
+        return JoinOffer(invited_by="", chats=(), ends_ms=chat.ID_MAX)
     link = valid_link(state, command.secret)
     if link is None:
         return Rejected("invalid-join-link", 0)

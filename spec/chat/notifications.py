@@ -6,7 +6,7 @@ A user outside a chat is notified only of a pending invitation, and never of a t
 
 from __future__ import annotations
 
-from spec.chat.chats import content_of, is_deleted, is_direct, is_own
+from spec.chat.chats import BROADCAST_NAMES, content_of, is_deleted, is_direct, is_own
 from spec.chat.mentions import names_in
 from spec.chat.subscriptions import visible
 from spec.chat.timeline import TEXTS, Activity, target_of
@@ -15,9 +15,6 @@ from spec.chat.unread import unread_messages
 
 LEVELS = ("none", "addressed", "all")
 """In ascending order. The default is "addressed"."""
-
-BROADCAST_NAMES = frozenset({"all", "channel", "here", "everyone"})
-"""A message that mentions one of these is a *broadcast*."""
 
 MAX_BROADCASTS = 200
 """To bound the work of a query, only this many of a chat's newest undeleted broadcasts count."""

@@ -3,7 +3,15 @@
 Each log entry names the version of the rules that apply to it, so that it always replays as it first did. This module
 states how each version differs from today's. A command that it does not list has today's rules under every version.
 
-Before ``RULES_V7``:
+Before ``RULES_V10``:
+
+- Registration was open until an administrator closed it, and a claim admitted nobody.
+- The names that notify everyone could be registered.
+- A claim could be offered only where login was mandatory, and unrequested only while the first claim was pending.
+- A user who had left a private chat could rejoin it, and a webhook outlived its creator's membership.
+- Removals and bans did not change join links.
+
+Before ``RULES_V7``, in addition:
 
 - A moderator could delete any message.
 - A ban withdrew no invitations, so a chat did not remember what an invitation replaced.
@@ -22,7 +30,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from spec.chat import accounts, erasure, service, sessions
+from spec.chat import accounts, administrators, erasure, service, sessions
 from spec.chat import chats as chat
 from spec.chat.account_types import (
     UNKNOWN_ISSUER,
@@ -34,13 +42,18 @@ from spec.chat.account_types import (
     DoneInPart,
     ForgetTexts,
     IssueResetCode,
+    OfferClaim,
+    Register,
+    RegisterByLink,
     Reply,
     Request,
     SetAdministrator,
+    SetRegistration,
     State,
 )
 from spec.chat.types import (
     Chat,
+    CreateUser,
     Decline,
     Describe,
     Invite,
@@ -57,6 +70,7 @@ from spec.chat.types import (
 
 RULES_V6 = 6
 RULES_V7 = 7
+RULES_V10 = 10
 """The versions of the rules; the last is today's. Entries from before ``RULES_V6`` have the version 0."""
 
 DELETE_LIMIT = 1000
@@ -67,10 +81,13 @@ ERASE_SCAN_LIMIT = 10_000
 
 CHAT_WRITES = (Join, Leave, MakePrivate, Invite, Decline, Manage, Describe, Send, SendAbout)
 ACCOUNT_WRITES = (IssueResetCode, SetAdministrator, CloseAccount, DeleteChat, ForgetTexts)
-"""The commands whose rules have changed."""
+"""The commands whose rules have changed up to ``RULES_V7``."""
+
+REGISTRATIONS = (CreateUser, Register, RegisterByLink)
+CHANGED_IN_V10 = (*REGISTRATIONS, SetRegistration, OfferClaim, Join, Leave, Manage)
 
 
-def apply(state: State, command: Command, step_limit: int = 0, rules_version: int = RULES_V7) -> tuple[State, Reply]:
+def apply(state: State, command: Command, step_limit: int = 0, rules_version: int = RULES_V10) -> tuple[State, Reply]:
     """Apply a command with the step limit and the rules version of its log entry, whichever release wrote that."""
     request = service.request_of(command)
     if not differs(request, step_limit, rules_version):
@@ -85,6 +102,8 @@ def apply(state: State, command: Command, step_limit: int = 0, rules_version: in
 
 def differs(request: Request, step_limit: int, rules_version: int) -> bool:
     """Return whether a request may have another result than under today's rules. The functions below assume so."""
+    if isinstance(request, CHANGED_IN_V10):
+        return rules_version < RULES_V10
     if isinstance(request, CHAT_WRITES):
         if chat.is_plain_message(request):
             return rules_version >= RULES_V6  # every release logs these without a version
@@ -97,6 +116,15 @@ def differs(request: Request, step_limit: int, rules_version: int) -> bool:
 def dispatch(
     state: State, request: Request, session_id: int, step_limit: int, rules_version: int
 ) -> tuple[State, Reply]:
+    if isinstance(request, REGISTRATIONS):
+        return register(state, request, session_id)
+    if isinstance(request, SetRegistration):
+        changed, reply = accounts.set_registration(state, request)
+        return changed._replace(is_registration_opened=state.is_registration_opened), reply
+    if isinstance(request, OfferClaim):
+        return offer_claim(state, request)
+    if isinstance(request, Manage) and rules_version >= RULES_V7:
+        return service.write_chat(state, request, step_limit)
     if isinstance(request, CHAT_WRITES):
         return write_chat(state, request, step_limit, rules_version)
     assert isinstance(request, ACCOUNT_WRITES)
@@ -129,6 +157,9 @@ def write_chat(state: State, command: chat.Write, step_limit: int, rules_version
 def write_on_chat(
     state: chat.State, command: chat.Write, new_id: int, rules_version: int
 ) -> tuple[chat.State, chat.Reply]:
+    if isinstance(command, CreateUser):
+        return add_user(state, command, new_id)
+
     assert isinstance(command, CHAT_WRITES)
     rejection = chat.reject_unknown(state, command.actor, command.chat_id)
     if rejection is not None:
@@ -145,6 +176,9 @@ def execute_on_chat(
     state: chat.State, subject: Chat, new_id: int, command: chat.WriteOnChat, rules_version: int
 ) -> tuple[chat.State, chat.Reply]:
     """Try a write under today's rules, and replace the result where the old ones differ."""
+    if isinstance(command, Join):
+        return chat.join(state, chat.without_departure(subject, command.actor), new_id, command)
+
     changed, reply = chat.execute_on_chat(state, subject, new_id, command)
     reason = reply.reason if isinstance(reply, Rejected) else None
 
@@ -208,6 +242,35 @@ def ban(state: chat.State, subject: Chat, new_id: int, command: Manage) -> tuple
 # --- accounts --------------------------------------------------------------------------------------------------
 
 
+def register(state: State, command: CreateUser | Register | RegisterByLink, session_id: int) -> tuple[State, Reply]:
+    """Create a user under any free name, unless an administrator has closed registration."""
+    if isinstance(command, RegisterByLink):
+        return accounts.register_by_link(state, command, add_user)
+
+    session = sessions.open_session(state, session_id)
+    never_closed_by_default = state._replace(is_registration_opened=True)
+    if not accounts.may_register(never_closed_by_default, command, session.user_id if session else 0):
+        return state, Rejected("registration-closed", 0)
+
+    if isinstance(command, Register):
+        return accounts.register(state, command, add_user)
+    return write_chat(state, command, 0, RULES_V7)
+
+
+def add_user(state: chat.State, command: chat.Write, new_id: int) -> tuple[chat.State, chat.Reply]:
+    assert isinstance(command, CreateUser)
+    return chat.add_user(state, new_id, command)
+
+
+def offer_claim(state: State, command: OfferClaim) -> tuple[State, Reply]:
+    """Add a claim if login is mandatory, and it is requested or the cluster's first claim is pending."""
+    if not command.claim or not state.needs_sessions or not (command.is_requested or state.claim):
+        return state, Rejected("wrong-claim", 0)
+    if command.is_requested:
+        return administrators.offer_claim(state, command)
+    return state._replace(offered_claims=state.offered_claims | {command.claim}), Done()
+
+
 def write_account(
     state: State, command: AccountWrite, session_id: int, step_limit: int, rules_version: int
 ) -> tuple[State, Reply]:
@@ -233,7 +296,7 @@ def with_old_reset_codes(before: State, after: State) -> State:
     return after._replace(reset_codes=tuple(old if old.issuer == UNKNOWN_ISSUER else new for old, new in pairs))
 
 
-def delete_chat(state: State, command: DeleteChat, limit: int, rules_version: int = RULES_V7) -> tuple[State, Reply]:
+def delete_chat(state: State, command: DeleteChat, limit: int, rules_version: int = RULES_V10) -> tuple[State, Reply]:
     """Delete a chat. Without a step limit, delete its people and markers, but at most ``DELETE_LIMIT`` messages."""
     state = state._replace(chat=with_succession(state.chat, command.chat_id, rules_version))
     changed, reply = accounts.delete_chat_in_phases(state, command, limit)

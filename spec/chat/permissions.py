@@ -19,7 +19,7 @@ from itertools import permutations, product
 from typing import NamedTuple
 
 from spec import chat
-from spec.chat import RULES_V7, old_rules, user_views
+from spec.chat import RULES_V10, old_rules, user_views
 from spec.chat.account_types import NARROW_SCOPES, CloseAccount, Command, InSession, Reply, Session
 from spec.chat.account_types import State as Service
 from spec.chat.service import apply
@@ -30,7 +30,7 @@ CACHED_STEPS = 4096
 
 # What a user who is not a member was last told. For anything else, a user's entry in ``State.told`` is empty.
 INVITED = "invited"
-LEFT = "left"  # a private chat, which members may rejoin
+LEFT = "left"  # a private chat that it does not own
 REMOVED = "removed"  # also after an invitation was revoked, declined or withdrawn, or a ban lifted
 BANNED = "banned"
 
@@ -69,6 +69,7 @@ class State(NamedTuple):
     invitations: frozenset[tuple[int, int]] = frozenset()
     replaced: frozenset[tuple[int, int]] = frozenset()
     told_by: frozenset[tuple[int, int]] = frozenset()  # (invited user, inviter); the user too, if admitted anyway
+    departed: frozenset[int] = frozenset()
 
     @property
     def invited(self) -> frozenset[int]:
@@ -128,7 +129,7 @@ def step(c: Constants, state: State, action: Action) -> State:
     if action.name == "Upgrade":
         if not c.upgrade or state.rules_version:
             raise Disabled("the cluster is upgraded at most once")
-        return state._replace(rules_version=RULES_V7)
+        return state._replace(rules_version=RULES_V10)
 
     if action.name in NEW_IN_V6 and not state.rules_version:
         raise Disabled("earlier releases lack this command")
@@ -161,9 +162,9 @@ def _told_by(before: State, action: Action) -> frozenset[tuple[int, int]]:
     if name != "Invite":
         return before.told_by
 
-    was_invited = before.told[user - 1] == INVITED
+    was_told = bool(before.told[user - 1])
     is_private = before.guests is not None
-    if is_private and not was_invited and _can_read(before, user):
+    if is_private and not was_told and _can_read(before, user):
         # The user could already join. Record that right as a self-invitation, so that it survives a ban of the actor.
         return before.told_by | {(user, actor), (user, user)}
     return before.told_by | {(user, actor)}
@@ -174,8 +175,8 @@ def _told_after_ban(after: State, invitee: int) -> str:
     inviters = {inviter for user, inviter in after.told_by if user == invitee}
     if inviters - {invitee}:
         return INVITED
-    if inviters:  # only the self-invitation remains, which stands for the right to rejoin
-        return LEFT
+    if inviters:  # only the self-invitation remains, which stands for an earlier right to join
+        return ""
     return _told_without_invitation(after, invitee)
 
 
@@ -218,7 +219,7 @@ def _told_to_subject(before: State, action: Action, reply: Reply, after: State, 
         case "Decline" if told == INVITED:
             return _told_without_invitation(after, user)
         case "Leave" if isinstance(reply, chat.Posted) and before.guests is not None:
-            return LEFT
+            return "" if user == _shown_owner(before) else LEFT
         case "Join":
             return ""
     return told
@@ -258,6 +259,7 @@ def _execute(state: State, action: Action) -> tuple[State, Reply]:
         invitations=invitations,
         replaced=replaced,
         told_by=state.told_by,
+        departed=subject.departed & users & (subject.guests or frozenset()),  # it matters only for a guest
     )
     return changed, reply
 
@@ -289,6 +291,7 @@ def _service(state: State) -> Service:
         banned=state.banned,
         invitations=state.invitations,
         replaced=state.replaced,
+        departed=state.departed,
     )
     users = tuple(chat.User(user, f"user{user}") for user in sorted(state.accounts))
     return Service(chat.State(users, (subject,), last_id=CHAT_ID))
@@ -387,8 +390,8 @@ def invitations_are_listed(c: Constants, state: State) -> bool:
     return listed == _users_told(state, INVITED)
 
 
-def former_members_can_return(c: Constants, state: State) -> bool:
-    return all(_can_read(state, user) for user in _users_told(state, LEFT))
+def former_members_stay_out(c: Constants, state: State) -> bool:
+    return not any(_can_read(state, user) for user in _users_told(state, LEFT))
 
 
 def chat_can_be_administered(c: Constants, state: State) -> bool:
@@ -452,7 +455,7 @@ def properties(c: Constants) -> Sequence[Property]:
         Always("BannedStaysOut", "a banned user can neither read, join nor be invited", banned_users_stay_out),
         Always("InvitationCanBeAccepted", "an invitation is valid until it is ended", invitations_can_be_accepted),
         Always("InvitationIsListed", "users see exactly their pending invitations", invitations_are_listed),
-        Always("FormerMemberCanReturn", "a user who left a private chat may rejoin", former_members_can_return),
+        Always("FormerMemberStaysOut", "who left a private chat needs a new invitation", former_members_stay_out),
         Always("ChatCanBeAdministered", "a chat with members has an owner who can act", chat_can_be_administered),
         Always("DeletionFollowsRoles", "only who can remove a member deletes its messages", deletion_follows_roles),
         Always("NarrowTokenOnlyPosts", "a narrow token changes no rights", narrow_tokens_change_no_rights),

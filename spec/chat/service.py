@@ -6,7 +6,7 @@ frozensets, so they are hashable, comparable and suitable for symbolic execution
 
 from __future__ import annotations
 
-from spec.chat import accounts, bots, directory, files, push
+from spec.chat import accounts, bots, directory, files, join_links, push
 from spec.chat import chats as chat
 from spec.chat import user_views as personal
 from spec.chat.account_types import (
@@ -92,6 +92,8 @@ def dispatch(state: State, request: Request, session_id: int, step_limit: int) -
         if not accounts.may_register(state, request, session.user_id if session else 0):
             return state, Rejected("registration-closed", 0)
 
+    if isinstance(request, chat.Join | chat.Leave | chat.Manage):
+        return write_membership(state, request, step_limit)
     if isinstance(request, chat.Write):
         return write_chat(state, request, step_limit)
     if isinstance(request, chat.SendAsBot):
@@ -113,6 +115,23 @@ def dispatch(state: State, request: Request, session_id: int, step_limit: int) -
     if isinstance(request, DirectoryQuery):
         return state, with_profiles(state, directory.query(state.chat, state.administrators, request))
     return state, with_profiles(state, chat.query(state.chat, request))
+
+
+def write_membership(
+    state: State, command: chat.Join | chat.Leave | chat.Manage, step_limit: int
+) -> tuple[State, Reply]:
+    """Apply a write that may change a chat's members. A user who goes or returns loses the earlier webhooks for it."""
+    changed, reply = write_chat(state, command, step_limit)
+    before = chat.chat_of(state.chat, command.chat_id)
+    after = chat.chat_of(changed.chat, command.chat_id)
+    for user_id in before.members ^ after.members:
+        changed = bots.without_ended_webhooks(changed, command.chat_id, user_id)
+
+    is_removal = isinstance(command, chat.Manage) and after.members < before.members
+    is_ban = not after.banned <= before.banned
+    if before.guests is not None and (is_removal or is_ban):
+        changed = join_links.without_chat(changed, command.chat_id)
+    return changed, reply
 
 
 def write_chat(state: State, command: chat.Write, step_limit: int) -> tuple[State, Reply]:

@@ -291,7 +291,7 @@ def with_reset_code(state: State, user_id: int, secret: str, issuer: int = UNKNO
 
 
 def without_claims(state: State) -> State:
-    return state._replace(claim="", offered_claims=frozenset())
+    return state._replace(claim="", offered_claims=frozenset(), standby_claims=frozenset())
 
 
 def redeem_reset_code(state: State, command: RedeemResetCode) -> tuple[State, Reply]:

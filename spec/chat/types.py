@@ -28,7 +28,7 @@ class Chat(NamedTuple):
     name: str
     messages: tuple[Message, ...]
     members: frozenset[int]  # user ids
-    guests: frozenset[int] | None = None  # of a private chat: the users who may join; None: everybody may
+    guests: frozenset[int] | None = None  # the users who were admitted to a private chat; None: it is open
     owner: int = 0  # 0: it is a direct chat
     moderators: frozenset[int] = frozenset()  # members
     topic: str = ""
@@ -36,6 +36,7 @@ class Chat(NamedTuple):
     invitations: frozenset[tuple[int, int]] = frozenset()  # the pending ones, as (user, invited by)
     replaced: frozenset[tuple[int, int]] = frozenset()  # what the pending ones replaced, in the same form
     bots: tuple[tuple[int, str], ...] = ()  # the messages of bots, as (seq, label), ascending
+    departed: frozenset[int] = frozenset()  # the users whose last own act in the chat was to leave it
 
     @property
     def invited(self) -> frozenset[int]:
@@ -122,7 +123,7 @@ class Leave(NamedTuple):
 
 
 class MakePrivate(NamedTuple):
-    """Let only invited users and current members join or rejoin a chat. Only its owner and moderators may do so."""
+    """Let only the owner and invited users join a chat. Only its owner and moderators may do so."""
 
     actor: int
     chat_id: int
