@@ -37,7 +37,7 @@ from impl.api.router import Resource
 from impl.api.routing import Operation
 from impl.api.schemas import parse_id
 from impl.chat.commands import CHUNK_BYTES
-from impl.chat.service import ChatService, leadership_of, overload, users_refused_by
+from impl.chat.service import ChatService, leadership_of, login_requirement_of, overload
 from impl.http import problems
 from impl.http.application import Application, ASGIApp, Channel, Disconnected, Message, Receive, Response, Scope, Send
 from impl.http.etags import check_write_conditions, etag_in_steps, etag_of, is_not_modified
@@ -84,7 +84,7 @@ class RequestDispatcher(Application):
         self._proxies = frozenset(proxies)
 
         self._leadership = leadership_of(service)
-        self._refuses_users = users_refused_by(service)
+        self._requires_login = login_requirement_of(service)
         self._common = CommonHeaders(service)
         self._bindings = Bindings(ROUTES)
         self._verdict = lru_cache(VERDICT_CACHE_SIZE)(partial(cross_site.verdict, allowed_origins))
@@ -132,8 +132,8 @@ class RequestDispatcher(Application):
         operation = binding.operation
         caller = None
         if not operation.is_public:
-            if self._refuses_users(is_forwarded=summary.is_forwarded, if_empty=True):
-                await self._check_reachable(operation, head)
+            if summary.is_forwarded and not self._requires_login():
+                await loopback_guard.check(self._service, self._context.request_timeout_s)
             if operation.has_special_access:
                 caller = await self._authorize(binding, head, summary)
             elif tokens := summary.authorization:
@@ -205,11 +205,6 @@ class RequestDispatcher(Application):
             etag = etag_of(result) if len(result) <= STEP_BYTES else await etag_in_steps(result)
             return _tagged_response(operation, head, summary, result, etag)
         return CompleteResponse(operation.status, operation.header_lines, result)
-
-    async def _check_reachable(self, operation: Operation, head: Head) -> None:
-        names = [name for name, _ in head.headers]
-        timeout_s = self._context.request_timeout_s
-        await loopback_guard.check(self._service, names, timeout_s, is_operation=operation.admin_only)
 
     async def _authorize(self, binding: Binding, head: Head, summary: HeaderSummary) -> Caller | None:
         """Return the caller of a webhook, a WebSocket or an operator's request, if it has a token."""

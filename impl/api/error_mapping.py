@@ -49,18 +49,21 @@ REJECTIONS: Mapping[str, str] = {
     "with DELETE /v1/sessions/<id>.",
     "password-changed": "The password was changed concurrently: log in again.",
     "no-password": "The user has no password, or does not exist.",
-    "not-an-administrator": "Only an administrator may do this.",
+    "not-an-administrator": "Only an administrator may do this. The first one needs a node's claim secret "
+    "(`telegraft manual operations/authentication`).",
     "wrong-claim": "The claim secret is wrong or has already been used. On a node's machine, `telegraft auth "
     "new-claim DATA_DIR` creates another.",
     "wrong-reset-code": "The username or the reset code is wrong, or the code has expired, was revoked or was used. "
     "If you used it, log in with the new password; otherwise ask an administrator for a new code.",
-    "registration-closed": "Registration is closed. Ask an administrator for a join link.",
+    "registration-closed": "Registration is closed. Ask an administrator for a join link. If there is none yet, a "
+    "node's claim secret serves as the link (`telegraft manual operations/authentication`).",
     "invalid-join-link": "This join link is wrong, has expired or was revoked. Ask an administrator for a new one.",
     "too-many-links": f"The cluster has {MAX_JOIN_LINKS} join links. List them with GET /v1/join-links, and revoke one "
     "with DELETE /v1/join-links/<id>.",
     "last-administrator": "The cluster has no other administrator. Make another user an administrator first.",
     "unknown-chat": "No chat has the id {chat}: GET /v1/users/me/chats lists the caller's chats.",
-    "username-taken": "This username is taken: choose another, or find its id with GET /v1/users?username=...",
+    "username-taken": "This username is taken or reserved: choose another, or find its id with "
+    "GET /v1/users?username=...",
     "not-a-member": "Join the chat first: PUT /v1/chats/{chat}/members/me.",
     "no-such-message": "The chat has no such message. Replies, edits, deletions and reactions must refer to a message "
     "of kind text or reply; a reaction can only be deleted.",
@@ -105,8 +108,8 @@ COMMAND_REJECTIONS: Mapping[tuple[type, str], str] = {
 """The details for the commands to which a reason's usual advice does not apply."""
 
 WEBHOOK_REJECTIONS: Mapping[str, str] = {
-    "session-ended": "This webhook URL is wrong, has expired or was revoked. Create another in the web UI's settings, "
-    "or with `telegraft auth token --webhook`.",
+    "session-ended": "This webhook URL is wrong, has expired or was revoked, or its creator has left the chat. Create "
+    "another in the web UI's settings, or with `telegraft auth token --webhook`.",
     "not-a-member": "The account that created this webhook is not a member of its chat, and must join it.",
     "unknown-chat": "This webhook's chat does not exist. Create a webhook for another chat.",
 }

@@ -71,8 +71,8 @@ def identify(request: Request) -> int:
     values = request.head.values_of(header_formats.USER_HEADER)
     if not values:
         raise unauthenticated(
-            "Send the header 'Authorization: Bearer <token>'; POST /v1/sessions creates a token. If login is "
-            f"not required, '{header_formats.USER_HEADER}: <user id>' also works. Create a user with POST /v1/users."
+            "Send the header 'Authorization: Bearer <token>'; POST /v1/sessions creates a token. Only on a "
+            f"development cluster, '{header_formats.USER_HEADER}: <user id>' also works. POST /v1/users returns an id."
         )
     if len(values) > 1:
         raise unauthenticated(f"The header {header_formats.USER_HEADER} appears {len(values)} times: send it once.")

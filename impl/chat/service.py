@@ -54,10 +54,10 @@ def leadership_of(service: ChatService) -> Callable[[], Leadership]:
     return method
 
 
-def users_refused_by(service: ChatService) -> Callable[..., bool]:
-    """Return the service's ``refuses_users`` method, or a default that returns False. The method tells whether to
-    refuse users because login is not required, yet other hosts or a proxy (``is_forwarded``) reach the node."""
-    return getattr(service, "refuses_users", lambda **_: False)
+def login_requirement_of(service: ChatService) -> Callable[[], bool]:
+    """Return a function that tells whether the node requires logins. ``status`` is costly, so the service's optional
+    ``requires_login`` method is used; a service without it never refuses proxied requests."""
+    return getattr(service, "requires_login", lambda: True)
 
 
 def overload(service: ChatService, count: int) -> NotDone | None:

@@ -53,7 +53,8 @@ def register(
         typer.Option(
             "--link",
             metavar="URL",
-            help="Register with a join link, by default at its node. With -, it is read like the password.",
+            help="Register with a join link, by default at its node, or with a claim secret as an administrator. With "
+            "-, it is read like the password.",
         ),
     ] = None,
 ) -> None:
@@ -185,7 +186,7 @@ def close_registration(cluster: ClusterOption = None) -> None:
 
 @app.command("open-registration")
 def open_registration(cluster: ClusterOption = None) -> None:
-    """Allow anyone to register again.
+    """Allow anyone who reaches the cluster to register.
 
     Examples:
         telegraft auth open-registration
@@ -219,6 +220,8 @@ def set_password(
     ] = False,
 ) -> None:
     """Set or change a user's password. This ends all of the user's sessions.
+
+    Without --reset, piped input needs two lines: the old password, which is empty if there is none, and the new one.
 
     Examples:
         telegraft auth password ann
@@ -408,6 +411,8 @@ def end_session(
 def require(username: Username, cluster: ClusterOption = None) -> None:
     """Make a user an administrator. Once an administrator exists, login is permanently required.
 
+    Except on a development cluster, the first administrator needs `telegraft auth claim` instead.
+
     Examples:
         telegraft auth require ann
     """
@@ -482,7 +487,7 @@ def new_claim(
     if not is_answered:
         problem = (
             f"the node created no claim secret within {timeout_s} s. It must be running and ready, and all members "
-            "must run this release: see `telegraft cluster health`. If the cluster does not require login, use "
+            "must run this release: see `telegraft cluster health`. On a development cluster, use "
             "`telegraft auth require USERNAME` instead"
         )
         raise typer.Exit(print_error(problem, EXIT_FAILED))
@@ -490,8 +495,9 @@ def new_claim(
     file = str(data_dir / CLAIM_FILE)
     print(file)
     _confirm(
-        f"the secret in this file works once: log in and run `telegraft auth claim {shlex.quote(file)}`, or enter it "
-        "as an administrator's reset code in `telegraft auth redeem USERNAME`"
+        f"the secret in this file works once: log in and run `telegraft auth claim {shlex.quote(file)}`, enter it "
+        "as the link in `telegraft auth register USERNAME --link -`, or as an administrator's reset code in "
+        "`telegraft auth redeem USERNAME`"
     )
 
 
@@ -518,7 +524,7 @@ def _require_token() -> None:
     if not token():
         raise typer.BadParameter(
             f"this command requires an administrator: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME). "
-            "`telegraft auth require USERNAME` creates the first one"
+            "`telegraft manual operations/authentication` shows how to create the first one"
         )
 
 

@@ -59,7 +59,8 @@ class Authority:
         self._cluster = cluster
         self.file = folder / "ca.pem"
         self._key_file = folder / "ca.key"
-        if not file_exists(self.file) and not file_exists(self._key_file):
+        self.is_new = not file_exists(self.file) and not file_exists(self._key_file)
+        if self.is_new:
             self._create()
         try:
             self._certificate = x509.load_pem_x509_certificate(self.file.read_bytes())
@@ -229,6 +230,8 @@ def main(folder: Path, cluster: str, nodes: list[str], *, renew: bool) -> int:
     except (CannotCertify, ConfigError, OSError) as error:
         return print_error(error)
     print_confirmation("\n".join([f"{file}: {'renewed' if renew else 'certificate and key'}" for file in made]))
+    if authority.is_new:
+        print_confirmation(f"created a new CA in {folder}: nodes with a certificate from another will reject these")
     if not renew:
         print_confirmation(
             f"{authority.file}: the CA certificate, for every node (peer_ca) and client (TELEGRAFT_CA). Keep "

@@ -32,6 +32,7 @@ from impl.cli.dev_cluster_layout import (
     node_folder,
     port_in_use,
     resume,
+    trust_user_header,
 )
 from impl.cli.options import URL_VARIABLE
 from impl.cli.ownership import keeping_owner
@@ -192,6 +193,7 @@ async def run(
         bootstrap(data_dir, nodes, *ports, tls=tls, state_machine=state_machine)
     configs = resume(data_dir, nodes, http_port, peer_port)
     _check_resumed(configs, data_dir, tls=tls, state_machine=state_machine)
+    trust_user_header(data_dir, configs)
     if push:
         enable_push(data_dir, configs, push)
 

@@ -21,7 +21,14 @@ import tomli_w
 
 from impl.cli.init import format_node
 from impl.cli.path_limits import check_path_length
-from impl.runtime.config import NodeConfig, checked_contact, decode_text, load_config, parse_address, read_toml
+from impl.runtime.config import (
+    NodeConfig,
+    checked_contact,
+    decode_text,
+    load_config,
+    parse_address,
+    read_toml,
+)
 from impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
 from impl.storage.disk import file_exists
 from impl.storage.identity import IDENTITY_FILE
@@ -61,6 +68,7 @@ def node_config(
         "peer": f"{HOST}:{peer_port + node_id - 1}",
         "peers": {str(member): f"{HOST}:{peer_port + member - 1}" for member in members if member != node_id},
         "peer_urls": {str(member): f"{scheme}://{HOST}:{http_port + member - 1}" for member in members},
+        "trust_user_header": True,
         **(secure if tls else {}),
         **({"state_machine": str(state_machine)} if state_machine else {}),
     }
@@ -131,17 +139,24 @@ def enable_push(data_dir: Path, configs: Mapping[int, NodeConfig], contact: str)
         _set_options(node_folder(data_dir, node_id) / "node.toml", changes)
 
 
-def _set_options(file: Path, changes: dict[str, str]) -> None:
+def trust_user_header(data_dir: Path, configs: Mapping[int, NodeConfig]) -> None:
+    """Set that option in each file that lacks it, if only local programs reach the node. Raises ``ClusterError``."""
+    for node_id, config in configs.items():
+        if config.serves_only_loopback and "trust_user_header" not in config.model_fields_set:
+            _set_options(node_folder(data_dir, node_id) / "node.toml", {"trust_user_header": True})
+
+
+def _set_options(file: Path, changes: Mapping[str, str | bool]) -> None:
     """Change options in a node's file atomically, and keep its other lines. Raises ``ClusterError``."""
     options = read_toml(file, "--data-dir")
-    if options | changes == options:
+    if {**options, **changes} == options:
         return
 
     text = decode_text(file.read_bytes())
     for name, value in changes.items():
         text = _with_option(text, name, value)
     try:
-        is_correct = tomllib.loads(text) == options | changes
+        is_correct = tomllib.loads(text) == {**options, **changes}
     except tomllib.TOMLDecodeError:
         is_correct = False
     if not is_correct:
@@ -153,7 +168,7 @@ def _set_options(file: Path, changes: dict[str, str]) -> None:
     draft.replace(file)
 
 
-def _with_option(text: str, name: str, value: str) -> str:
+def _with_option(text: str, name: str, value: str | bool) -> str:
     """Replace the assignment of a string in TOML. A new one comes first, where it belongs to no table."""
     assignment = tomli_w.dumps({name: value}).rstrip()
     old = re.search(rf"""^[ \t]*{name}[ \t]*=[ \t]*("[^"]*"|'[^']*')""", text, re.MULTILINE)

@@ -206,7 +206,7 @@ def check_health(
     Exit code: 0 healthy, 1 degraded but serving, 3 no quorum or no response.
 
     Examples:
-        telegraft cluster health --cluster http://10.0.0.1:8101 --wait 60
+        telegraft cluster health --cluster https://10.0.0.1:8101 --wait 60
     """
     from impl.cli import health
 
@@ -392,7 +392,7 @@ def list_members(cluster: ClusterOption = None, as_json: JsonOption = False) -> 
     """List the members with their health, lag, last contact, applied index and version.
 
     Examples:
-        telegraft member list --cluster http://10.0.0.1:8101
+        telegraft member list --cluster https://10.0.0.1:8101
     """
     from impl.cli import health
 
@@ -410,7 +410,7 @@ def add_member(
     """Add a node as a learner, and promote it once it has caught up.
 
     Examples:
-        telegraft member add http://10.0.0.4:8101
+        telegraft member add https://10.0.0.4:8101
     """
     _operate(cluster, lambda admin: admin.add(url, learner=learner), force=force)
 
@@ -445,7 +445,7 @@ def replace_member(
     """Replace a member: the new node catches up, then the two are swapped in one change.
 
     Examples:
-        telegraft member replace 3 http://10.0.0.4:8101
+        telegraft member replace 3 https://10.0.0.4:8101
     """
     _operate(cluster, lambda admin: admin.replace(old, url), force=force)
 
@@ -483,7 +483,7 @@ def backup(
     LABEL --backup`.
 
     Examples:
-        telegraft backup chat.backup --cluster http://10.0.0.1:8101
+        telegraft backup chat.backup --cluster https://10.0.0.1:8101
         telegraft backup chat.backup --config node.toml
     """
     from impl.cli import backup as command

@@ -56,7 +56,8 @@ NO_SESSION = {
 """Rejection reasons that logging in would resolve, with their messages."""
 
 OPEN_REGISTRATION = (
-    "registration is open to anyone who reaches the cluster: `telegraft auth close-registration` closes it"
+    "registration is open to anyone who reaches the cluster: create the first administrator if there is none, or "
+    "close it with `telegraft auth close-registration`"
 )
 
 
@@ -138,6 +139,6 @@ def _with_advice(message: str, reason: str, urls: list[str]) -> str:
     if reason in NO_SESSION:
         named = "" if urls == [DEFAULT_CLUSTER] else f" --cluster {shlex.quote(','.join(urls))}"
         return f"{NO_SESSION[reason]}: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME{named})"
-    if urls == [DEFAULT_CLUSTER]:
+    if urls == [DEFAULT_CLUSTER] and not reason:
         return f"{message}. The default node is {DEFAULT_CLUSTER}; use `--cluster URL` to choose another"
     return message

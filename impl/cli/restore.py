@@ -150,8 +150,8 @@ def main(config_path: Path | None, backup: Path, *, same_name: bool, keep_tokens
     print_confirmation(
         f"{config.data_dir} holds the state of cluster {header.cluster!r} up to entry {header.base.index}, as node "
         f"{config.node_id} of cluster {config.cluster!r}{also}; then start the node{'s' if others else ''}\n"
-        f"Writes after {last} are lost, including password changes and deletions. Stop all nodes of the old "
-        f"cluster for good. Clients are told to reload.\n"
+        f"Writes after {last} are lost, including password changes, demotions, removals and deletions. Stop all "
+        f"nodes of the old cluster for good. Clients are told to reload, and an opened registration is closed.\n"
         f"{TOKENS_KEPT if keep_tokens else TOKENS_ENDED}{advice_for_root(config.data_dir)}"
     )
     return 0

@@ -44,7 +44,7 @@ class JoinLink(msgspec.Struct, frozen=True):
 class JoinOffer(msgspec.Struct, frozen=True):
     """What a join link offers to the person who opens it."""
 
-    invited_by: str  # the username of its issuer
+    invited_by: str  # the username of its issuer; empty for a claim secret
     chats: tuple[LinkedChat, ...]
 
 

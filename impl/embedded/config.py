@@ -31,9 +31,10 @@ class Options(TypedDict, total=False):
     erase_hours: int  # a repair's safety copy is erased after three eighths of this; 720 by default, 0 for never
     keep_responses: int  # responses stored for retries, in memory and in each snapshot; 100,000 by default
     keep_response_bytes: int  # the total size of the stored results of over 64 bytes; unlimited by default
-    peer_certificate: Path  # enables mutual TLS; without it, anyone who reaches the peer port can impersonate a member
+    peer_certificate: Path  # enables mutual TLS, which addresses beyond loopback need
     peer_key: Path  # the private key, if it is not in the certificate's file
     peer_ca: Path  # the certificate authority of all nodes
+    peer_allow_plain: bool  # accepts plaintext beyond loopback: anyone who reaches the port can impersonate a member
 
 
 class EmbeddedConfig(NodeConfig):

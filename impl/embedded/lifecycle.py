@@ -28,6 +28,7 @@ from impl.storage.errors import AlreadyFormatted, NotFormatted
 from impl.storage.identity import Identity, new_directory_id, new_incarnation
 from impl.storage.initialization import format_directory
 from impl.transport.peer_tls import peer_security
+from impl.transport.plaintext import ARGUMENTS, check_encryption
 from impl.transport.tcp import AddressUnusable
 from impl.transport.tls.certificates import CertificateUnusable
 
@@ -46,6 +47,7 @@ async def run_node(
 ) -> AsyncIterator[Node]:
     """Implement ``open_node``. ``on_start`` observes the member after its recovery, before it runs."""
     labeled = partial(bound_contextvars, node=config.node_id)  # for log lines, since one process may run several nodes
+    check_encryption(config, environment.disk, ARGUMENTS)
     with _as_config_error():
         security = peer_security(config)
     with labeled():

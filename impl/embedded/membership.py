@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from impl.embedded.member import EmbeddedMember, version_of
 from impl.node import reasons
+from impl.node.membership.changes import check_dialable
 from impl.node.membership.peer_verification import NO_INCARNATION
 from impl.node.requests.request_routing import RETRIED
 from impl.node.service import ClusterView, NotDone, OutcomeUnknown
@@ -73,6 +74,7 @@ async def remove_member(member: EmbeddedMember, node_id: NodeId, timeout_s: floa
 async def add_member(
     member: EmbeddedMember, node_id: NodeId, address: str, timeout_s: float, *, learner: bool, replaces: NodeId = NOBODY
 ) -> None:
+    check_dialable(member.config, node_id, address)
     deadline = trio.current_time() + timeout_s
     hello = await _greet(member, node_id, address, deadline)
     new = Member(node_id, hello.incarnation, address)

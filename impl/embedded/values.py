@@ -25,6 +25,7 @@ CODEC_ERRORS = (TypeError, ValueError, OverflowError, RecursionError, msgspec.Ms
 
 _SCALARS = frozenset({type(None), bool, int, str, bytes})
 _MAP_MARK = b"\xc1"  # begins no MessagePack value
+_LARGE_INTEGER = 1  # the code of an extension type
 
 _printer = reprlib.Repr()
 _printer.maxstring = _printer.maxother = 80
@@ -49,34 +50,43 @@ def fingerprint(value: Any) -> bytes:
     return short_hash(canonical(value))
 
 
-def canonical(value: Any, depth: int = 0) -> bytes:
-    """Encode a value with its dicts and sets sorted, and equal numbers alike. msgspec sorts only comparable keys.
+def canonical(value: Any) -> bytes:
+    """Encode a value with its dicts and sets sorted, and equal numbers alike. msgspec sorts only comparable keys."""
+    try:
+        return _canonical(value, 0, _SCALARS)
+    except OverflowError:  # a state may outgrow the integers of MessagePack
+        return _canonical(value, 0, _SCALARS - {int})
 
-    A container of scalars takes a faster path, which gives the same bytes.
-    """
-    if type(value) in _SCALARS or depth > MAX_SORTED_DEPTH:
+
+def _canonical(value: Any, depth: int, scalars: frozenset[type]) -> bytes:
+    """A container of these ``scalars`` takes a faster path, which gives the same bytes."""
+    if type(value) in scalars or depth > MAX_SORTED_DEPTH:
         return msgpack.encode(value)
 
     if isinstance(value, dict):
-        if _SCALARS.issuperset(map(type, value)) and _SCALARS.issuperset(map(type, value.values())):
+        if scalars.issuperset(map(type, value)) and scalars.issuperset(map(type, value.values())):
             return _MAP_MARK + _array(sorted(map(add, map(msgpack.encode, value), map(msgpack.encode, value.values()))))
-        pairs = [canonical(key, depth + 1) + canonical(item, depth + 1) for key, item in value.items()]
+        pairs = [
+            _canonical(key, depth + 1, scalars) + _canonical(item, depth + 1, scalars) for key, item in value.items()
+        ]
         return _MAP_MARK + _array(sorted(pairs))
     if isinstance(value, list | tuple):
-        if _SCALARS.issuperset(map(type, value)):
+        if scalars.issuperset(map(type, value)):
             return msgpack.encode(value)
-        return _array([canonical(item, depth + 1) for item in value])
+        return _array([_canonical(item, depth + 1, scalars) for item in value])
     if isinstance(value, set | frozenset):
-        if _SCALARS.issuperset(map(type, value)):
+        if scalars.issuperset(map(type, value)):
             return _array(sorted(map(msgpack.encode, value)))
-        return _array(sorted([canonical(item, depth + 1) for item in value]))
+        return _array(sorted([_canonical(item, depth + 1, scalars) for item in value]))
 
     if isinstance(value, Enum):
-        return canonical(value.value, depth)
+        return _canonical(value.value, depth, scalars)
+    if isinstance(value, int) and not -(2**63) <= value < 2**64:
+        return msgpack.encode(msgpack.Ext(_LARGE_INTEGER, hex(value).encode()))
     if isinstance(value, float):
         return msgpack.encode(_simplest_number(value))
     fields = _fields(value)
-    return msgpack.encode(value) if fields is None else canonical(fields, depth)
+    return msgpack.encode(value) if fields is None else _canonical(fields, depth, scalars)
 
 
 def _simplest_number(value: float) -> float:

@@ -126,7 +126,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     refuses_reads: str = ""  # "disk-full", "catching-up", "read-timeout", or the name of an alarm
     # The application fills in the next three fields.
     needs_sessions: bool = False  # callers must log in; otherwise the user id in a request is trusted
-    refuses_users: str = ""  # a reason code if the node rejects all user requests
+    refuses_users: str = ""  # a reason code if a node before version 0.11.0 rejects all user requests
     certificate_days: int | None = None  # days until the first certificate expires; None without TLS
     write_ms: float | None = None  # latency of the last sampled write on this leader
     snapshot_progress_bytes: int = 0  # grows while a snapshot is written, received, verified or imported

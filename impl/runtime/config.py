@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Annotated, Any, Literal
+from urllib.parse import urlsplit
 
 from pydantic import (
     AfterValidator,
@@ -75,6 +76,14 @@ def parse_address(text: str) -> tuple[str, int]:
     if not colon or not host or not port.isdecimal() or not 1 <= int(port) <= 65535:
         raise ValueError(f"{text!r} is not an address: write host:port, with a port from 1 to 65535")
     return host.strip("[]"), int(port)
+
+
+def url_host(url: str) -> str:
+    """Return the host of a URL, or "" if it has none."""
+    try:
+        return urlsplit(url).hostname or ""
+    except ValueError:
+        return ""
 
 
 def _address(text: str) -> str:
@@ -188,6 +197,10 @@ class NodeConfig(BaseModel):
     """IP addresses or CIDR ranges of trusted [proxies](docs/operations/reverse_proxy.md#client-addresses), such as
     ``["10.0.0.5", "10.1.0.0/16"]``. Their ``X-Forwarded-For`` header identifies the client for all per-address
     limits."""
+    trust_user_header: bool = False
+    """For development: until the cluster has an administrator, [require no logins](docs/operations/authentication.md),
+    and let any local program act as any user. It needs ``http`` and the node's URL on loopback, and no ``proxies``.
+    Never put a proxy or a tunnel in front of such a node."""
     user_writes_per_s: Annotated[int, Field(ge=0)] = DEFAULT_WRITES_PER_S
     """The [rate limit](docs/chat/http_protocol.md#rate-limits) per user and node, in short messages; each message of a
     batch counts. Above the default, the limits on reads and on work in progress grow in proportion. 0 disables all of
@@ -261,6 +274,11 @@ class NodeConfig(BaseModel):
                 f"peer is {self.peer}, a wildcard address: set advertise_peer to the address at which other nodes "
                 "reach this one"
             )
+        if self.trust_user_header and not self.serves_only_loopback:
+            raise ValueError(
+                "trust_user_header lets every client act as any user, so it needs http and the node's URL on loopback, "
+                "and no proxies: remove it, and have users log in"
+            )
         self._check_paths()
         self._check_certificates()
         if self.push_key_file is not None and not self.push_contact:
@@ -299,6 +317,11 @@ class NodeConfig(BaseModel):
             raise ValueError(
                 "peer_certificate is set without peer_ca: set it to the CA that signs the certificates of all nodes"
             )
+
+    @property
+    def serves_only_loopback(self) -> bool:
+        """Whether no option says that clients on other machines reach this node."""
+        return is_loopback(self.http) and is_loopback_host(url_host(self.url)) and not self.proxies
 
     @property
     def voters(self) -> tuple[int, ...]:
@@ -349,11 +372,6 @@ def _environment(variables: Mapping[str, str]) -> dict[str, Any]:
                     f"""{PREFIX}ALLOWED_ORIGINS='["http://chat.corp"]' or {PREFIX}PEERS='{{"2": "node2:9101"}}'"""
                 ) from error
     return options
-
-
-def is_reachable(config: NodeConfig) -> bool:
-    """Return whether clients on other machines can reach the node, directly or through a proxy."""
-    return not is_loopback(config.http) or bool(config.proxies)
 
 
 def is_loopback(address: str) -> bool:

@@ -30,7 +30,7 @@ CHAT_VERSIONS: Final = {
     9: ChatVersions(database=9, snapshot=8, commands=8),  # files, bots, notification levels, push, join links
     10: ChatVersions(database=10, snapshot=9, commands=9),  # backup tokens
     11: ChatVersions(database=10, snapshot=9, commands=9),  # unchanged
-    12: ChatVersions(database=10, snapshot=9, commands=10),  # stricter rules for registering and leaving
+    12: ChatVersions(database=11, snapshot=10, commands=10),  # opened registration, standby claims
 }
 """By format."""
 
@@ -67,5 +67,5 @@ SEARCH_INDEX: Final = 4
 
 # What leaves a node.
 PEER_PROTOCOL: Final = 3
-STATE_MACHINE_PROTOCOL: Final = 6  # between a node and its out-of-process state machine
+STATE_MACHINE_PROTOCOL: Final = 7  # between a node and its out-of-process state machine
 TRACE: Final = 1

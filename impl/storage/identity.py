@@ -10,8 +10,8 @@ the whole directory, including the chat state. The lock ends with its process, s
   before they connect, so only this id exposes one that was initialized twice (see ``peer_pins``). It is new in format
   3; a format 2 directory is upgraded at its next start.
 - ``has_accounts`` records that the cluster was bootstrapped by a release with accounts. Initial members get it when
-  formatted; joining nodes learn it from peers. Without it, the cluster may have older clients that identify themselves
-  only by the user id header.
+  formatted; joining nodes learn it from peers. Without it, a member of 0.10.0 would trust the user id header on
+  any address.
 """
 
 from __future__ import annotations

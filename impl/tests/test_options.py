@@ -5,12 +5,13 @@ from __future__ import annotations
 import pytest
 import trio
 
+from impl.chat.commands import QueryInSession
 from impl.chat.out_of_process import proxy
 from impl.chat.out_of_process.tests.in_thread import InThread
 from impl.chat.push.keys import new_key
 from impl.chat.tests.custom import KV
 from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ScriptedCluster
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.raft import CheckedCore
 from impl.runtime.config import NodeConfig
 
@@ -29,7 +30,7 @@ NO_OPTIONS = {"cluster", "node_id", "data_dir", "trace_file", "trace_limit_bytes
         "http_allow_plain",
     ),
 }
-"""Of the configuration: who and where a node is, what it writes down about itself, and how it encrypts connections."""
+"""Of the configuration: who and where a node is, what it writes down about itself, and how it secures connections."""
 
 OPTIONS = {
     "tick_ms": (10, 20),
@@ -48,6 +49,7 @@ OPTIONS = {
     "state_machine": (None, KV),
     "chat_process": ("none", "child"),
     "proxies": ((), ("10.0.0.5",)),
+    "trust_user_header": (True, False),
     "user_writes_per_s": (2000, 0),
     "push_key_file": (None, "push.pem"),
     "push_contact": ("", "mailto:ops@example.org"),
@@ -66,7 +68,7 @@ async def test_every_option_changes_node_by_node_without_downtime(tmp_path, virt
     (tmp_path / "push.pem").write_bytes(new_key())
     assert set(OPTIONS) == set(NodeConfig.model_fields) - NO_OPTIONS
     before, after = ({name: values[side] for name, values in OPTIONS.items()} for side in (0, 1))
-    async with chatting(tmp_path, **before) as chat:
+    async with chatting(tmp_path, logs_in=True, **before) as chat:
         cluster, written, slowest_s = chat.cluster, 0, 0.0
         serving = set(cluster.nodes)
 
@@ -76,8 +78,10 @@ async def test_every_option_changes_node_by_node_without_downtime(tmp_path, virt
                 for node_id in (1, 2, 3):
                     if node_id in serving:
                         node, began = cluster.nodes[node_id], trio.current_time()
-                        await chat.send(node, f"{written}")
-                        assert (await chat.texts(node, consistency="lease"))[written:] == [f"{written}"]
+                        await ask(node, chat.new_message(f"{written}"))
+                        query = QueryInSession(chat.session, chat.query)
+                        page = await node.execute(query, timeout_s=3.0, consistency="lease")
+                        assert [message.text for message in page.items[written:]] == [f"{written}"]
                         written += 1
                         slowest_s = max(slowest_s, trio.current_time() - began)
                     await trio.sleep(0.02)

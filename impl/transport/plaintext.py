@@ -15,9 +15,16 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from urllib.parse import urlsplit
 
-from impl.runtime.config import PREFIX, WILDCARD_HOSTS, ConfigError, NodeConfig, is_loopback_host, parse_address
+from impl.runtime.config import (
+    PREFIX,
+    WILDCARD_HOSTS,
+    ConfigError,
+    NodeConfig,
+    is_loopback_host,
+    parse_address,
+    url_host,
+)
 from impl.storage.disk import Disk
 from impl.storage.initialization import has_run
 from impl.transport.peer_tls import check_cluster_name
@@ -111,7 +118,7 @@ def _exposed_sides(config: NodeConfig) -> dict[str, str]:
         is_behind_tls_proxy = config.url.lower().startswith("https://")
         if not is_loopback_host(_host(config.http)):
             exposed["http"] = f"http is {config.http!r}"
-        elif not is_behind_tls_proxy and not is_loopback_host(_url_host(config.url)):
+        elif not is_behind_tls_proxy and not is_loopback_host(url_host(config.url)):
             option = "advertise_url" if config.advertise_url else f"peer_urls.{config.node_id}"
             exposed["http"] = f"{option} is {config.url!r}"
     return exposed
@@ -189,7 +196,7 @@ def _certs_command(config: NodeConfig, folder: Path) -> str:
 def _own_hosts(config: NodeConfig) -> list[str]:
     """Return the hosts by which the configuration knows this node, as far as a certificate can name them."""
     addresses = [config.http, config.peer, config.reply_to, config.peers.get(config.node_id, "")]
-    named = [_url_host(config.url), *(_host(address) for address in addresses if address)]
+    named = [url_host(config.url), *(_host(address) for address in addresses if address)]
     hosts = []
     for host in named:
         with suppress(UnicodeError):
@@ -200,14 +207,6 @@ def _own_hosts(config: NodeConfig) -> list[str]:
 def _host(address: str) -> str:
     host, _ = parse_address(address)
     return host
-
-
-def _url_host(url: str) -> str:
-    """Return the host of a URL, or "" if it has none."""
-    try:
-        return urlsplit(url).hostname or ""
-    except ValueError:
-        return ""
 
 
 def _settings(source: OptionSource, options: Mapping[str, Setting]) -> list[str]:

@@ -1,18 +1,15 @@
-"""Rejects user requests if the cluster requires no login but the node is reachable from other machines.
+"""Rejects proxied requests at a node that trusts the ``Telegraft-User`` header.
 
-A development cluster may trust the ``Telegraft-User`` header only while all clients are local
-(``impl.chat.node.auth_bootstrap``). The node knows its own address and its configured proxies, and detects other
-proxies by the headers they add.
+That trust is meant for local programs (``impl.chat.node.logins``). A proxy shows itself by the headers that it adds.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
-from functools import partial
+from collections.abc import Iterable
 from typing import Final
 
 from impl.chat.commands import FindSession
-from impl.chat.service import ChatService, users_refused_by
+from impl.chat.service import ChatService, login_requirement_of
 from impl.http.problems import REACHABLE, Problem
 
 PROXY_HEADERS: Final = frozenset(
@@ -21,9 +18,8 @@ PROXY_HEADERS: Final = frozenset(
 """Headers that proxies add: those of RFC 7239 and RFC 9110 (section 7.6.3), and their de facto predecessors."""
 
 DETAIL: Final = (
-    "This cluster does not require login yet, and this node is reachable from other machines or through a proxy. The "
-    "operator must run `telegraft auth register NAME` and `telegraft auth require NAME` on the machine of a node with "
-    "http on 127.0.0.1 and no proxies, or temporarily configure this node that way. Users can then log in."
+    "This node trusts the header Telegraft-User, so it serves only local programs and no proxy. Its operator must "
+    "set trust_user_header = false, or run `telegraft auth require NAME` on its machine. Users can then log in."
 )
 
 
@@ -32,19 +28,9 @@ def is_forwarded(names: Iterable[bytes]) -> bool:
     return not PROXY_HEADERS.isdisjoint(names)
 
 
-async def check(service: ChatService, names: Collection[bytes], timeout_s: float, *, is_operation: bool) -> None:
-    """Raise ``Problem`` (403) if login is not required, yet other hosts or a proxy (per the headers) reach the node.
-
-    A node with an empty state catches up first, or raises ``NotDone``. An operator's request (``is_operation``)
-    without a token skips that on a node that is waiting to be added, which rejects it at once.
-    """
-    refuses = partial(users_refused_by(service), is_forwarded=is_forwarded(names))
-    if not refuses(if_empty=True):
-        return
-
-    is_state_empty = not refuses()
-    is_rejected_anyway = is_operation and b"authorization" not in names and service.status().membership == "waiting"
-    if is_state_empty and not is_rejected_anyway:
-        await service.execute(FindSession(0), timeout_s=timeout_s)  # any linearizable read
-    if refuses():
+async def check(service: ChatService, timeout_s: float) -> None:
+    """Raise ``Problem`` (403) unless the node requires logins once it has caught up. Raises ``NotDone``."""
+    await service.execute(FindSession(0), timeout_s=timeout_s)  # any linearizable read
+    requires_login = login_requirement_of(service)
+    if not requires_login():
         raise Problem(REACHABLE, DETAIL)

@@ -289,7 +289,7 @@ class AccountEndpoints(EndpointGroup):
 
     @Operation("DELETE", "/v1/registration/closed", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def open_registration(self, actor: Caller) -> schemas.Done:
-        """Reopen registration to everyone. Administrators only."""
+        """Open registration to everyone. Administrators only."""
         return await self._done(commands.SetRegistration(actor, True))
 
     @Operation("POST", "/v1/administrators", problems=(problems.WRONG_CLAIM, problems.TOO_MANY_ATTEMPTS))

@@ -138,7 +138,7 @@ class ChatEndpoints(EndpointGroup):
 
     @Operation("PUT", "/v1/chats/{chat}/private", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def make_private(self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
-        """Make a chat invitation-only; current members may leave and rejoin. Owner and moderators only."""
+        """Make a chat invitation-only. Owner and moderators only."""
         return await self._change_chat(commands.MakePrivate(actor, chat, txn_id))
 
     @Operation(
@@ -235,7 +235,10 @@ class ChatEndpoints(EndpointGroup):
 
     @Operation("DELETE", "/v1/chats/{chat}/members/me", problems=(problems.NOT_ALLOWED,))
     async def leave(self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
-        """Leave a chat."""
+        """Leave a chat.
+
+        This ends the caller's webhooks for it. Only the owner can return to a private chat without a new invitation.
+        """
         return await self._change_chat(commands.Leave(actor, chat, txn_id))
 
     @Operation("DELETE", "/v1/chats/{chat}/members/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))

@@ -26,8 +26,6 @@ NOT_A_MEMBER = {
 """Membership state -> why the node is not ready. Such a node cannot serve linearizable reads even if it knows a leader.
 """
 
-NO_USERS = "The node rejects users because other machines can reach it and login is not required: see its log."
-
 NO_READS = {
     "disk-full": "The node's disk is full, so it serves only stale reads: free some disk space.",
     "catching-up": "The node has not applied the log yet: wait, and watch applied_index in /v1/status.",
@@ -68,8 +66,6 @@ class NodeEndpoints(EndpointGroup):
         if not status.leader_id:
             distance = status.alarms.get(LONG_ROUND_TRIP.name)
             raise Problem(problems.NOT_READY, f"The node knows no leader, and {distance}." if distance else NO_LEADER)
-        if status.refuses_users:
-            raise Problem(problems.NOT_READY, NO_USERS, members={"reason": status.refuses_users})
         if status.refuses_reads:
             raise Problem(problems.NOT_READY, NO_READS[status.refuses_reads], members={"reason": status.refuses_reads})
         return schemas.Health(status="ready")

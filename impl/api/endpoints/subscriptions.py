@@ -87,10 +87,12 @@ class SubscriptionEndpoints(EndpointGroup):
             wants_presence=wants_presence,
             wants_invitations=wants_invitations,
         )
+        lacks_login = not subscriber.session_id and self._service.status().needs_sessions
+
         # ``ID_MAX`` means "from now". Read at once to fix that position, before the client grants its first credits.
         if position == ID_MAX:
             await _or_close(subscriber, subscriber.read())
-        elif wants_invitations or wants_progress or self._dispatcher().is_restored:
+        elif lacks_login or wants_invitations or wants_progress or self._dispatcher().is_restored:
             # Reject the caller or a lost position at once, and learn the current epoch.
             await _or_close(subscriber, subscriber.check())
 

@@ -43,7 +43,8 @@ class NewUser(Body):
         None,
         max_length=200,
         repr=False,
-        description="The secret of a join link. The user joins its chats, and registration may be closed.",
+        description="The secret of a join link. The user joins its chats, and registration may be closed. With a "
+        "node's claim secret instead, the user becomes an administrator.",
     )
 
 

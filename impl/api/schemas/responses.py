@@ -75,7 +75,7 @@ class LinkedChat(Body):
 
 
 class JoinOffer(Body):
-    invited_by: str = Field(description="The username of the link's issuer.")
+    invited_by: str = Field(description="The username of the link's issuer; empty for a claim secret.")
     chats: tuple[LinkedChat, ...] = Field(description="The chats that a new user would join now.")
 
 
@@ -486,11 +486,7 @@ class Status(Body):
     needs_sessions: bool = Field(
         False, description="Whether login is required. If not, the `Telegraft-User` header is trusted."
     )
-    refuses_users: str = Field(
-        "",
-        description="Why the node rejects user requests (`reachable`: it is reachable from other machines, "
-        "and the cluster requires no login); otherwise empty.",
-    )
+    refuses_users: str = Field("", description="Empty, except on a node before version 0.11.0 that rejects users.")
     certificate_days: int | None = Field(
         None, description="Days until the node's earliest certificate expiry; null without certificates."
     )

@@ -61,7 +61,8 @@ _FIELDS: Final[dict[str, Fields]] = {
         link="author provider image thumbnail video",
     ),
     "link": _fields(text="name url"),
-    "component": _fields(text="content label description url", component="components accessory items media"),
+    "component": _fields(text="content label description url", component="components accessory", media="items media"),
+    "media": _fields(text="description url", media="media"),
     "poll": _fields(label="question poll_media", poll="answers"),
     # Teams
     "section": _fields(
@@ -168,12 +169,14 @@ def _fields_of(element: dict[str, Any], kind: str) -> Fields:
     fields = _FIELDS[kind]
     if kind in ("attachment", "file") and "filename" in element and "base64" in element:
         return fields | _FILE_FIELDS
+    if kind == "component" and not isinstance(element.get("type") or element.get("Type"), int):  # not one of Discord's
+        return {}
 
     # No format shows these beside Slack's text.
     if kind == "message" and not (element.get("text") or element.get("blocks")):
         fields = fields | _fields(text="body content")
-        if element.get("title") and not element.get("attachments"):  # like one of Discord's embeds
-            fields = fields | _fields(text="description url")
+        if element.get("title") and not element.get("attachments"):
+            fields = fields | _fields(text="description")
 
     name = element.get("type") or element.get("@type")
     if isinstance(name, str) and (kind, name) in _FIELDS_BY_TYPE:

@@ -119,7 +119,7 @@ REMARKS = [
     for text in (" e\u0301 ", "a: " * 20)
 ]
 
-CONDITIONS = ("not done", "unknown", "bug", "not-a-member", "session-ended", "no quota", "reachable", "no leader")
+CONDITIONS = ("not done", "unknown", "bug", "not-a-member", "session-ended", "no quota", "no leader")
 
 
 def _setting(name, values):

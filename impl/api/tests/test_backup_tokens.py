@@ -17,7 +17,7 @@ from impl.chat.secrets import digest_of
 from impl.chat.store.database import read_pragma
 from impl.chat.tests.custom import KV
 from impl.http.header_formats import token_of
-from impl.node.tests.chatting import SESSION_SECRET, chatting
+from impl.node.tests.chatting import BEFORE_ADOPTION, SESSION_SECRET, chatting
 from impl.runtime.formats import CHAT_VERSIONS
 
 pytestmark = pytest.mark.long
@@ -50,7 +50,7 @@ class Team:
 
     async def new_user(self):
         """Return the id of a second user, and the token of its login."""
-        user = (await self.chat.cluster.commit(Register("t", "bob", "hash"))).user_id
+        user = (await self.chat.cluster.commit(self.chat.signed(Register("t", "bob", "hash")))).user_id
         opened = await self.chat.cluster.commit(LogIn(user, "hash", digest_of("b" * 43), ""))
         return user, token_of(opened.session_id, "b" * 43)
 
@@ -134,7 +134,7 @@ async def test_backup_token_ends_with_the_role_and_does_not_return_with_it(tmp_p
 
 async def test_scope_is_refused_until_the_last_member_is_upgraded(tmp_path, virtual_clock):
     earlier = CHAT_VERSIONS[9]
-    async with administered(tmp_path, 3) as team:
+    async with administered(tmp_path, 3, release=BEFORE_ADOPTION) as team:
         cluster = team.chat.cluster
         leader, _, last = await cluster.by_role()
 

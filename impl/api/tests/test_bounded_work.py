@@ -173,6 +173,7 @@ async def fill(node, size, hashed):
     await write(commands.Join(crowd[1], chat, "join") for chat in linked)
     tokens["issuer"] = await log_in(node, crowd[1], hashed)
     await write([commands.SetAdministrator(eve, eve, True)])
+    await write([commands.WriteInSession(read_token(tokens["eve"])[0], commands.SetRegistration(eve, True))])
     issue = commands.IssueResetCode(eve, crowd[0], digest_of("code"))
     await write([commands.WriteInSession(read_token(tokens["eve"])[0], issue)])
     await write([commands.WriteInSession(read_token(tokens["eve"])[0], commands.SetAdministrator(eve, crowd[1], True))])
@@ -372,6 +373,7 @@ def chat_cases(data, config):
         case("PUT /v1/chats/{chat}/bans/{user}", user=data.crowd[-3], **big),
         case("DELETE /v1/chats/{chat}/bans/{user}", user=data.crowd[-3], **big),
         case("DELETE /v1/chats/{chat}/members/me", caller="cid", **big),
+        case("PUT /v1/chats/{chat}/invitations/{user}", user=data.cid, **big),
         case("PUT /v1/chats/{chat}/members/me", caller="cid", **big),
         case("DELETE /v1/chats/{chat}/members/{user}", user=other, **big),
         case("POST /v1/webhooks/{token}", "", {"text": longest * 30}, token=data.tokens["webhook"]),
@@ -421,9 +423,8 @@ class NodeWithPushRoutes(ChatNode):
 @asynccontextmanager
 async def running_node(folder, environment, **options):
     http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
-    config = NodeConfig(
-        cluster="work", node_id=1, data_dir=folder, http=http, peer=peer, user_writes_per_s=0, **options
-    )
+    options |= {"user_writes_per_s": 0, "trust_user_header": True}
+    config = NodeConfig(cluster="work", node_id=1, data_dir=folder, http=http, peer=peer, **options)
     format_node(config, join=False)
     server = NodeServer(config, environment, NodeWithPushRoutes)
     event_loop.install()

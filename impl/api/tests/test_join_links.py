@@ -83,6 +83,18 @@ async def test_revoked_link_answers_only_a_retry_and_keeps_its_password(team):
     assert (await team.join("cid", secret)).json == (await team.join("ann", "")).json == (await team.offer(secret)).json
 
 
+@pytest.mark.parametrize(("method", "collection"), [("DELETE", "members"), ("PUT", "bans")])
+async def test_excluded_member_cannot_return_to_a_private_chat_with_a_new_account(team, method, collection):
+    secret = team.link["secret"]
+    bob = (await team.join("bob", secret)).json["user_id"]
+    await team.ask(team.ann, method, f"/v1/chats/{team.chat}/{collection}/{bob}")
+
+    assert (await team.offer(secret)).json["chats"] == []
+    await team.join("bob2", secret)
+    token = (await team.log_in("bob2")).json["token"]
+    assert problem_of(await team.ask(token, "GET", f"/v1/chats/{team.chat}/messages")) == "not-a-member"
+
+
 async def test_expired_link_registers_nobody(team):
     link = (await team.create_link(chat_ids=[], lasts_s=60)).json
     team.service.now_ms += 60_001

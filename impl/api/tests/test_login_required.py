@@ -8,7 +8,7 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster
 from impl.api.tests.minimal_requests import minimal_request
 from impl.api.tests.subscription_server import SubscribableService
-from impl.chat.store.cache import AuthMode
+from impl.chat import commands
 
 OPEN = {"registration", "status", "metrics", "livez", "readyz", "cluster_health", "openapi", "openapi_at_the_root"}
 """What anybody may ask."""
@@ -19,8 +19,8 @@ async def service():
     subscribable = SubscribableService()
     await subscribable.begin()
     await subscribable.say("a confidential text")
-    machine = subscribable.machine
-    machine.auth = machine.cache.auth = AuthMode(frozenset(), "claim", frozenset(), needs_sessions=True)
+    await subscribable.log_in()
+    await subscribable.do(commands.SetAdministrator(subscribable.ann, subscribable.ann, is_one=True))
     return subscribable
 
 

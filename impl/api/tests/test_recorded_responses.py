@@ -88,8 +88,8 @@ class Service(FakeService):
     async def search(self, question, *, timeout_s):
         return default_reply(commands.ListMentions(7, 1, 1))
 
-    def refuses_users(self, *, is_forwarded=False, if_empty=False):
-        return is_forwarded or "reachable" in self.conditions
+    def requires_login(self):
+        return False
 
     def status(self):
         return replace(STATUS, leader_id=0, leader_url="") if "no leader" in self.conditions else STATUS

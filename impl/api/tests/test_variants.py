@@ -121,8 +121,8 @@ async def test_flawed_credentials_identify_nobody_even_if_the_token_is_cached():
 
 
 class DevelopmentService(FakeService):
-    def refuses_users(self, *, is_forwarded=False, if_empty=False):
-        return is_forwarded
+    def requires_login(self):
+        return False
 
 
 @pytest.mark.parametrize(

@@ -163,7 +163,7 @@ SENDERS = {
         {"type": "message", "attachments": [{"contentType": "card", "content": ADAPTIVE_CARD}]},
         f"{RED} **Down**\n**Host**: db\n[Open]({URL})",
     ),
-    "a lone embed": ({"title": "Down", "description": "db", "url": URL}, f"**[Down]({URL})**\ndb"),
+    "a title beside a link that may be signed": ({"title": "Down", "description": "db", "url": URL}, "**Down**\ndb"),
 }
 
 

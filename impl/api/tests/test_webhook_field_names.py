@@ -36,6 +36,7 @@ async def listed_for(body):
         ({"fields": [{"name": "HIDDEN", "value": "HIDDEN"}], "files": [{"id": 1}]}, "`fields`, `files`"),
         ({"mrkdwn": True, "Fields": {"Key": "a", "Value": "HIDDEN"}}, "`mrkdwn`, `Fields`"),
         ("job=HIDDEN&env[HIDDEN]=1&env[0][text]=HIDDEN&job=HIDDEN2&HIDDEN", "`job`, `env`"),
+        ({"event": "up", "components": [{"name": "db", "type": "sql", "url": "x://HIDDEN"}]}, "`event`, `components`"),
         (urlencode({"payload": '"HIDDEN"'}), "`payload`"),
         (multipart(b"name=link\r\n\r\nHIDDEN").decode(), "`link`"),
         ('<?xml version="1.0"?><a id="HIDDEN"><b>HIDDEN</b>HIDDEN</a>', "`id`, `b`"),

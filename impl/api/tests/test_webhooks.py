@@ -206,10 +206,18 @@ async def test_revoked_url_stops_working_although_its_token_is_cached(team):
     assert await team.texts() == ["up"]
 
 
+async def test_webhook_stays_ended_after_its_creator_rejoins(team):
+    assert (await team.post(TEXT)).status == 200
+    for method in ("DELETE", "PUT"):
+        await team.ask(method, f"/v1/chats/{team.chat}/members/me")
+    assert (await team.post(TEXT)).status == 401
+    assert (await team.texts()).count("up") == 1
+
+
 @pytest.mark.parametrize("is_cached", [False, True])
 @pytest.mark.parametrize(
     ("deleted", "cause"),
-    [("sessions/{session_id}", "revoked"), ("chats/{chat}/members/me", "not a member"), ("chats/{chat}", "not exist")],
+    [("sessions/{session_id}", "revoked"), ("chats/{chat}/members/me", "has left"), ("chats/{chat}", "not exist")],
 )
 async def test_rejection_names_its_cause_and_no_route_that_needs_a_login(team, deleted, cause, is_cached):
     if is_cached:

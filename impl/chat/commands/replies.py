@@ -222,6 +222,7 @@ class Sessions(msgspec.Struct, frozen=True, array_like=True, tag=13):
 
 class Registration(msgspec.Struct, frozen=True, array_like=True, tag=80):
     open: bool  # to anyone; administrators can always register users
+    closes_by_default: bool = False  # no administrator has decided, and it is closed wherever login is required
 
 
 class MarkerMoved(msgspec.Struct, frozen=True, array_like=True, tag=50):
@@ -548,7 +549,7 @@ class LinkedChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class JoinOffer(msgspec.Struct, frozen=True, array_like=True, tag=142):
     """What a join link offers to the person who opens it."""
 
-    invited_by: str  # the username of its issuer
+    invited_by: str  # the username of its issuer; empty for a claim
     chats: tuple[LinkedChat, ...]
     ends_ms: int  # as in ``JoinLink``
 

@@ -1,11 +1,11 @@
 """Keeps a node's claim secret, with which whoever can read its data directory becomes an administrator.
 
-Until a new cluster is claimed, every member has a secret of its own, so no single disk is needed. Afterward a node
-creates one only if ``CLAIM_REQUEST_FILE`` appears in its data directory. No HTTP request can cause that, and only the
-secret's digest leaves the node. ``spec.chat.administrators`` defines what a claim allows.
+Until there is an administrator, every node that requires logins has its own, so no single disk is needed. Afterward a
+node creates one only if ``CLAIM_REQUEST_FILE`` appears in its data directory. No HTTP request can cause that, and only
+the secret's digest leaves the node. ``spec.chat.administrators`` defines what a claim allows.
 
 A used secret may have become known, so it must never work again. A node therefore offers only secrets that it has just
-drawn, never one from its file, which a rolled-back disk could have brought back.
+drawn. One from its file may have come back with a rolled-back disk, and an earlier attempt may still commit late.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 import trio
 
-from impl.chat.commands import DECLARATIONS, Done, OfferClaim
+from impl.chat.commands import DECLARATIONS, RULES_V10, Done, FindRegistration, OfferClaim
 from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of, new_secret
 from impl.node.environment import Environment
 from impl.node.node import Node
@@ -33,6 +33,11 @@ if TYPE_CHECKING:
 
 POLL_S: Final = 1.0
 OFFER_TIMEOUT_S: Final = 5.0
+
+UNTIL_UPGRADED: Final = (
+    "upgrade all members, after which this node writes a claim secret. Until then, run `telegraft auth require NAME` "
+    "at a node of the earlier release, or at one with the option trust_user_header"
+)
 
 _SECRET: Final = re.compile(rb"[\w-]{43}")
 
@@ -49,37 +54,28 @@ class Claims:
         self._supports = supports
         self._file = node.config.data_dir / CLAIM_FILE
         self._request_file = node.config.data_dir / CLAIM_REQUEST_FILE
-        self._first_secret = ""  # reused by retries, so that they register only one secret
         self._announced_secret = ""
-
-    async def bootstrap_secret(self) -> str:
-        """Return the secret for ``AskForSessions``, creating its file if needed. An existing secret is reused, because
-        an earlier proposal with it may still commit. Waits while the disk is full."""
-        secret = await self._node.run_blocking(self._read)
-        if not secret:
-            secret = new_secret(self._environment.entropy)
-            await self._wait_for_space(lambda: self._write(secret))
-        return secret
+        self._has_announced_wait = False
 
     async def run(self) -> None:
-        """Background task: provide a claim secret until the first one is used, and later at an operator's request."""
+        """Background task: provide a claim secret until there is an administrator, and later on request."""
         await self._until_login_is_required()
         while True:
             if await self._environment.detached_thread(self._is_requested):
                 await self._answer_request()
-            elif self._node.machine.claim:
+            elif not self._node.machine.auth.administrators:
                 await self._ensure_first_secret()
             await trio.sleep(POLL_S)
 
     async def _until_login_is_required(self) -> None:
-        """Wait until the cluster requires login.
+        """Wait until this node requires login.
 
         This uses the cluster clock's checks, because a timer of its own would wake an idle node more often.
         """
         is_required = trio.Event()
 
         def check() -> None:
-            if self._node.machine.needs_sessions:
+            if self._node.machine.needs_sessions or not self._node.config.trust_user_header:
                 is_required.set()
 
         check()
@@ -91,25 +87,46 @@ class Claims:
         """Ensure that this node's file has a secret that the cluster accepts, and tell the operator once."""
         machine = self._node.machine
         secret = await self._node.run_blocking(self._read)
-        is_accepted = digest_of(secret) in (machine.claim, *machine.offered_claims)
-        if not is_accepted:
-            self._first_secret = self._first_secret or new_secret(self._environment.entropy)
-            secret = self._first_secret
+        if secret == self._announced_secret and digest_of(secret) in machine.auth.claims:
+            return
+        if not await self._catch_up() or machine.auth.administrators:
+            return
+
+        if digest_of(secret) not in machine.auth.claims:
+            if not machine.auth.claim and not self._supports(RULES_V10):
+                self._announce_wait()  # the earlier rules would reject the secret
+                return
+            secret = new_secret(self._environment.entropy)
             if not await self._offer(secret, is_requested=False):
                 return
-
         if secret != self._announced_secret:
             self._announced_secret = secret
-            log.warning(
-                "login is required; create the first administrator",
-                do="telegraft auth register NAME; export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
-                f"telegraft auth claim {shlex.quote(str(self._file))}",
-            )
+            self._announce()
+
+    def _announce(self) -> None:
+        log.warning(
+            "login is required; create the first administrator",
+            do="telegraft auth register NAME; export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
+            f"telegraft auth claim {shlex.quote(str(self._file))}",
+            if_registration_is_closed="telegraft auth register NEW-NAME --link -, and paste the contents of that file",
+            then_for_users_without_a_password="telegraft auth reset-code USERNAME",
+        )
+
+    def _announce_wait(self) -> None:
+        if not self._has_announced_wait:
+            self._has_announced_wait = True
+            log.warning("login is required, and there is no administrator", do=UNTIL_UPGRADED)
+
+    async def _catch_up(self) -> bool:
+        """Try once to apply all that the cluster has committed, and return whether that succeeded."""
+        try:
+            await self._node.query(FindRegistration(), "linearizable", trio.current_time() + OFFER_TIMEOUT_S)
+        except NotDone:
+            return False
+        return True
 
     async def _answer_request(self) -> None:
         """Try to register a new claim secret, and on success delete the file with which the operator requested it."""
-        # Each attempt draws a new secret. An attempt with an unknown outcome may commit late, and would otherwise make
-        # a secret valid again after it was used.
         if await self._offer(new_secret(self._environment.entropy), is_requested=True):
             log.warning("created a claim secret at an operator's request", file=str(self._file))
             await self._wait_for_space(self._remove_request)

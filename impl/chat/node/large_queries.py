@@ -22,7 +22,6 @@ from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
 from impl.chat.state_machine import ChatStateMachine, query_reader
 from impl.node import reasons
 from impl.node.node import Node
-from impl.node.requests.reads import StaleIndex
 from impl.node.service import Consistency, NotDone
 from impl.node.threads.disk_io import RunBlocking
 
@@ -40,15 +39,13 @@ class LargeQueries:
         self._run_blocking = run_blocking
         self._lock = trio.Lock()
 
-    async def query(
-        self, query: Query, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
-    ) -> Reply:
+    async def query(self, query: Query, consistency: Consistency, deadline: float) -> Reply:
         """Answer a query as ``Node.query`` does, but rerun it on a thread if it exceeds its budget.
 
         Raises ``NotDone`` if the rerun fails or misses the deadline.
         """
         limited = WithinBudget(query, self._raft.limits.max_query_instructions)
-        reply: Reply = await self._raft.query(limited, consistency, deadline, stale_index)
+        reply: Reply = await self._raft.query(limited, consistency, deadline)
         if reply != OVER_BUDGET:
             return reply
 

@@ -12,9 +12,9 @@ import structlog
 import trio
 
 from impl.chat.commands import (
+    IN_SESSION,
     SCHEMA_VERSION,
     STEPS_SINCE,
-    AskForSessions,
     BeginUpload,
     CancelUpload,
     CatchUp,
@@ -28,6 +28,7 @@ from impl.chat.commands import (
     ListMembers,
     PutChunk,
     QueryInSession,
+    Rejected,
     RemoveFiles,
     Reply,
     Send,
@@ -46,7 +47,7 @@ from impl.chat.commands import (
 )
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
-from impl.chat.node.auth_bootstrap import AuthBootstrap
+from impl.chat.node import logins
 from impl.chat.node.chunk_writes import CAUSE_NO_PACING, ChunkWrites
 from impl.chat.node.claims import Claims
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
@@ -87,6 +88,10 @@ from impl.node.state_machine import Application, Bulk
 from impl.raft.messages import NOBODY
 from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import Wakeup, current_time
+from impl.storage.disk import Disk
+from impl.storage.identity import note_accounts
+from impl.storage.snapshots import SnapshotStore
+from impl.transport.framing import Hello
 
 BATCH_KIND = 4
 CHUNK_KIND = 5
@@ -98,7 +103,6 @@ MAX_ENTRY_BYTES = 2 * 1024 * 1024
 """Payload limit of a batch entry, well below the log's frame limit."""
 
 IRREVERSIBLE = (
-    AskForSessions,
     CancelUpload,
     CloseAccount,
     DeleteChat,
@@ -183,20 +187,22 @@ class ChatNode:
             effects=recorded_effects if has_program else lambda _: frozenset(),
             has_subscribers=self.subscriptions.has_subscribers,
             announce=lambda hello: msgspec.structs.replace(
-                hello, schema=SCHEMA_VERSION, has_program=has_program, has_accounts=self._auth.has_accounts
+                hello, schema=SCHEMA_VERSION, has_program=has_program, has_accounts=opened.snapshots.has_accounts
             ),
-            record_peer=lambda hello: self._auth.record_peer(hello),
+            record_peer=partial(self._note_accounts, disk, opened.snapshots),
             on_applied=self.subscriptions.applied,
             on_restored=self._on_restored,
         )
 
         raft = Node(config, environment, opened, application)
         self.raft = raft
-        self._versions: VersionGate = VersionGate(raft.versions, config.node_id, has_program=has_program)
+        self._versions: VersionGate = VersionGate(
+            raft.versions, config.node_id, lambda: machine.auth.rules_version, has_program=has_program
+        )
         self._id_clock = IdClock(raft, self._versions, environment.monotonic_ms)
         self._stamper = Stamper(raft, self._id_clock, environment.entropy)
-        claims = Claims(raft, environment, self._versions.supports)
-        self._auth: AuthBootstrap = AuthBootstrap(raft, disk, opened.snapshots, claims)
+        self._claims = Claims(raft, environment, self._versions.supports)
+        self._logins = logins.Logins(raft, self._versions.supports)
         self._search = SearchWorker(raft.applier, environment)
         self._erasure = LogEraser(raft, self._id_clock.applied_ms, self._search.erase_before)
         self._file_quota: FileQuota = FileQuota(raft, FILE_QUOTA_KIND, environment.free_bytes)
@@ -226,7 +232,7 @@ class ChatNode:
 
         # The rest of ``ChatService`` and ``ClusterService``, bound directly because some run for every request.
         self.cluster_time_ms = raft.clock.now_ms
-        self.refuses_users = self._auth.refuses_users
+        self.requires_login = self._logins.is_required
         self.file_quotas = self._file_quota.in_effect
         self.leadership = raft.leadership
         self.overload = raft.overload
@@ -243,7 +249,7 @@ class ChatNode:
             self.subscriptions.run,
             self.subscriptions.presence.run,
             partial(self.subscriptions.keep_alive, lambda: raft.driver.core.leader_id != NOBODY),
-            self._auth.run,
+            partial(self._logins.run, self._claims.run),
             self._erasure.run,
             self._id_clock.run,
             partial(advance_log_time, raft, self._id_clock.applied_ms),
@@ -267,6 +273,12 @@ class ChatNode:
         finally:
             self._search.close()
             raft.close()
+
+    async def _note_accounts(self, disk: Disk, snapshots: SnapshotStore, hello: Hello) -> None:
+        """Copy a peer's ``has_accounts`` into the identity file and future snapshots. Raises ``DiskFull``."""
+        if hello.has_accounts and not snapshots.has_accounts:
+            await self.raft.run_blocking(note_accounts, disk, self.config.data_dir)
+            snapshots.has_accounts = True
 
     def _on_alarms_changed(self) -> None:
         if self.raft.alarms.blocking is not None:
@@ -303,8 +315,21 @@ class ChatNode:
 
         This method is not ``async``, which saves a coroutine per request. ``ChatService.execute`` lists the errors.
         """
-        now_s = current_time()
-        deadline = now_s + timeout_s
+        if isinstance(command, IN_SESSION):
+            kind: type = type(command.command)
+        else:
+            kind = type(command)
+            if kind in self._logins.need_session:
+                return _refused(logins.SESSION_NEEDED)
+            if consistency == "stale" and self._logins.may_trust_wrongly:
+                consistency = "linearizable"
+
+        deadline = current_time() + timeout_s
+        if kind in logins.CHECKED:
+            return self._logins.execute(command, consistency, partial(self._route, deadline))
+        return self._route(deadline, command, consistency)
+
+    def _route(self, deadline: float, command: Command, consistency: Consistency) -> Coroutine[Any, Any, Reply]:
         if is_write(command):
             write = command.command if type(command) is WriteInSession else command
             if type(write) is PutChunk or type(write) is BeginUpload:
@@ -312,18 +337,12 @@ class ChatNode:
             return self.raft.execute(command, deadline)
 
         query: Any = command
-        in_session = isinstance(query, QueryInSession)
-        request = query.command if in_session else query
+        request = query.command if isinstance(query, QueryInSession) else query
         if type(request) not in CAUSE_NO_PACING:
-            self._chunks.make_way(now_s)
+            self._chunks.make_way(current_time())
         if type(request) in LINK_QUERIES:
             return query_links(self.raft, query, deadline)
         source = self._large_queries if type(request) in MAY_BE_LARGE else self.raft
-
-        # A stale read without a session trusts the caller's user id, so it must not use a state that is too old to
-        # know that login has become mandatory.
-        if consistency == "stale" and self._auth.confirms_trust and not in_session:
-            return source.query(query, consistency, deadline, self._auth.stale_index)
         return source.query(query, consistency, deadline)
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
@@ -333,7 +352,8 @@ class ChatNode:
         If a member lacks a newer command in the batch, all of them are refused.
         """
         schema = batch_entry.schema_of_batch(commands)
-        if schema > BATCH_SCHEMA and not can_batch(commands):
+        lacks_session = not self._logins.need_session.isdisjoint(map(type, commands))
+        if lacks_session or (schema > BATCH_SCHEMA and not can_batch(commands)):
             return await execute_each(self, commands, timeout_s=timeout_s)
 
         deadline = trio.current_time() + timeout_s
@@ -363,8 +383,7 @@ class ChatNode:
         """Return the node's current status, without disk or network access."""
         return msgspec.structs.replace(
             self.raft.status(),
-            needs_sessions=self.raft.machine.needs_sessions,
-            refuses_users="reachable" if self.refuses_users() else "",
+            needs_sessions=self._logins.is_required(),
             certificate_days=self.certificate_days(),
             epoch=self.subscriptions.epoch,
         )
@@ -390,7 +409,6 @@ class ChatNode:
 
     def _to_entry(self, command: Write | BatchEntry) -> bytes:
         """Encode a command and a new time-based id as a log payload. Raises ``NotDone`` if it cannot be proposed."""
-        self._auth.check(command)
         self._versions.check(command)
         proposed_id = self._stamper.stamp(command)
         write = command.command if type(command) is WriteInSession else command
@@ -441,6 +459,10 @@ class ChatNode:
         if awaits_epoch(self.raft.machine):
             await begin_epoch(self.raft)
         return reply
+
+
+async def _refused(rejection: Rejected) -> Reply:
+    return rejection
 
 
 def _may_repeat(write: Write) -> bool:

@@ -3,10 +3,14 @@
 A node stops at a committed entry that its release does not know, and at a plug-in command if it has no plug-in.
 ``impl.node.membership.member_versions`` knows each member's schema version (``impl.chat.commands``), and whether it has
 a plug-in.
+
+Once the log has an entry under new rules, a member of an earlier release can only stop there. It then holds nothing
+back, or adding one would bring back rules that let strangers in.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, get_args
 
 from impl.chat.commands import (
@@ -33,7 +37,11 @@ _FILE_WRITES: Final = frozenset(get_args(FileTransaction | FileWrite))
 class VersionGate:
     """Rejects commands that some member cannot apply."""
 
-    def __init__(self, versions: MemberVersions, node_id: NodeId, *, has_program: bool) -> None:
+    def __init__(
+        self, versions: MemberVersions, node_id: NodeId, adopted: Callable[[], int], *, has_program: bool
+    ) -> None:
+        """``adopted`` returns a version of the rules that the log already has, or 0."""
+        self._adopted = adopted
         self._versions = versions
         self._node_id = node_id
         self._has_program = has_program
@@ -85,6 +93,8 @@ class VersionGate:
 
     def _member_without(self, schema: int) -> NodeId | None:
         """Return the first member that does not support the schema version, if any."""
+        if schema <= self._adopted():
+            return None
         for member in self._versions.members():
             if member.schema < schema:
                 return member.node_id

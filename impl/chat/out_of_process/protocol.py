@@ -21,6 +21,7 @@ from impl.chat.commands import FoundMessages, Query, Reply
 from impl.chat.rules.dispatch import WithinBudget
 from impl.chat.search_index import IndexStatus, SearchQuery
 from impl.chat.state_machine import OutOfOrder, StateMachineStatistics
+from impl.chat.store.cache import AuthMode
 from impl.chat.store.change_log import Change
 from impl.chat.store.database import Origin, StateDamaged, StateUnusable
 from impl.chat.store.logical_state import UnusableEntry
@@ -149,9 +150,7 @@ class Status(msgspec.Struct, array_like=True, tag=1):
 
     statistics: StateMachineStatistics
     uncommitted: int
-    needs_sessions: bool
-    claim: str
-    offered_claims: frozenset[str] = frozenset()
+    auth: AuthMode
 
 
 class Opened(msgspec.Struct, array_like=True, tag=2):

@@ -35,6 +35,7 @@ from impl.chat.out_of_process.server import address_of
 from impl.chat.rules.dispatch import WithinBudget
 from impl.chat.search_index import IndexStatus, SearchQuery
 from impl.chat.state_machine import BaseStateMachine, ChatStateMachine, EntryReply, OutOfOrder, StateMachineStatistics
+from impl.chat.store.cache import AuthMode
 from impl.chat.store.change_log import ChangeLog
 from impl.chat.store.database import Origin, StateUnusable
 from impl.chat.store.snapshots import PreparedState, decode_footer, place_database, read_blocks, set_aside
@@ -157,8 +158,7 @@ class StateMachineProxy(BaseStateMachine):
         self.progress = StateMachineStatistics(0, 0, 0, 0, 0, 0)
         self.uncommitted = 0
         self.needs_sessions = False
-        self.claim = ""
-        self.offered_claims: frozenset[str] = frozenset()
+        self.auth = AuthMode(frozenset(), "", frozenset(), needs_sessions=False)
 
         self._committed_index: int | None = None  # None until the database is first opened
         self._entries: list[Entry] = []  # entries since the last commit
@@ -240,9 +240,8 @@ class StateMachineProxy(BaseStateMachine):
             self.reusable_bytes = status.statistics.reusable_bytes
             self.push_change_index = status.statistics.push_change_index
             self.uncommitted = status.uncommitted
-            self.needs_sessions = status.needs_sessions
-            self.claim = status.claim
-            self.offered_claims = status.offered_claims
+            self.needs_sessions = status.auth.needs_sessions
+            self.auth = status.auth
 
     def abort(self) -> None:
         """Begin shutdown: wait at most ``SHUTDOWN_TIMEOUT_S`` for the process, and do not reconnect. Thread-safe."""

@@ -186,9 +186,7 @@ class StateMachineServer:
         return protocol.Opened(self._status(self.machine), protocol.CREDIT_BYTES)
 
     def _status(self, machine: ChatStateMachine) -> protocol.Status:
-        return protocol.Status(
-            machine.statistics(), machine.uncommitted, machine.needs_sessions, machine.claim, machine.offered_claims
-        )
+        return protocol.Status(machine.statistics(), machine.uncommitted, machine.auth)
 
     def _start_checkpoint(self, machine: ChatStateMachine) -> None:
         """Start a checkpoint if one is due and none is running. Re-raises the previous checkpoint's error."""

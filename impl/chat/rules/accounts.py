@@ -41,9 +41,6 @@ MAX_TOKENS: Final = 50
 RESET_CODE_MS: Final = 24 * 60 * 60 * 1000
 """The lifetime of a password reset code, in log time."""
 
-EVERY_NAME: Final = "*"
-"""The row of the table ``closed_names`` that means registration is closed. Its other rows are digests of names."""
-
 SESSIONLESS: Final = commands_where(lambda declared: declared.access is Access.ANYONE)
 """Commands and queries that precede a session or look one up."""
 
@@ -190,9 +187,21 @@ def load_auth_mode(state: State) -> AuthMode:
         # A claim is the digest of a secret with which a user can become an administrator.
         (claim,) = connection.execute("SELECT claim FROM claims").fetchone() or ("",)
         offered = frozenset(claim for (claim,) in connection.execute("SELECT claim FROM offered_claims"))
+        standby = frozenset(claim for (claim,) in connection.execute("SELECT claim FROM standby_claims"))
+        claims = (offered | standby | {claim}) - {""}
         needs_sessions = bool(claim or offered or administrators)
-        state.cache.auth = AuthMode(administrators, claim, offered, needs_sessions)
+        (rules_version,) = connection.execute("SELECT version FROM adopted_rules").fetchone() or (0,)
+        state.cache.auth = AuthMode(administrators, claim, claims, needs_sessions, rules_version)
     return state.cache.auth
+
+
+def adopt_rules(state: State) -> None:
+    """Record the rules of the write that is being applied, if they are the newest so far. Leaders never go back."""
+    if state.rules_version > load_auth_mode(state).rules_version:
+        state.database.conn.execute("DELETE FROM adopted_rules")
+        state.database.conn.execute("INSERT INTO adopted_rules VALUES (?)", (state.rules_version,))
+        update_user_version(state.database.conn)
+        state.cache.auth = None
 
 
 def password_hash(state: State, user_id: int) -> str:
@@ -351,7 +360,7 @@ def issue_reset_code(state: State, progress: Progress, command: commands.IssueRe
 def redeem_reset_code(state: State, progress: Progress, command: commands.RedeemResetCode, _session_id: int) -> Reply:
     """Set a user's password if the reset code is valid, and end all of that user's sessions."""
     # A node's claim secret also serves as the reset code of an administrator who is locked out.
-    if command.secret in load_auth_mode(state).offered_claims:
+    if state.database.conn.execute("SELECT 1 FROM offered_claims WHERE claim = ?", (command.secret,)).fetchone():
         account = find_account(state, commands.FindAccount(command.username))
         if isinstance(account, commands.Account) and account.user_id in load_administrators(state):
             _end_claims(state)
@@ -382,6 +391,13 @@ def end_sessions_except(state: State, user_id: int, session_id: int) -> None:
     delete_sessions(state, "user_id = ? AND session_id != ?", user_id, session_id)
 
 
+def end_webhooks(state: State, chat_id: int, user_id: int, before_id: int) -> None:
+    """End the user's webhooks for a chat that were created before the id ``before_id``."""
+    for session in _sessions_of(state, user_id):
+        if session.scope == "webhook" and session.only_chat == chat_id and session.session_id < before_id:
+            delete_sessions(state, "session_id = ?", session.session_id)
+
+
 def delete_sessions(state: State, condition: str, *values: int) -> None:
     """Delete the sessions that match an SQL condition, and record the logouts for subscribers."""
     users = state.database.conn.execute(f"DELETE FROM sessions WHERE {condition} RETURNING user_id", values).fetchall()
@@ -399,6 +415,7 @@ def set_administrator(state: State, _progress: Progress, command: commands.SetAd
         if not password_hash(state, command.user_id):
             return Rejected("no-password", 0)
         state.database.conn.execute("INSERT OR IGNORE INTO administrators (user_id) VALUES (?)", (command.user_id,))
+        state.database.conn.execute("DELETE FROM standby_claims")
         state.cache.auth = None
         return Done()
 
@@ -415,32 +432,6 @@ def demote(state: State, user_id: int) -> None:
         reset_codes.end_for_issuer(state, user_id)
         state.database.conn.execute("DELETE FROM join_links WHERE issuer = ?", (user_id,))
         delete_sessions(state, "user_id = ? AND +session_id IN backup_tokens", user_id)  # ``+``: search by the user
-
-
-def set_registration(state: State, _progress: Progress, command: commands.SetRegistration, _session_id: int) -> Reply:
-    """Open or close the registration of new users. Only administrators may do so."""
-    if command.actor not in load_administrators(state):
-        return Rejected("not-an-administrator", 0)
-
-    # ``closed_names`` lists the usernames that cannot be registered, so a wildcard row closes registration.
-    connection = state.database.conn
-    if command.is_open:
-        connection.execute("DELETE FROM closed_names WHERE name = ?", (EVERY_NAME,))
-    else:
-        connection.execute("INSERT OR IGNORE INTO closed_names (name) VALUES (?)", (EVERY_NAME,))
-        update_user_version(connection)
-    return Done()
-
-
-def is_registration_closed(state: State, session_id: int) -> bool:
-    """Return whether registration is closed and the session does not belong to an administrator."""
-    row = state.database.conn.execute("SELECT 1 FROM closed_names WHERE name = ?", (EVERY_NAME,)).fetchone()
-    if row is None:
-        return False
-    if not session_id:
-        return True
-    session = load_session(state, session_id)
-    return session is None or session.user_id not in load_administrators(state)
 
 
 def ask_for_sessions(state: State, progress: Progress, command: commands.AskForSessions, _session_id: int) -> Reply:
@@ -464,30 +455,38 @@ def ask_for_sessions(state: State, progress: Progress, command: commands.AskForS
 def offer_claim(state: State, _progress: Progress, command: commands.OfferClaim, _session_id: int) -> Reply:
     """Store a node's claim: the digest of a secret with which a user can become an administrator.
 
-    A claim that an operator has requested is accepted whenever login is required, and revokes all other claims. Any
-    other claim is accepted only while the cluster's first claim is still valid.
+    A claim that an operator has requested revokes all others. Any other is accepted only while there is no
+    administrator.
     """
     auth = load_auth_mode(state)
-    is_allowed = auth.needs_sessions if command.is_requested else bool(auth.claim)
+    if state.rules_version >= commands.RULES_V10:
+        is_allowed = command.is_requested or not auth.administrators
+    elif command.is_requested:
+        is_allowed = auth.needs_sessions
+    else:
+        is_allowed = bool(auth.claim)
     if not command.claim or not is_allowed:
         return Rejected("wrong-claim", 0)
 
     if command.is_requested:
         _end_claims(state)
-    state.database.conn.execute("INSERT OR IGNORE INTO offered_claims (claim) VALUES (?)", (command.claim,))
+    table = "offered_claims" if auth.needs_sessions else "standby_claims"
+    state.database.conn.execute(f"INSERT OR IGNORE INTO {table} (claim) VALUES (?)", (command.claim,))
     update_user_version(state.database.conn)
     state.cache.auth = None
     return Done()
 
 
 def revoke_restored_secrets(state: State) -> None:
-    """End the claims, reset codes and join links in a backup, in the caller's transaction: they may have ended since.
+    """End a backup's claims, reset codes, join links and opened registration, which may have ended since it was taken.
 
+    The caller has begun a transaction.
     A cluster without an administrator stays unclaimed, so it still requires login, and each node offers a new secret.
     """
     auth = load_auth_mode(state)
     reset_codes.end_all(state)
     state.database.conn.execute("DELETE FROM join_links")
+    state.database.conn.execute("DELETE FROM opened_registration")
     _end_claims(state)
     if auth.needs_sessions and not auth.administrators:
         state.database.conn.execute("INSERT INTO claims (claim) VALUES (?)", (REVOKED_CLAIM,))
@@ -496,6 +495,7 @@ def revoke_restored_secrets(state: State) -> None:
 def _end_claims(state: State) -> None:
     state.database.conn.execute("DELETE FROM claims")
     state.database.conn.execute("DELETE FROM offered_claims")
+    state.database.conn.execute("DELETE FROM standby_claims")
     state.cache.auth = None
 
 
@@ -506,8 +506,7 @@ def claim_administration(
 
     Success revokes all claim secrets, so that none can be used afterward.
     """
-    auth = load_auth_mode(state)
-    if not command.claim or command.claim not in (auth.claim, *auth.offered_claims):
+    if command.claim not in load_auth_mode(state).claims:
         return Rejected("wrong-claim", 0)
     _end_claims(state)
     state.database.conn.execute("INSERT OR IGNORE INTO administrators (user_id) VALUES (?)", (command.actor,))
@@ -550,10 +549,6 @@ def _sessions_of(state: State, user_id: int) -> tuple[Session, ...]:
     return tuple(Session(*row) for row in rows)
 
 
-def find_registration(state: State, _query: commands.FindRegistration) -> commands.Registration:
-    return commands.Registration(not is_registration_closed(state, 0))
-
-
 def may_operate(state: State, query: commands.MayOperate | commands.MayBackUp) -> Reply:
     """Check that the caller has an operator's rights. ``permits`` has checked the scope of a token."""
     if not may_administer(state, query.actor):
@@ -573,14 +568,12 @@ HANDLERS: Final[Handlers] = {
     commands.EndSession: end_session,
     commands.EndOtherSessions: end_other_sessions,
     commands.SetAdministrator: set_administrator,
-    commands.SetRegistration: set_registration,
     commands.AskForSessions: ask_for_sessions,
     commands.OfferClaim: offer_claim,
     commands.ClaimAdministration: claim_administration,
     commands.FindAccount: find_account,
     commands.FindSession: find_session,
     commands.ListSessions: list_sessions,
-    commands.FindRegistration: find_registration,
     commands.MayOperate: may_operate,
     commands.MayBackUp: may_operate,
 }

@@ -20,7 +20,11 @@ MAX_REPLACED: Final = 8
 
 def is_admitted(state: State, chat_id: int, user_id: int) -> bool:
     """Return whether a non-member is a guest of the chat or has a pending invitation to it."""
-    return _has_row(state, "guests", chat_id, user_id) or _has_row(state, "invitations", chat_id, user_id)
+    return _has_row(state, "guests", chat_id, user_id) or is_invited(state, chat_id, user_id)
+
+
+def is_invited(state: State, chat_id: int, user_id: int) -> bool:
+    return _has_row(state, "invitations", chat_id, user_id)
 
 
 def is_banned(state: State, chat_id: int, user_id: int) -> bool:
@@ -32,8 +36,17 @@ def _has_row(state: State, table: str, chat_id: int, user_id: int) -> bool:
     return state.database.conn.execute(select, (chat_id, user_id)).fetchone() is not None
 
 
+def withdraw_from_links(state: State, chat_id: int) -> None:
+    """Take the private chat out of every join link. Do nothing if the chat is open."""
+    update = """
+        UPDATE join_links SET chat_ids = (SELECT json_group_array(value) FROM json_each(chat_ids) WHERE value != :chat)
+        WHERE EXISTS (SELECT 1 FROM private_chats WHERE chat_id = :chat)
+    """
+    state.database.conn.execute(update, {"chat": chat_id})
+
+
 def add_guest(state: State, chat_id: int, user_id: int) -> None:
-    """Make the user a guest, who may join the private chat. Do nothing if the chat is open."""
+    """Make the user a guest of the private chat. Do nothing if the chat is open."""
     insert = "INSERT OR IGNORE INTO guests (chat_id, user_id) SELECT chat_id, ? FROM private_chats WHERE chat_id = ?"
     state.database.conn.execute(insert, (user_id, chat_id))
 

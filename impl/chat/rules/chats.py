@@ -22,12 +22,16 @@ from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import update_user_version
 from impl.chat.store.epochs import is_in_history
 from impl.chat.store.logical_state import Progress, bounds_of, storable
+from impl.chat.store.mentions import BROADCAST_NAMES
 from impl.chat.store.migration import HAS_TEXT
 
 EDITS_OF: Final = f"""
     INDEXED BY edits_with_text WHERE chat_id = ? AND CAST(text AS INTEGER) = ? AND kind = 'edit' AND {HAS_TEXT}
 """
 """SQL that selects the edits of a message, given its chat and sequence number, unless they have been erased."""
+
+OWN_ACTS: Final = "messages INDEXED BY moves WHERE chat_id = :chat AND author = :user AND kind != 'text'"
+"""SQL that selects a user's messages in a chat, except for plain texts."""
 
 TOPIC: Final = "coalesce((SELECT topic FROM topics WHERE topics.chat_id = mine.chat_id), '')"
 """SQL for the topic of the chat in the outer row ``mine``."""
@@ -48,7 +52,10 @@ RANKS: Final = {"member": NO_ROLE, "moderator": MODERATOR, "owner": OWNER}
 
 
 def create_user(state: State, progress: Progress, command: commands.CreateUser, new_id: int) -> Reply:
-    """Create a user, unless the username is in use or belonged to an account that was closed."""
+    """Create a user, unless the username is in use, belonged to a closed account, or would notify everyone."""
+    if state.rules_version >= commands.RULES_V10 and command.username.rstrip(".-") in BROADCAST_NAMES:
+        return Rejected("username-taken", progress.users)
+
     connection = state.database.conn
     taken = connection.execute(
         "SELECT 1 FROM users WHERE username = ? UNION ALL SELECT 1 FROM closed_names WHERE name = ?",
@@ -237,16 +244,47 @@ def join(state: State, progress: Progress, command: commands.Join, new_id: int, 
 
     was_invited = admission.end_invitation(state, chat_id, user_id)
     if was_invited:
-        # Only guests may rejoin a private chat, and an invitation sent while the chat was open added no guest.
+        # Every member of a private chat is a guest, and an invitation sent while the chat was open added no guest.
         admission.add_guest(state, chat_id, user_id)
+    if state.rules_version >= commands.RULES_V10:  # under earlier rules, webhooks outlived a membership
+        accounts.end_webhooks(state, chat_id, user_id, before_id=_last_departure_id(state, chat_id, user_id))
     _add_member(state, chat_id, user_id)
     return post(state, progress, command, membership, new_id, kind="join", text="")
 
 
 def may_join(state: State, chat_id: int, user_id: int) -> bool:
-    """Return whether the chat is public or the user is invited to it."""
+    """Return whether the chat is open, or admits the user. A guest who has left needs a new invitation."""
     is_private = state.database.conn.execute("SELECT 1 FROM private_chats WHERE chat_id = ?", (chat_id,)).fetchone()
-    return not is_private or admission.is_admitted(state, chat_id, user_id)
+    if not is_private or admission.is_invited(state, chat_id, user_id):
+        return True
+    if not admission.is_admitted(state, chat_id, user_id):
+        return False
+    if state.rules_version < commands.RULES_V10 or user_id == owner_of(state, chat_id):
+        return True
+    return not _has_left(state, chat_id, user_id)
+
+
+def _has_left(state: State, chat_id: int, user_id: int) -> bool:
+    """Return whether the user's last own act in the chat was to leave it."""
+    state.cache.flush_readable()
+    select = f"SELECT kind FROM {OWN_ACTS} ORDER BY seq DESC LIMIT 1"
+    last_act = state.database.conn.execute(select, {"chat": chat_id, "user": user_id}).fetchone()
+    return bool(last_act == ("leave",))
+
+
+def _last_departure_id(state: State, chat_id: int, user_id: int) -> int:
+    """Return the id of the message with which a non-member last left the chat or was removed from it; 0 if none."""
+    state.cache.flush_readable()
+    connection = state.database.conn
+    removal = """
+        SELECT seq, message_id FROM messages INDEXED BY moved
+        WHERE chat_id = ? AND text = ? AND kind IN ('remove', 'direct') ORDER BY seq DESC LIMIT 1
+    """
+    removal_seq, removal_id = connection.execute(removal, (chat_id, str(user_id))).fetchone() or (0, 0)
+
+    later_leave = f"SELECT message_id FROM {OWN_ACTS} AND seq > :after AND kind = 'leave' ORDER BY seq DESC LIMIT 1"
+    row = connection.execute(later_leave, {"chat": chat_id, "user": user_id, "after": removal_seq}).fetchone()
+    return int(row[0] if row else removal_id)
 
 
 def decline(state: State, progress: Progress, command: commands.Decline, new_id: int, membership: Membership) -> Reply:
@@ -267,7 +305,7 @@ def leave(state: State, progress: Progress, command: commands.Leave, new_id: int
         return Rejected("not-allowed", membership.as_of)
 
     _end_membership(state, command.chat_id, command.actor)
-    # Rejoining a private chat needs a row in ``guests``. Members of the chats in ``implicit_guests`` get it only now.
+    # The user stays a guest. Members of the chats in ``implicit_guests`` get their row in ``guests`` only now.
     state.database.conn.execute(
         "INSERT OR IGNORE INTO guests (chat_id, user_id) SELECT chat_id, ? FROM implicit_guests WHERE chat_id = ?",
         (command.actor, command.chat_id),
@@ -358,6 +396,8 @@ def _change_user(state: State, kind: str, chat_id: int, user_id: int, *, rank: i
         case "remove" if is_member:
             _end_membership(state, chat_id, user_id)
             admission.revoke(state, chat_id, user_id)
+            if state.rules_version >= commands.RULES_V10:
+                admission.withdraw_from_links(state, chat_id)
         case "uninvite" if not is_member and admission.is_admitted(state, chat_id, user_id):
             admission.revoke(state, chat_id, user_id)
         case "unban" if admission.is_banned(state, chat_id, user_id):
@@ -393,6 +433,8 @@ def _ban(state: State, progress: Progress, command: commands.Manage, new_id: int
         # The removal has posted a message, so the ban message needs the next id and sequence number.
         new_id = progress.next_id(new_id)
         membership = Membership(user_exists=True, as_of=membership.as_of + 1, is_member=True)
+    if state.rules_version >= commands.RULES_V10 and not admission.is_banned(state, chat_id, user_id):
+        admission.withdraw_from_links(state, chat_id)
     admission.ban(state, chat_id, user_id)
 
     owner = owner_of(state, chat_id)
@@ -415,7 +457,10 @@ def _add_member(state: State, chat_id: int, user_id: int) -> None:
 
 
 def _end_membership(state: State, chat_id: int, user_id: int) -> None:
-    """Remove the user from the chat's members. A moderator loses the role, but the owner keeps it."""
+    """Remove the user from the chat's members. That ends the user's webhooks for it, and a moderator's role."""
+    if state.rules_version >= commands.RULES_V10:
+        accounts.end_webhooks(state, chat_id, user_id, before_id=ID_MAX)
+
     row = (chat_id, user_id)
     connection = state.database.conn
     connection.execute("DELETE FROM members WHERE chat_id = ? AND user_id = ?", row)

@@ -48,6 +48,7 @@ from impl.chat.rules import (
     join_links,
     plugin,
     push,
+    registration,
     timeline,
     user_views,
 )
@@ -156,6 +157,8 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
         if type(command) is commands.WriteInSteps:
             state.step_limit = command.step_limit
             state.rules_version = command.rules_version
+            if state.rules_version >= commands.RULES_V10:
+                accounts.adopt_rules(state)
     state.session_id = session_id
 
     reply: Reply | None = accounts.check_caller(state, progress.time_ms, session_id, request)
@@ -188,11 +191,12 @@ def _lacks_actor(state: State, request: Any) -> bool:
 def _check_registration(state: State, progress: Progress, request: Write, scope: bytes) -> Rejected | None:
     """Return the rejection for a caller who may not create a user, or None. Retries of answered requests are exempt."""
     if type(request) is commands.RegisterByLink:
-        is_admitted = join_links.find(state, progress.clock_ms, request.secret) is not None
+        has_link = join_links.find(state, progress.clock_ms, request.secret) is not None
+        is_admitted = has_link or registration.is_claim(state, request.secret)
         rejection = join_links.INVALID
     else:
-        is_admitted = not accounts.is_registration_closed(state, state.session_id)
-        rejection = Rejected("registration-closed", 0)
+        is_admitted = registration.may_register(state)
+        rejection = registration.CLOSED
 
     if is_admitted or idempotency.stored_response(state, scope, idempotency.horizon_ms(progress)) is not None:
         return None
@@ -251,10 +255,18 @@ def register(
     if isinstance(reply, commands.UserCreated) and progress.last_id > previous_id:  # a retry assigns no id
         accounts.save_password(state, reply.user_id, command.password)
         if type(command) is commands.RegisterByLink:
-            link = join_links.find(state, progress.clock_ms, command.secret)
-            assert link is not None, "the link was checked"
-            join_links.use(state, progress, link, reply.user_id)
+            _use_secret(state, progress, command.secret, reply.user_id)
     return reply
+
+
+def _use_secret(state: State, progress: Progress, secret: str, user_id: int) -> None:
+    """Give a new user what the claim or the join link grants with which the user has registered."""
+    if registration.is_claim(state, secret):
+        accounts.claim_administration(state, progress, commands.ClaimAdministration(user_id, secret), 0)
+        return
+    link = join_links.find(state, progress.clock_ms, secret)
+    assert link is not None, "the link was checked"
+    join_links.use(state, progress, link, user_id)
 
 
 HANDLERS: Final[Handlers] = {
@@ -269,6 +281,7 @@ HANDLERS: Final[Handlers] = {
     **join_links.HANDLERS,
     **plugin.HANDLERS,
     **push.HANDLERS,
+    **registration.HANDLERS,
     **timeline.HANDLERS,
     **user_views.HANDLERS,
 }

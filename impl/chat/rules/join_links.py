@@ -13,6 +13,7 @@ from impl.chat import commands
 from impl.chat.commands import Done, JoinLink, LinkedChat, Rejected, Reply
 from impl.chat.rules import accounts, admission, chats
 from impl.chat.rules.context import Handlers, State, membership_of
+from impl.chat.snowflake import ID_MAX
 from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress, storable
 
@@ -115,6 +116,8 @@ def list_links(state: State, query: commands.ListJoinLinks) -> Reply:
 
 
 def find_offer(state: State, query: commands.FindJoinLink) -> Reply:
+    if query.secret in accounts.load_auth_mode(state).claims:
+        return commands.JoinOffer(invited_by="", chats=(), ends_ms=ID_MAX)
     link = find(state, state.progress.clock_ms, query.secret)
     if link is None:
         return INVALID

@@ -93,12 +93,13 @@ class Target(msgspec.Struct, frozen=True, gc=False):
 
 
 class AuthMode(msgspec.Struct, frozen=True):
-    """Who administers the cluster, and whether callers must log in."""
+    """Who administers the cluster, whether callers must log in, and which rules admit them."""
 
     administrators: frozenset[int]
-    claim: str  # the digest of the secret that makes a user the first administrator; empty if there is none
-    offered_claims: frozenset[str]  # the digests of the other secrets that make a user an administrator
-    needs_sessions: bool  # if not, the user id in a request is trusted. Once set, it stays set
+    claim: str  # the digest from ``AskForSessions``; empty if there is none
+    claims: frozenset[str]  # the digests of all secrets that make a user an administrator
+    needs_sessions: bool  # if not, each node decides whether to trust the user id in a request. Once set, it stays set
+    rules_version: int = 0  # the newest rules in the log, if they are ``RULES_V10`` or later
 
 
 class CacheStatistics(NamedTuple):

@@ -86,6 +86,9 @@ FORMAT_BY_TABLE: Final = {
     "push_subscriptions": 9,
     "join_links": 9,
     "backup_tokens": 10,
+    "opened_registration": 12,
+    "standby_claims": 12,
+    "adopted_rules": 12,
 }
 """The replicated tables that came after format 2, and the format that added each."""
 

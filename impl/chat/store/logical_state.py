@@ -135,6 +135,9 @@ ADDED_TABLES: Final = (
     _table("push_subscriptions", session_id=int, endpoint=str, p256dh=str, auth=str, server_key=str, position=int),
     _table("join_links", link_id=int, issuer=int, secret=str, label=str, chat_ids=str, ends_ms=int, uses=int),
     _table("backup_tokens", session_id=int),
+    _table("opened_registration", only_row=int),
+    _table("standby_claims", claim=str),
+    _table("adopted_rules", version=int),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""

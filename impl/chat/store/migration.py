@@ -237,12 +237,22 @@ FORMAT_10_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     "invites": ("CREATE INDEX invites ON messages (chat_id, text, author) WHERE kind = 'invite'",),
 }
 
+FORMAT_12_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
+    # Has its row if an administrator has opened registration.
+    "opened_registration": ("CREATE TABLE opened_registration (only_row INTEGER PRIMARY KEY) STRICT",),
+    # Claims that do not make login mandatory, unlike those in ``offered_claims``.
+    "standby_claims": ("CREATE TABLE standby_claims (claim TEXT NOT NULL PRIMARY KEY) STRICT, WITHOUT ROWID",),
+    # The newest version of the rules in the log, from version 10 on; at most one row.
+    "adopted_rules": ("CREATE TABLE adopted_rules (version INTEGER PRIMARY KEY) STRICT",),
+}
+
 ADDITIONS: Final[dict[int, Mapping[str, Sequence[str]]]] = {
     3: FORMAT_3_SCHEMA,
     5: FORMAT_5_SCHEMA,
     6: FORMAT_6_SCHEMA,
     9: FORMAT_9_SCHEMA,
     10: FORMAT_10_SCHEMA,
+    12: FORMAT_12_SCHEMA,
 }
 """The additions of each format."""
 

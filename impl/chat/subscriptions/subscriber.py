@@ -203,7 +203,6 @@ class Subscriber:
         while True:  # other tasks run between the steps, because a query with a cursor waits for its turn
             listed = self.listed
             reply = await self._read_state(limit, self._cursor)
-            self._has_begun = True
             self.position = reply.position
             self._cursor = reply.cursor
             self._is_all = reply.is_all
@@ -233,6 +232,7 @@ class Subscriber:
         if isinstance(reply, Rejected):
             raise Ended(reply.reason)
         assert isinstance(reply, Missed)
+        self._has_begun = True
         self.authorized_at = current_time()
         return reply
 

@@ -331,8 +331,7 @@ class Replica:
         assert machine.last_id == state.chat.last_id
         assert machine.stamp_ms == state.chat.stamp_ms
         assert machine.needs_sessions == state.needs_sessions
-        assert machine.claim == state.claim
-        assert machine.offered_claims == state.offered_claims
+        assert machine.auth.claims == state.claims
 
         uncommitted = range(self.committed_index + 1, machine.applied_index + 1)
         assert machine.uncommitted == sum(map(self._writes_in, uncommitted))

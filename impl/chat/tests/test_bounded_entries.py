@@ -71,7 +71,7 @@ def run(machine: ChatStateMachine, command, limit: int = LIMIT) -> list[int]:
     machine.database.conn.set_progress_handler(count, 1)
     while isinstance(reply, DoneInPart):
         counts.append(0)
-        payload = encode_command(with_step_limit(command, limit, commands.RULES_V7))
+        payload = encode_command(with_step_limit(command, limit, commands.RULES_V10))
         entry = Entry(machine.applied_index + 1, machine.applied_term, payload)
         (reply,) = machine.apply([entry])
     machine.database.conn.set_progress_handler(None, 1)
@@ -94,7 +94,12 @@ SMALL_JOBS = {
     "close an unused account": [commands.CloseAccount(QUIET, QUIET, "")],
     "delete an empty chat": [commands.DeleteChat(QUIET, EMPTY)],
     "erase no texts": [commands.ForgetTexts(QUIET, QUIET, 0)],
-    "make private": [PRIVATE, commands.Leave(BOB, TEA, "leave"), commands.Join(BOB, TEA, "join")],
+    "make private": [
+        PRIVATE,
+        commands.Leave(BOB, TEA, "leave"),
+        commands.Invite(ANN, TEA, "invite", BOB),
+        commands.Join(BOB, TEA, "join"),
+    ],
     "transfer a chat": [commands.Manage(ANN, TEA, "x", "owner", BOB), commands.Describe(BOB, TEA, "x", "name", "x")],
     "remove": [commands.Manage(ANN, TEA, "x", "remove", BOB), commands.Invite(ANN, TEA, "y", BOB)],
     "ban": [commands.Manage(ANN, TEA, kind, kind, BOB) for kind in ("ban", "unban")],

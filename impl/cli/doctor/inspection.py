@@ -21,7 +21,7 @@ import msgspec
 
 from impl.chat.node.data_directory import stored_databases
 from impl.chat.node.write_times import time_of_copy, time_of_database
-from impl.chat.rules.accounts import EVERY_NAME
+from impl.chat.rules.registration import EVERY_NAME
 from impl.chat.store.database import StateUnusable, open_read_only
 from impl.node.disk.copies import Inventory
 from impl.node.disk.data_directory import FILES_WITH_COPY
@@ -61,7 +61,11 @@ Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted",
 REPAIR_ADVICE = "Start the node and its peers. If no majority is intact, stop all nodes and run `telegraft recover`."
 
 NEEDS_SESSIONS = "EXISTS (SELECT 1 FROM claims) OR EXISTS (SELECT 1 FROM administrators)"
-REGISTRATION_IS_OPEN = f"NOT EXISTS (SELECT 1 FROM closed_names WHERE name = '{EVERY_NAME}')"
+REGISTRATION_IS_OPEN = f"""
+    NOT EXISTS (SELECT 1 FROM closed_names WHERE name = '{EVERY_NAME}')
+    AND (EXISTS (SELECT 1 FROM opened_registration)
+         OR NOT EXISTS (SELECT 1 FROM administrators UNION ALL SELECT 1 FROM chats))
+"""
 
 
 class SegmentReport(msgspec.Struct):
@@ -122,8 +126,6 @@ class Report(msgspec.Struct):
     state_differences: list[str] | None = None  # between the state and the log; None if not compared
     certificates: list[CertificateReport] = []
     needs_sessions: bool | None = None  # whether login is required; None if unknown
-    has_accounts: bool = False  # the cluster was bootstrapped by a release that has accounts
-    is_reachable: bool | None = None  # from other machines; None without a configuration
     is_registration_open: bool | None = None  # None if unknown
     safety_copies: list[SafetyCopy] = []
     # The Unix time of the last write up to each of these indexes; None if it is unknown.
@@ -235,7 +237,6 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
     report.directory_id = file.directory_id
     report.incarnation = IncarnationFile(disk, directory, file.identity).stored.current
     report.format = file.format
-    report.has_accounts = file.has_accounts
 
     def read(path: Path) -> bytes:
         with disk_operation("read", path):

@@ -16,7 +16,7 @@ from impl.cli.path_limits import check_path_length
 from impl.cli.safety_copies import describe_copy
 from impl.raft.messages import Configuration
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
-from impl.runtime.config import ConfigError, NodeConfig, is_configured_by_environment, is_reachable, load_config
+from impl.runtime.config import ConfigError, NodeConfig, is_configured_by_environment, load_config
 from impl.runtime.entry_time import describe_entry
 from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_confirmation, print_error, print_result
 from impl.storage.disk import RealDisk
@@ -132,12 +132,7 @@ def access(report: Report) -> str:
     """Return the report's sentence on whether the node requires login or trusts user ids."""
     if report.needs_sessions:
         return "login is required"
-    if report.has_accounts and report.is_reachable:
-        from impl.chat.node.auth_bootstrap import EXPOSED_PROBLEM, EXPOSED_REMEDY  # slow import, rarely needed
-
-        return f"{EXPOSED_PROBLEM}; {EXPOSED_REMEDY}"
-    where = " on loopback connections" if report.has_accounts else ""
-    return f"login is not required: user ids are trusted{where} (telegraft auth require changes that)"
+    return "login is required, except at a node with the option trust_user_header"
 
 
 def _set_aside(directory: Path) -> int:
@@ -200,7 +195,7 @@ def main(
         report = examine(directory, compare_state=compare_state, program=loaded.state_machine if loaded else None)
     if loaded is not None:
         report.certificates = _certificates_of(loaded)
-        report.is_reachable = is_reachable(loaded)
+        report.needs_sessions = report.needs_sessions or not loaded.trust_user_header
         if not loaded.erase_hours:
             report.safety_copies = [msgspec.structs.replace(copy, expires=False) for copy in report.safety_copies]
     words = msgspec.json.encode(report).decode() if as_json else "\n".join(format_report(report))

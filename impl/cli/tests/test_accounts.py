@@ -214,6 +214,7 @@ def test_join_link_registers_users_until_it_is_revoked(auth, monkeypatch):
     auth("require", "ann")
     monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
     assert "its issuer is a member" in auth("join-link", "--chat", "https://chat.test/#12/3")
+    auth("open-registration")
     link = auth("join-link", "--label", "team")
     assert "registration is open" in auth.stderr
 

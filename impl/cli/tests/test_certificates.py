@@ -49,6 +49,12 @@ def test_another_node_is_certified_by_the_same_authority(tmp_path):
     assert shown_by(tmp_path, 4) == {"localhost"}
 
 
+def test_only_the_command_that_creates_a_ca_says_so(tmp_path, capsys):
+    for node, is_new in (("1", True), ("2", False)):
+        assert certificates.main(tmp_path / "certs", "chat", [node], renew=False) == 0
+        assert ("a new CA" in "".join(capsys.readouterr())) == is_new
+
+
 def test_a_renewed_certificate_has_the_same_names_and_another_key(tmp_path):
     Authority(tmp_path, "chat").certify(1, ["10.0.0.1"])
     before = (tmp_path / "node-1.pem").read_bytes()

@@ -8,7 +8,15 @@ import pytest
 
 from harness.cluster.network.ports import free_ports
 from impl.cli import dev_cluster_layout
-from impl.cli.dev_cluster_layout import ClusterError, bootstrap, ephemeral_port_warning, lost_data_advice, resume
+from impl.cli.dev_cluster_layout import (
+    ClusterError,
+    bootstrap,
+    ephemeral_port_warning,
+    lost_data_advice,
+    node_folder,
+    resume,
+    trust_user_header,
+)
 from impl.cli.node_process import https
 from impl.storage.disk import RealDisk
 from impl.storage.identity import read_identity
@@ -118,3 +126,11 @@ def test_a_port_in_the_range_of_outgoing_connections_is_warned_of(data_dir, monk
     assert ephemeral_port_warning(configs) == ""
     monkeypatch.setattr(dev_cluster_layout, "ephemeral_ports", lambda: range(9103, 61000))
     assert ephemeral_port_warning(configs).startswith("port 9103 of node 3 is in the ephemeral")
+
+
+def test_existing_folders_get_the_trust_unless_they_refuse_it_or_have_a_proxy(data_dir):
+    for node_id, line in {1: "", 2: "trust_user_header = false", 3: 'proxies = ["127.0.0.1"]'}.items():
+        file = node_folder(data_dir, node_id) / "node.toml"
+        file.write_text(file.read_text().replace("trust_user_header = true", line))
+    trust_user_header(data_dir, resume(data_dir, 3, None, None))
+    assert [config.trust_user_header for config in resume(data_dir, 3, None, None).values()] == [True, False, False]

@@ -387,18 +387,9 @@ def test_doctor_checks_the_configured_certificates(directory, capsys, tmp_path):
     assert main(directory, config=tmp_path / "none.toml") == 2
 
 
-@pytest.mark.parametrize(
-    ("found", "words"),
-    [
-        ({"needs_sessions": True, "has_accounts": True, "is_reachable": True}, "login is required"),
-        ({"has_accounts": True, "is_reachable": True}, "it serves no users; run `telegraft auth register NAME`"),
-        ({"has_accounts": True, "is_reachable": False}, "on loopback connections"),
-        ({"has_accounts": True}, "on loopback connections"),
-        ({"is_reachable": True}, "user ids are trusted (telegraft auth require changes that)"),
-    ],
-)
-def test_report_shows_the_authentication_mode(found, words):
-    report = Report("d", **{"needs_sessions": False} | found)
+@pytest.mark.parametrize(("needs_sessions", "words"), [(True, "login is required"), (False, "trust_user_header")])
+def test_report_shows_the_authentication_mode(needs_sessions, words):
+    report = Report("d", needs_sessions=needs_sessions)
     assert words in next(line for line in format_report(report) if "access: " in line)
 
 

@@ -20,7 +20,7 @@ PASSWORD = "kq7 zebra wolke 91"
 def running_node(folder):
     http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
     options = {"cluster": "tea", "node_id": 1, "http": http, "peer": peer, "data_dir": folder / "data"}
-    options["trace_file"] = folder / "trace"
+    options |= {"trace_file": folder / "trace", "trust_user_header": True}
     variables = {f"TELEGRAFT_{name.upper()}": str(value) for name, value in options.items()}
     assert CliRunner().invoke(app, ["init"], env=variables).exit_code == 0
 
@@ -51,6 +51,7 @@ def test_secret_of_a_used_link_is_in_no_file_response_or_error(tmp_path):
         anyone.register("ann", PASSWORD)
         ann = anyone.log_in("ann", PASSWORD)
         ann.set_administrator(ann.user_id)
+        ann.set_registration(True)
         chat = ann.create_chat("tea").chat_id
         link = ann.create_join_link([chat], label="team")
         assert link.url == f"{url}/#join/{link.secret}"

@@ -372,9 +372,16 @@ def test_restore_revokes_pending_secrets_and_login_stays_required(tmp_path, is_c
 
     with closing(open_chat_directory(RealDisk(), at, at.data_dir / "chat.db")) as opened:
         assert opened.machine.needs_sessions
-        assert not opened.machine.offered_claims
-        assert opened.machine.claim == ("" if is_claimed else REVOKED_CLAIM)
+        assert opened.machine.auth.claims == (set() if is_claimed else {REVOKED_CLAIM})
         assert apply_write(opened.machine, REDEEM).reason == "wrong-reset-code"
+
+
+def test_restore_closes_an_opened_registration(tmp_path):
+    opening = commands.WriteInSteps(CLAIM.session_id, commands.SetRegistration(USER_ID, True), 0, commands.RULES_V10)
+    at = config(tmp_path, 1)
+    restore(at, backup_after(tmp_path, CLAIM, opening))
+    with closing(open_chat_directory(RealDisk(), at, at.data_dir / "chat.db")) as opened:
+        assert not opened.machine.query(commands.FindRegistration()).open
 
 
 def test_restore_ends_join_links(tmp_path):

@@ -26,7 +26,9 @@ async def team():
         for user_id in (service.ann, service.bob):
             await nobody.as_user(user_id).set_password("", OLD)
         await nobody.as_user(service.ann).set_administrator(service.ann)
-        yield service, nobody, await nobody.log_in("ann", OLD), await nobody.log_in("bob", OLD)
+        ann = await nobody.log_in("ann", OLD)
+        await ann.set_registration(True)
+        yield service, nobody, ann, await nobody.log_in("bob", OLD)
 
 
 async def get(service, client, path):

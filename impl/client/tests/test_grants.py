@@ -148,5 +148,5 @@ async def test_ban_withdraws_only_what_the_banned_member_granted(has_left):
         assert [item.invited_by for item in (await shared.invitations()).items] == [service.ann]
         await assert_rejected("not-invited", friend.join(chat))
         await shared.join(chat)
-        await former.join(chat)
+        await assert_rejected("not-invited", former.join(chat))
         assert [item.kind for item in (await ann.read(chat)).items].count("ban") == 1

@@ -270,6 +270,13 @@ async def test_digests_that_differ_cause_no_outage_while_a_member_announces_form
         assert not cluster.nodes[1]._member._confirmation._hashes.unconfirmed
 
 
+def test_a_state_with_integers_beyond_64_bits_has_a_hash():
+    large = 2**64
+    states = [large, -large, large + 1, hex(large), [1, large], {large: 1}, {1: large}, {"a": {2, large}}]
+    assert len(set(map(fingerprint, states))) == len(states)
+    assert fingerprint({1: 2, large: (3.0, large)}) == fingerprint({large: [3, large], 1: 2})
+
+
 def test_replay_gives_no_answer_and_no_snapshot_before_it_reaches_the_hash():
     replica = replica_of(log_end=2)
     replica.expect(LoggedHash(DigestHash(2, fingerprint(["a", "b"]))))

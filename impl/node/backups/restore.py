@@ -203,8 +203,9 @@ def check_certificate(config: NodeConfig, old_cluster: str) -> None:
     except CertificateUnusable as error:
         raise CannotRestore(
             f"{error}. Nothing was created. A peer certificate contains the cluster's name, which was {old_cluster!r} "
-            f"in the backup: create new ones with `telegraft certs {config.cluster} {config.node_id}=HOST ... --dir "
-            "NEW-FOLDER`, name them in the configuration, and restore again"
+            f"in the backup: copy ca.pem and ca.key to a new folder, so that clients keep their trust. Then run "
+            f"`telegraft certs {config.cluster} {config.node_id}=HOST ... --dir NEW-FOLDER`, name the new certificates "
+            "in the configuration, and restore again"
         ) from error
 
 

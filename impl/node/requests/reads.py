@@ -12,9 +12,8 @@ resulting heartbeats carry the commit index. Under load the next append arrives 
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 import trio
@@ -44,9 +43,6 @@ REFUSAL_DETAILS: Final[dict[Reason, str]] = {
 ANY_INDEX = 0
 """The read index of a query that may be answered from any state."""
 
-StaleIndex: TypeAlias = Callable[[float], Awaitable[int]]
-"""Given a deadline, return the lowest applied index at which a stale read may be answered."""
-
 
 class ReadsStatistics(msgspec.Struct):
     """Counters of confirmed, refused and stale reads since process start, and the number now waiting."""
@@ -70,17 +66,12 @@ class Reads:
         self.in_doubt = Wakeup()
         """Notified when this node may be unable to serve reads; see ``read_probe``."""
 
-    async def query(
-        self, query: Any, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
-    ) -> Any:
-        """Return the answer to a query at the requested consistency, or raise ``NotDone``.
-
-        A stale read accepts any state, unless ``stale_index`` is given to supply the log index that it must wait for.
-        """
+    async def query(self, query: Any, consistency: Consistency, deadline: float) -> Any:
+        """Return the answer to a query at the requested consistency, or raise ``NotDone``."""
         self._alarms.check_in_service()
         if consistency == "stale":
             self._counters.stale += 1
-            index = ANY_INDEX if stale_index is None else await stale_index(deadline)
+            index = ANY_INDEX
         else:
             index = await self.read_index(deadline, lease=consistency == "lease")
 

@@ -10,6 +10,7 @@ import trio
 
 from harness.simulation.cluster.machines import START_MS
 from impl.chat.commands import (
+    RULES_V10,
     CreateChat,
     CreateUser,
     LogIn,
@@ -97,6 +98,10 @@ class Chat:
         return [message.text for message in reply.items]
 
 
+BEFORE_ADOPTION = {"schema": RULES_V10 - 1}
+"""A release under which a cluster adopts no rules for good, so that a test can make a member older still."""
+
+
 async def readable(subscriber):
     """Wait until a subscriber may have something to read."""
     while not subscriber.is_readable:
@@ -121,9 +126,12 @@ async def open_chat_in_session(cluster):
 
 
 @asynccontextmanager
-async def chatting(folder, count=3, seed=1, *, logs_in=False, **settings):
-    """A cluster that runs until the block ends, at rest, with a chat."""
-    async with ScriptedCluster(folder, count, seed, **settings).running() as cluster:
+async def chatting(folder, count=3, seed=1, *, logs_in=False, release=None, **settings):
+    """A cluster that runs until the block ends, at rest, with a chat. Every machine begins with this ``release``."""
+    cluster = ScriptedCluster(folder, count, seed, **settings)
+    for machine in cluster.machines.values():
+        machine.release = release
+    async with cluster.running():
         chat = await (open_chat_in_session if logs_in else open_chat)(cluster)
         await cluster.settled()
         yield chat

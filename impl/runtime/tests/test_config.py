@@ -37,6 +37,22 @@ def test_certificates_lie_beside_the_file_and_clients_are_informed_of_https(tmp_
     assert (str(config.peer_ca), config.url) == ("/ca.pem", "https://127.0.0.1:8101")
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        GOOD.replace("127.0.0.1:8101", "0.0.0.0:8101"),
+        'proxies = ["127.0.0.1"]\n' + GOOD,
+        'advertise_url = "https://chat.example.org"\n' + GOOD,
+    ],
+    ids=["address", "proxies", "url"],
+)
+def test_user_header_is_trusted_only_by_choice_and_on_loopback(tmp_path, text):
+    assert not load_config(write(tmp_path, GOOD)).trust_user_header
+    assert load_config(write(tmp_path, f"trust_user_header = true\n{GOOD}")).trust_user_header
+    with pytest.raises(ConfigError, match="trust_user_header lets every client act as any user"):
+        load_config(write(tmp_path, f"trust_user_header = true\n{text}"))
+
+
 def test_client_variables_are_not_read_as_options(tmp_path, monkeypatch):
     for variable in (CA_VARIABLE, CERTIFICATE_VARIABLE):
         monkeypatch.setenv(variable, "a.pem")

@@ -11,7 +11,7 @@ from impl.chat.commands.declarations.registry import Route, Values, declare
 from impl.chat.commands.traits import Access, Reads
 
 
-@declare(2, replies.UserCreated, Route("POST /v1/users"), access=Access.ANYONE)
+@declare(2, replies.UserCreated, Route("POST /v1/users"), access=Access.ANYONE, rules=(10,))
 class Register(msgspec.Struct, frozen=True, array_like=True, tag=11):
     """Create a user with a password. A retry does not change the password."""
 
@@ -56,9 +56,12 @@ class MakeToken(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True
     scope: str = ""  # one of NARROW_SCOPES; empty: ``may_write`` decides
 
 
-@declare(2, replies.Done, internal=True, access=Access.ANYONE)
+@declare(2, replies.Done, internal=True, access=Access.ANYONE, rules=(10,))
 class UseSession(msgspec.Struct, frozen=True, array_like=True, tag=13):
-    """Mark a session as recently used, so that it does not expire while it sends only queries."""
+    """Mark a session as recently used, so that it does not expire while it sends only queries.
+
+    Without a session, it is the entry with which a leader advances log time, or adopts new rules.
+    """
 
     session_id: int
     proposed_id: int = 0
@@ -190,9 +193,10 @@ class SetAdministrator(msgspec.Struct, frozen=True, array_like=True, tag=17):
     Route("PUT /v1/registration/closed", when=("is_open", False)),
     Route("DELETE /v1/registration/closed"),
     access=Access.SESSION,
+    rules=(10,),
 )
 class SetRegistration(msgspec.Struct, frozen=True, array_like=True, tag=39):
-    """Close or reopen registration. Administrators only; they can always register users."""
+    """Close or open registration. Administrators only; they can always register users."""
 
     actor: int
     is_open: bool
@@ -201,18 +205,18 @@ class SetRegistration(msgspec.Struct, frozen=True, array_like=True, tag=39):
 
 @declare(2, replies.Done, internal=True, access=Access.ANYONE)
 class AskForSessions(msgspec.Struct, frozen=True, array_like=True, tag=24):
-    """Make login mandatory. This is the first command of a new cluster that other hosts can reach."""
+    """Make login mandatory. Releases before 0.11.0 began a cluster that other hosts could reach with this."""
 
     claim: str  # a digest of the secret that makes the first administrator
     proposed_id: int = 0
 
 
-@declare(7, replies.Done, internal=True, access=Access.ANYONE, rules=())
+@declare(7, replies.Done, internal=True, access=Access.ANYONE, rules=(10,))
 class OfferClaim(msgspec.Struct, frozen=True, array_like=True, tag=95):
     """Add a claim whose secret a node keeps on its disk."""
 
     claim: str  # a digest of the secret
-    is_requested: bool  # by an operator: it revokes all other claims. Otherwise the cluster must still be unclaimed
+    is_requested: bool  # by an operator: it revokes all other claims. Otherwise there must be no administrator
     proposed_id: int = 0
 
 

@@ -11,7 +11,7 @@ from impl.chat.commands.declarations.registry import Page, Route, Values, declar
 from impl.chat.commands.traits import Access, Reads, Text
 
 
-@declare(1, replies.UserCreated, Route("POST /v1/users", {"username": "username"}), access=Access.SESSION)
+@declare(1, replies.UserCreated, Route("POST /v1/users", {"username": "username"}), access=Access.SESSION, rules=(10,))
 class CreateUser(msgspec.Struct, frozen=True, array_like=True, tag=1):
     txn_id: str
     username: str
@@ -60,7 +60,7 @@ class OpenDirect(msgspec.Struct, frozen=True, array_like=True, tag=62):
     access=Access.USER,
     tokens=True,
     appends={"join": Text.EMPTY},
-    rules=(6,),
+    rules=(6, 10),
 )
 class Join(msgspec.Struct, frozen=True, array_like=True, tag=3):
     actor: int
@@ -76,7 +76,7 @@ class Join(msgspec.Struct, frozen=True, array_like=True, tag=3):
     access=Access.USER,
     tokens=True,
     appends={"leave": Text.EMPTY},
-    rules=(6,),
+    rules=(6, 10),
 )
 class Leave(msgspec.Struct, frozen=True, array_like=True, tag=4):
     actor: int
@@ -152,7 +152,7 @@ class SendAbout(msgspec.Struct, frozen=True, array_like=True, tag=26):
     rules=(5, 6),
 )
 class MakePrivate(msgspec.Struct, frozen=True, array_like=True, tag=27):
-    """Admit only invited users from now on; the owner and current members may rejoin. Owner and moderators only."""
+    """Admit only the owner and invited users from now on. Owner and moderators only."""
 
     actor: int
     chat_id: int
@@ -215,7 +215,7 @@ MANAGE = ("remove", "uninvite", *ROLES, "ban", "unban")
     tokens=True,
     appends=dict.fromkeys(MANAGE, Text.USER_ID),
     rules=(6,),
-    rules_by_kind={"ban": (6, 7), "unban": (6,)},
+    rules_by_kind={"remove": (6, 10), "ban": (6, 7, 10), "unban": (6,)},
 )
 class Manage(msgspec.Struct, frozen=True, array_like=True, tag=60):
     """Remove a member, revoke an unused invitation, assign a role, or ban or unban a user. A member removed from a

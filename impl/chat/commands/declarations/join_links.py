@@ -41,9 +41,12 @@ class RevokeJoinLink(msgspec.Struct, frozen=True, array_like=True, tag=141):
     proposed_id: int = 0
 
 
-@declare(8, replies.UserCreated, Route("POST /v1/users"), access=Access.ANYONE, appends={"join": Text.EMPTY}, rules=())
+@declare(
+    8, replies.UserCreated, Route("POST /v1/users"), access=Access.ANYONE, appends={"join": Text.EMPTY}, rules=(10,)
+)
 class RegisterByLink(msgspec.Struct, frozen=True, array_like=True, tag=142):
-    """Like ``Register``, but also while registration is closed. The new user joins the link's chats."""
+    """Like ``Register``, but also while registration is closed. The new user joins the link's chats. With a
+    claim in place of the link's secret, the user becomes an administrator."""
 
     txn_id: str
     username: str

@@ -16,7 +16,7 @@ SCHEMA_VERSION: Final = formats.CHAT_VERSIONS[formats.FORMAT].commands
 other messages, version 3 batch entries, version 4 closed registration, version 5 step limits, version 6 bans,
 pending invitations, muting and password reset codes, version 7 offered claims, clock corrections, narrow token
 scopes and the rules of ``RULES_V7``, version 8 files, bots, notification levels, push subscriptions and join links,
-and version 9 backup tokens.
+version 9 backup tokens, and version 10 the rules of ``RULES_V10``.
 """
 
 UNKNOWN: Final = SCHEMA_VERSION + 1
@@ -32,7 +32,11 @@ RULES_V7: Final = formats.CHAT_VERSIONS[6].commands
 """The schema version since which a ban withdraws invitations, a demotion ends reset codes, and deleting another user's
 message takes a higher role."""
 
-RULES_VERSIONS: Final = (STEPS_SINCE, RULES_V6, RULES_V7)
+RULES_V10: Final = formats.CHAT_VERSIONS[12].commands
+"""The schema version since which registration closes by default, and leaving a chat ends the user's webhooks for it and
+the right to rejoin it."""
+
+RULES_VERSIONS: Final = (STEPS_SINCE, RULES_V6, RULES_V7, RULES_V10)
 """The schema versions that changed what existing writes do."""
 
 MessageKind: TypeAlias = (

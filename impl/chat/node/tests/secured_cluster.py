@@ -6,6 +6,7 @@ from impl.chat.commands import (
     ClaimAdministration,
     LogIn,
     Register,
+    SetRegistration,
     WriteInSession,
 )
 from impl.chat.node.claims import POLL_S
@@ -21,7 +22,7 @@ class Secured(ScriptedCluster):
     """A cluster that requires login. Node 3 never leads."""
 
     def config(self, node_id):
-        changes = {"http": "10.0.0.1:8101", "priority": 0 if node_id == 3 else 2}
+        changes = {"http": "10.0.0.1:8101", "trust_user_header": False, "priority": 0 if node_id == 3 else 2}
         return super().config(node_id).model_copy(update=changes)
 
     def put(self, node_id, name, content=b"\n"):
@@ -46,5 +47,8 @@ class Secured(ScriptedCluster):
         return user, (await self.ask(LogIn(user, "hash", name, ""))).session_id
 
     async def claim(self, name, digest):
+        """Register a user who presents a claim. A new administrator opens registration for the next one."""
         user, session = await self.log_in(name)
-        return await self.ask(WriteInSession(session, ClaimAdministration(user, digest)))
+        reply = await self.ask(WriteInSession(session, ClaimAdministration(user, digest)))
+        await self.ask(WriteInSession(session, SetRegistration(user, is_open=True)))
+        return reply

@@ -80,8 +80,8 @@ async def test_secret_whose_offer_has_an_unknown_outcome_is_discarded(tmp_path, 
         uncertain = set()
 
         def lose_response(*_):
-            if leader.machine.offered_claims and not uncertain:
-                uncertain.update(leader.machine.offered_claims)
+            if leader.machine.auth.claims and not uncertain:
+                uncertain.update(leader.machine.auth.claims)
                 cluster.nodes[3].raft.on_loss(leader.config.node_id)
 
         leader.on_applied.append(lose_response)

@@ -66,18 +66,15 @@ async def test_low_disk_refuses_only_new_uploads(tmp_path, virtual_clock, monkey
 async def test_no_command_for_files_enters_the_log_beside_an_earlier_release(tmp_path, virtual_clock, monkeypatch):
     introduce = Node.introduce
     schema = CHAT_VERSIONS[8].commands
+    earlier = 3
+
+    def announce(node, peer):
+        hello = introduce(node, peer)
+        return msgspec.structs.replace(hello, schema=schema) if node.config.node_id == earlier else hello
+
+    monkeypatch.setattr(Node, "introduce", announce)
     async with chatting(tmp_path) as chat:
-        earlier, upgraded = chat.followers
-
-        def announce(node, peer):
-            hello = introduce(node, peer)
-            return msgspec.structs.replace(hello, schema=schema) if node.config.node_id == earlier else hello
-
-        monkeypatch.setattr(Node, "introduce", announce)
-        await chat.cluster.stop(earlier)
-        await chat.cluster.start(earlier)
-        await chat.cluster.settled()
-
+        (upgraded,) = set(chat.followers) - {earlier}
         for node in (chat.leader, chat.cluster.nodes[upgraded]):
             for write in (
                 BeginUpload(chat.user, chat.chat, "t", "a", 1),

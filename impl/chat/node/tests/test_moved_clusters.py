@@ -1,26 +1,25 @@
 """A cluster that was tried out on the loopback, and that others can reach one day."""
 
+import re
+
 import pytest
 import trio
-from structlog.testing import capture_logs
 
-from harness.simulation.cluster import machines
 from impl.api.app import create_app
 from impl.api.auth.loopback_guard import PROXY_HEADERS
+from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
-from impl.chat.commands import CreateUser, LogIn, Register, SetAdministrator
-from impl.chat.node.auth_bootstrap import EXPOSED_REMEDY
+from impl.chat.commands import CreateChat, CreateUser, LogIn, Register, SetAdministrator
 from impl.chat.secrets import digest_of
 from impl.http.header_formats import token_of
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.storage.identity import read_identity_file
-from impl.storage.initialization import format_directory
 
 pytestmark = pytest.mark.long
 
-LOOPBACK = {"http": "127.0.0.1:8101", "proxies": ()}
-OPEN_ADDRESS = {"http": "10.0.0.1:8101"}
-BEHIND_A_PROXY = {"proxies": ("127.0.0.1",)}
+LOOPBACK = {"http": "127.0.0.1:8101", "trust_user_header": True}
+WITHOUT_TRUST = {"trust_user_header": False}
+OPEN_ADDRESS = {"http": "10.0.0.1:8101", **WITHOUT_TRUST}
 
 BACKUP = "/v1/cluster/snapshot"
 
@@ -44,16 +43,6 @@ class Moving(ScriptedCluster):
         return await self.leader()
 
 
-@pytest.fixture
-def without_accounts(monkeypatch):
-    """Format data directories as a release without accounts did."""
-
-    def format_as_before(*arguments, **options):
-        return format_directory(*arguments, **options | {"has_accounts": False})
-
-    monkeypatch.setattr(machines, "format_directory", format_as_before)
-
-
 async def status_of(node, path="/v1/users/me", *, user=None, **headers):
     app = create_app(node, cluster=node)
     return (await call(app, "GET", path, user=None if user is None else str(user), headers=headers)).status
@@ -65,8 +54,7 @@ async def status_of_page(node, user, *headers):
     return await status_of(node, "/v1/chats/1/messages", user=user, **named)
 
 
-@pytest.mark.parametrize("place", [OPEN_ADDRESS, BEHIND_A_PROXY])
-async def test_reachable_cluster_serves_no_user_without_login(tmp_path, virtual_clock, place):
+async def test_without_the_trust_a_user_needs_a_token_and_is_no_administrator(tmp_path, virtual_clock):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         ann = (await ask(node, Register("t", "ann", "hash"))).user_id
@@ -75,24 +63,37 @@ async def test_reachable_cluster_serves_no_user_without_login(tmp_path, virtual_
         assert await status_of(node, user=ann) == await status_of(node, BACKUP) == 200
         assert await status_of_page(node, ann) == 404
 
-        with capture_logs() as logs:
-            node = await cluster.move(place)
-            await trio.sleep(1)
-        assert [line["log_level"] for line in logs if line.get("do") == EXPOSED_REMEDY] == ["error"]
-        assert node.status().refuses_users == "reachable"
-        assert await status_of(node, user=ann) == await status_of(node, BACKUP) == 403
-        assert await status_of(node, Authorization=token) == 403  # any user could make itself an administrator
-        assert await status_of_page(node, ann) == 403
-        assert await status_of(node, "/v1/status") == 200
-        assert await status_of(node, "/readyz") == 503
+        node = await cluster.move(WITHOUT_TRUST)
+        assert await status_of(node, user=ann) == await status_of(node, BACKUP) == 401
+        assert await status_of_page(node, ann) == 401
+        assert await status_of(node, Authorization=token) == await status_of(node, "/readyz") == 200
+        assert await status_of(node, BACKUP, Authorization=token) == 403
 
         node = await cluster.move(LOOPBACK)
         assert await status_of(node, user=ann) == 200
         await ask(node, SetAdministrator(ann, ann, True))
-        node = await cluster.move(place)
-        assert node.status().refuses_users == ""
         assert await status_of(node, user=ann) == 401
-        assert await status_of(node, Authorization=token) == await status_of(node, "/readyz") == 200
+        node = await cluster.move(OPEN_ADDRESS)
+        assert await status_of(node, BACKUP, Authorization=token) == 200
+
+
+async def test_no_route_serves_the_user_header_without_the_trust(tmp_path, virtual_clock):
+    async with Moving(tmp_path, 1, seed=1).running() as cluster:
+        node = await cluster.leader()
+        ann = (await ask(node, CreateUser("t", "ann"))).user_id
+        chat = (await ask(node, CreateChat(ann, "t", "tea"))).chat_id
+        node = await cluster.move(WITHOUT_TRUST)
+        app = create_app(node, cluster=node)
+        statuses = {}
+        for operation in OPERATIONS:
+            if not operation.is_public:
+                path = re.sub(r"{.*?}", str(ann), operation.path.replace("{chat}", str(chat)))
+                statuses[operation] = (await call(app, operation.method, path, user=str(ann))).status
+        upgrade = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
+        upgrade["Sec-WebSocket-Key"] = "A" * 22 + "=="
+        assert await status_of(node, "/v1/socket?since=0", user=ann, **upgrade) == 401
+        assert [operation for operation, status in statuses.items() if status < 400] == []
+        assert list(statuses.values()).count(401) > 40  # the others lack their body
 
 
 async def test_proxied_request_is_not_trusted(tmp_path, virtual_clock):
@@ -105,19 +106,10 @@ async def test_proxied_request_is_not_trusted(tmp_path, virtual_clock):
         assert await status_of(node, user=ann) == 200
 
 
-async def test_older_cluster_keeps_serving_on_any_address(tmp_path, virtual_clock, without_accounts):
-    async with Moving(tmp_path, 1, seed=1).running() as cluster:
-        ann = (await ask(await cluster.leader(), CreateUser("t", "ann"))).user_id
-        node = await cluster.move(OPEN_ADDRESS)
-        assert (await status_of(node, user=ann), await status_of_page(node, ann, (b"via", b"1.1 a"))) == (200, 404)
-
-
 async def test_a_node_that_joins_learns_that_its_cluster_has_accounts(tmp_path, virtual_clock):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
-        await ask(await cluster.leader(), CreateUser("t", "ann"))
-        cluster.place = OPEN_ADDRESS
+        await cluster.leader()
         node = await cluster.join(2)
-        assert node.status().refuses_users == "reachable"
         await cluster.crash(2)
         assert read_identity_file(cluster.machines[2].disk, node.config.data_dir).has_accounts
 
@@ -136,7 +128,7 @@ async def test_a_request_that_arrives_before_a_node_has_joined_is_not_served(tmp
         cluster.format(2)
         node = await cluster.start(2)
         nursery.start_soon(lambda: cluster.change(add=[2]))
-        assert await status_of(node, path, user=ann) == (503 if path == BACKUP else 403)
+        assert await status_of(node, path, user=ann) == (503 if path == BACKUP else 401)
 
 
 @pytest.mark.parametrize("path", ["/v1/users/me", BACKUP])
@@ -155,8 +147,8 @@ async def test_node_that_lost_its_database_serves_no_user(tmp_path, virtual_cloc
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(read_page)
-            assert await status_of(node, path, user=ann) == 403
-        assert answers == [403]
+            assert await status_of(node, path, user=ann) == 401
+        assert answers == [401]
 
 
 async def test_a_token_does_not_get_the_state_from_a_node_that_is_joining(tmp_path, virtual_clock, long_wait):
@@ -191,23 +183,6 @@ async def test_a_change_whose_body_arrives_after_the_node_has_joined_is_rejected
 
 
 # --- a node that is cut off --------------------------------------------------------------------------------------
-
-
-async def test_a_node_that_is_cut_off_trusts_callers_for_a_minute_at_most(tmp_path, virtual_clock, without_accounts):
-    async with Moving(tmp_path, 3, seed=1).running() as cluster:
-        ann = (await ask(await cluster.leader(), Register("t", "ann", "hash"))).user_id
-        leader = await cluster.move(OPEN_ADDRESS)
-        away = next(node for node in cluster.nodes.values() if node is not leader)
-        stale = "/v1/users/me?consistency=stale"
-        assert await status_of(away, stale, user=ann) == 200
-        cluster.isolate(away.config.node_id)
-        await ask(leader, SetAdministrator(ann, ann, True))
-        assert await status_of(away, stale, user=ann) == 200
-        await trio.sleep(61)
-        assert await status_of(away, stale, user=ann) == await status_of(away, BACKUP) == 503
-        cluster.heal()
-        await cluster.settled()
-        assert await status_of(away, stale, user=ann) == await status_of(away, BACKUP) == 401
 
 
 async def test_partitioned_loopback_node_keeps_serving_stale_reads(tmp_path, virtual_clock):

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
-from impl.chat.commands import RULES_V6, RULES_V7, SCHEMA_VERSION, STEPS_SINCE, CreateUser
+from impl.chat.commands import RULES_V6, RULES_V7, RULES_V10, SCHEMA_VERSION, STEPS_SINCE, CreateUser
 from impl.chat.node.tests.log_entries import entries_after
 from impl.node.node import Node
 from impl.node.tests.chatting import chatting
@@ -43,12 +43,13 @@ class Upgrading:
 
 @pytest.fixture
 def earlier(monkeypatch):
+    """The schema of each node. The others keep the cluster from adopting ``RULES_V10``, which has no way back."""
     introduce = Node.introduce
     schemas = {}
 
     def as_before(node, peer):
         hello = introduce(node, peer)
-        return msgspec.structs.replace(hello, schema=schemas.get(node.config.node_id, hello.schema))
+        return msgspec.structs.replace(hello, schema=schemas.get(node.config.node_id, RULES_V10 - 1))
 
     monkeypatch.setattr(Node, "introduce", as_before)
     return schemas

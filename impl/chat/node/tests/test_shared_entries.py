@@ -35,7 +35,7 @@ from impl.chat.node.node import MAX_ENTRY_BYTES
 from impl.chat.recovery import VERIFY_BATCH, replayed
 from impl.chat.state_machine import NO_ORIGIN, writes_of
 from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import chatting
+from impl.node.tests.chatting import BEFORE_ADOPTION, chatting
 from impl.node.tests.scripted_cluster import ask
 from impl.raft.messages import Entry
 from impl.runtime.limits import Limits
@@ -259,7 +259,7 @@ def test_replay_for_a_verification_bounds_its_batches_by_their_writes():
 
 @pytest.mark.parametrize(("schema", "entry_sizes"), [(2, [1, 1]), (6, [2])])
 async def test_writes_share_an_entry_only_if_all_members_can_apply_it(schema, entry_sizes, tmp_path, virtual_clock):
-    async with chatting(tmp_path, 2) as chat:
+    async with chatting(tmp_path, 2, release=BEFORE_ADOPTION) as chat:
         versions = chat.leader.raft.versions
         (member,) = versions.members()
         versions.members = lambda: (member._replace(schema=schema),)
@@ -292,7 +292,7 @@ async def test_messages_of_webhooks_share_an_entry_with_those_of_users(tmp_path,
 async def test_full_batch_of_a_webhook_takes_one_entry_even_during_an_upgrade(
     sees_older_member, tmp_path, virtual_clock
 ):
-    async with chatting(tmp_path, 2) as chat:
+    async with chatting(tmp_path, 2, release=BEFORE_ADOPTION) as chat:
         follower, webhook = await webhook_at_follower(chat)
         if node := {"leader": chat.leader, "follower": follower}.get(sees_older_member):
             (member,) = node.raft.versions.members()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import msgspec
 import pytest
 import trio
 
@@ -13,8 +12,7 @@ from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.chat.commands import STEPS_SINCE, CreateChat, ListChats, Rejected
 from impl.chat.node.tests.log_entries import entries_after
-from impl.node.node import Node
-from impl.node.tests.chatting import chatting
+from impl.node.tests.chatting import BEFORE_ADOPTION, chatting
 from impl.node.tests.scripted_cluster import ask
 
 pytestmark = pytest.mark.long
@@ -49,18 +47,11 @@ async def test_a_deletion_continues_after_its_leader_crashes(tmp_path, virtual_c
         assert len(set(chat.cluster.digests().values())) == 1
 
 
-async def test_entries_have_a_step_limit_once_all_members_know_it(tmp_path, virtual_clock, monkeypatch):
-    introduce = Node.introduce
-
-    def as_before(node, peer):
-        hello = introduce(node, peer)
-        return hello if node.config.node_id != other else msgspec.structs.replace(hello, schema=schema)
-
-    monkeypatch.setattr(Node, "introduce", as_before)
-    other = schema = 0
-    async with chatting(tmp_path, limits=LIMITS) as chat:
+async def test_entries_have_a_step_limit_once_all_members_know_it(tmp_path, virtual_clock):
+    async with chatting(tmp_path, limits=LIMITS, release=BEFORE_ADOPTION) as chat:
         other, app = chat.followers[0], create_app(chat.leader)
         for schema, wanted in ((STEPS_SINCE - 1, [2]), (STEPS_SINCE, [STEPS_SINCE] * 3), (6, [6] * 3)):
+            chat.cluster.machines[other].release = {"schema": schema}
             await chat.cluster.stop(other)
             await chat.cluster.start(other)
             await chat.cluster.settled()

@@ -21,12 +21,10 @@ from impl.chat.commands import (
 )
 from impl.node.membership.cluster_clock import TIME_KIND, TIME_REQUEST_KIND
 from impl.node.membership.member_health import REPORT_KIND
-from impl.node.node import Node
 from impl.node.service import EARLIER_RELEASE, NotDone
-from impl.node.tests.chatting import chatting, open_chat
+from impl.node.tests.chatting import BEFORE_ADOPTION, chatting, open_chat
 from impl.node.tests.replayed_log import assert_specified
 from impl.node.tests.scripted_cluster import (
-    BEHIND_PROXY,
     QUIET,
     ScriptedCluster,
     ask,
@@ -39,18 +37,12 @@ from spec import chat as spec
 @pytest.mark.long
 async def test_a_new_kind_of_a_command_waits_until_all_members_know_it(tmp_path, virtual_clock, monkeypatch):
     """Otherwise the members would carry it out by different rules, and their states would differ."""
-    introduce = Node.introduce
-
-    def as_before(node, peer):
-        hello = introduce(node, peer)
-        return hello if node.config.node_id != earlier else replace(hello, schema=SCHEMA_VERSION - 1)
-
-    monkeypatch.setattr(Node, "introduce", as_before)
-    monkeypatch.setitem(DECLARATIONS[SendAbout].values["kind"].since, "react", SCHEMA_VERSION)
-    earlier = 0
-    async with chatting(tmp_path) as chat:
+    since = BEFORE_ADOPTION["schema"]
+    monkeypatch.setitem(DECLARATIONS[SendAbout].values["kind"].since, "react", since)
+    async with chatting(tmp_path, release=BEFORE_ADOPTION) as chat:
         leader = chat.leader
         earlier, other = chat.followers
+        chat.cluster.machines[earlier].release = {"schema": since - 1}
         await chat.cluster.stop(earlier)
         await chat.cluster.start(earlier)
         await chat.cluster.settled()
@@ -68,9 +60,9 @@ async def test_a_new_kind_of_a_command_waits_until_all_members_know_it(tmp_path,
         assert [type(done), type(also_done)] == [Posted, Posted]
         assert refused.reason == EARLIER_RELEASE
 
-        upgraded, earlier = earlier, 0
-        await chat.cluster.stop(upgraded)
-        await chat.cluster.start(upgraded)
+        chat.cluster.machines[earlier].release = BEFORE_ADOPTION
+        await chat.cluster.stop(earlier)
+        await chat.cluster.start(earlier)
         await chat.cluster.settled()
         assert isinstance(await ask(leader, about("r", "react")), Posted)
         assert [type(outcome) for outcome in await leader.execute_many(sends, timeout_s=3.0)] == [Posted] * 3
@@ -92,7 +84,7 @@ async def test_a_kind_that_no_member_knows_never_enters_the_log(tmp_path, virtua
 
 @pytest.mark.long
 async def test_leader_logs_exactly_what_its_oldest_peer_can_read_throughout_an_upgrade(tmp_path, virtual_clock):
-    cluster = ScriptedCluster(tmp_path, 3, **QUIET, **BEHIND_PROXY)
+    cluster = ScriptedCluster(tmp_path, 3, **QUIET)
     schema = 1
     for machine in cluster.machines.values():
         machine.release = {"format": 0, "schema": schema}
@@ -106,7 +98,7 @@ async def test_leader_logs_exactly_what_its_oldest_peer_can_read_throughout_an_u
 
     cluster.on_proposal(check_entry)
     async with cluster.running():
-        chat = await open_chat(cluster)  # the oldest release cannot require login, so the cluster comes up without
+        chat = await open_chat(cluster)
         leader, upgraded, last = await cluster.by_role()
         assert (await leader.execute(Register("t", "bob", "hash"))).reason == EARLIER_RELEASE
         upgraded.release = None

@@ -19,6 +19,7 @@ from impl.chat.out_of_process.proxy import Process, StateMachineProxy
 from impl.chat.out_of_process.server import StateMachineServer, address_of, listen
 from impl.chat.out_of_process.tests.in_thread import InThread, opened
 from impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
+from impl.chat.store.cache import AuthMode
 from impl.chat.store.database import StateUnusable
 from impl.chat.tests.logs import LENGTH, digest_after, the_log
 from impl.node.state_machine import SnapshotAbandoned
@@ -126,7 +127,7 @@ class Slow:
     def receive(self):
         entries = self.unanswered.pop(0)
         statistics = StateMachineStatistics(entries[-1].index, 1, 0, 0, 0, 0)
-        return Applied(Status(statistics, 0, needs_sessions=False, claim=""), [[] for _ in entries], [])
+        return Applied(Status(statistics, 0, AuthMode(frozenset(), "", frozenset(), False)), [[] for _ in entries], [])
 
 
 @pytest.mark.parametrize(("credit_bytes", "most"), [(0, 1), (20_000, 1), (40_000, 2), (200_000, 13)])

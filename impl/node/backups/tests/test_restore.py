@@ -31,6 +31,7 @@ from impl.node.tests.scripted_cluster import BEHIND_PROXY, QUIET, ScriptedCluste
 from impl.storage.checksummed_file import replace_file
 from impl.storage.errors import StorageError
 from impl.storage.identity import IDENTITY_FILE
+from spec.chat.sessions import without_claims
 
 pytestmark = pytest.mark.long
 
@@ -133,10 +134,12 @@ def restored_cluster(folder, size, backup, log, seed=2, *, keep_tokens=False):
         machine.disk = disk.crash(Random(machine.node_id))
         machine.incarnation = check_owner(machine.disk, machine.config()).incarnation
 
-    claim = "" if log.state.administrators else REVOKED_CLAIM
+    claim = REVOKED_CLAIM if log.state.needs_sessions and not log.state.administrators else ""
     codes = tuple(code._replace(ends_ms=0) for code in log.state.reset_codes)
     sessions = log.state.sessions if keep_tokens else ()
-    return cluster, log.state._replace(claim=claim, offered_claims=frozenset(), reset_codes=codes, sessions=sessions)
+    return cluster, without_claims(log.state)._replace(
+        claim=claim, reset_codes=codes, sessions=sessions, is_registration_opened=False
+    )
 
 
 def copy_out(disk, source, target):

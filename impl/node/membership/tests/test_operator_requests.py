@@ -135,7 +135,6 @@ async def test_learner_serves_only_while_it_is_a_member_and_is_promoted_only_whi
         await cluster.settled()
         await assert_true_metrics(learner)
         assert await readiness(learner) == "ready"
-        assert learner.node.refuses_users(is_forwarded=True)
 
         with learner.without_identity():
             await until(lambda: state_of(learner, leader) == "out-of-service")

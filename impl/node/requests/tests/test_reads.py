@@ -40,8 +40,8 @@ class Surroundings:
         self.during_query()
         return query, index
 
-    async def ask(self, consistency, *stale_index):
-        return summary(await outcome_of(self.reads.query("what", consistency, DEADLINE, *stale_index)))
+    async def ask(self, consistency):
+        return summary(await outcome_of(self.reads.query("what", consistency, DEADLINE)))
 
 
 @pytest.fixture
@@ -76,14 +76,6 @@ async def test_read_ends_with_the_answer_of_the_core_or_at_its_deadline(
     node.reads.ready(ReadReady(node.tokens.last, 8))
     assert not node.reads.refused(Refused(node.tokens.last, "not-leader"))
     assert node.reads.statistics() == ReadsStatistics(**counters)
-
-
-async def test_stale_read_waits_for_the_index_that_its_caller_supplies(node, autojump_clock):
-    async def stale_index(deadline):
-        assert deadline == DEADLINE
-        return 3
-
-    assert await node.ask("stale", stale_index) == ("what", 3)
 
 
 async def test_read_whose_index_is_not_applied_in_time_is_not_done(node, autojump_clock):

@@ -50,6 +50,10 @@ async def test_registration_repeats_the_password_if_lookups_require_login():
     (ann,) = (await service.execute(commands.FindUser("ann"), timeout_s=1)).items
     await service.execute(commands.SetAdministrator(ann.user_id, ann.user_id, True), timeout_s=1)
     assert service.status().needs_sessions
+    account = await service.execute(commands.FindAccount("ann"), timeout_s=1)
+    login = await service.execute(commands.LogIn(ann.user_id, account.password, "secret", ""), timeout_s=1)
+    opening = commands.SetRegistration(ann.user_id, is_open=True)
+    await service.execute(commands.WriteInSession(login.session_id, opening), timeout_s=1)
     assert await typed(service, GOOD) == ["Password of ann: "]
     first, second = await typed(service, GOOD, GOOD, username="bob")
     assert (first, second[:30]) == ("Password of bob: ", "Wrong password or unknown user")

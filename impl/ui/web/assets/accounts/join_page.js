@@ -1,4 +1,5 @@
-// The page behind a join link: it shows who invites to which chats, creates an account and logs in.
+// The page behind a join link: it shows who invites to which chats, creates an account and logs in. With a node's
+// claim secret in the link, nobody invites, and the account is an administrator's.
 //
 // The link's secret moves from the URL to sessionStorage at once, so it survives a reload but is neither on screen nor
 // in the tab's history.
@@ -61,7 +62,10 @@ export function joinPage(cluster, session, { onJoin, logOut }) {
       location.replace(JOIN_PAGE);
     }
 
-    const text = `You are logged in as ${session.username}. This link from ${invited_by} creates a new account. To enter a private chat with this one, ask ${invited_by} for an invitation.`;
+    const purpose = invited_by
+      ? `This link from ${invited_by} creates a new account. To enter a private chat with this one, ask ${invited_by} for an invitation.`
+      : "This link creates a new administrator's account.";
+    const text = `You are logged in as ${session.username}. ${purpose}`;
     const links = chats.map(({ chat_id, name }) => h("a", { href: `#${chat_id}` }, `Open ${isolate(name)}`));
     explain("You already have an account", text, ...links, actionButton("Log out and create another", startOver));
   }
@@ -92,7 +96,7 @@ export function joinPage(cluster, session, { onJoin, logOut }) {
     const form = actionForm(
       { action: "Join", submit },
       ...heading("Join your team"),
-      h("p", { className: "invitation" }, `${invited_by} invites you to ${places || "Telegraft"}.`),
+      h("p", { className: "invitation" }, invited_by ? `${invited_by} invites you to ${places || "Telegraft"}.` : "Your new account will be an administrator."),
       field("Your name", name, 64),
       username,
       password,

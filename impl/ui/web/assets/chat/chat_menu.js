@@ -41,7 +41,12 @@ function makePrivate(chat) {
 }
 
 function leave(chat, isOwner) {
-  const note = `You will no longer see its messages.${isOwner ? " You remain its owner; to pass it on, change a role under Members first." : ""}`;
+  const note = [
+    "You will no longer see its messages.",
+    chat.item.private && !isOwner && "To return, you will need a new invitation.",
+    "Any webhooks that you created for it end for good.",
+    isOwner && "You remain its owner; to pass it on, change a role under Members first.",
+  ].filter(Boolean).join(" ");
   return confirmAction(`Leave ${isolate(chat.name)}?`, { note, action: "Leave", submit: change(chat, "DELETE", "/members/me") });
 }
 

@@ -8,6 +8,8 @@ import { PagedList } from "../widgets/paged_list.js";
 import { joinLinkButton } from "../settings/settings_administration.js";
 import { shareLink } from "./share_link.js";
 
+const WEBHOOKS_END = "Any webhooks that they created for this chat end for good.";
+const LINKS_END = "Existing join links will no longer lead to this chat.";
 const PAGE = 100;
 const RANKS = { member: 0, moderator: 1, owner: 2 };
 
@@ -123,12 +125,14 @@ class MembersDialog {
   }
 
   remove(id, name) {
-    const note = this.chat.item.private ? "They will need a new invitation to return." : "The chat is open, so they can join again. A ban would keep them out.";
+    const wayBack = this.chat.item.private ? `They will need a new invitation to return. ${LINKS_END}` : "The chat is open, so they can join again. A ban would keep them out.";
+    const note = `${wayBack} ${WEBHOOKS_END}`;
     return confirmAction(`Remove ${name} from ${this.name}?`, { note, action: "Remove", submit: () => this.change("DELETE", `/members/${id}`) });
   }
 
   banButton(id, name, done) {
-    const note = "They lose access, and can neither join nor be invited until the ban is lifted.";
+    const effects = ["They lose access, and can neither join nor be invited until the ban is lifted.", this.chat.item.private && LINKS_END, WEBHOOKS_END];
+    const note = effects.filter(Boolean).join(" ");
     const submit = () => this.change("PUT", `/bans/${id}`).then(done);
     const ask = () => confirmAction(`Ban ${name} from ${this.name}?`, { note, action: "Ban", submit });
     return actionButton("Ban", ask, { className: "plain danger", value: "ban", "aria-label": `Ban ${name}` });

@@ -67,7 +67,7 @@ async function firstAdministrator({ chats, cluster, me, reload }) {
     };
     return [actionForm({ action, submit }, title, h("p", { className: "note" }, note), secret)];
   }
-  const note = "Once there is one, every user and program must log in, and accounts without a password are locked out. This cannot be undone.";
+  const note = "Once there is one, every user and program must log in, accounts without a password are locked out, and newcomers need a join link. This cannot be undone.";
   const submit = () => cluster.request("PUT", `/v1/administrators/${me.user_id}`);
   const onclick = async () => (await confirmAction("Become the first administrator?", { note, action, submit })) && done();
   return [title, h("p", { className: "note" }, note), h("button", { onclick }, action)];
