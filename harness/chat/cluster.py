@@ -137,8 +137,12 @@ def prepare_node(
         "data_dir": str(data_dir.resolve()),
         "http": format_address(http),
         "peer": format_address(peer),
+        "trust_user_header": True,
     }
-    config_path.write_text(tomli_w.dumps(own | config))
+    options = own | config
+    if not options["trust_user_header"]:
+        del options["trust_user_header"]  # it is the default, and the last release rejects the key
+    config_path.write_text(tomli_w.dumps(options))
     log = log or home / f"{node_id}.log"
     return Node(node_id, http, peer, config_path, log, data_dir=data_dir, command=node_command(config_path))
 

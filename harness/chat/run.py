@@ -86,8 +86,11 @@ VISITS_PER_S = 2.0
 CLOSED_ACCOUNTS = 3
 """Accounts closed at the end of a run: enough to pause different followers."""
 
-BEHIND_PROXY = {"proxies": ["127.0.3.1"]}
-"""Makes a new cluster require login from its first command. No client has this address."""
+BEHIND_PROXY = {"proxies": ["127.0.3.1"], "trust_user_header": False}
+"""The options of nodes that require logins from the start. No client has this address."""
+
+CLAIM_TIMEOUT_S = 60.0
+CLAIM_POLL_S = 0.05
 
 MIN_DELIVERED = 50
 """Messages delivered to subscribers: enough for each to have received some and to have changed nodes."""
@@ -270,7 +273,8 @@ class ChatRun(Run[Cluster]):
         users = self.users
         self.recording = Recording(self.folder.path, self.recorder)
         async with self._recorded_service(cluster, self.recording) as service:
-            await users.set_up(service, cast("NodeParams", params), lambda: _claims_of(cluster))
+            claims = await _claims_of(cluster) if self.params.secured else []
+            await users.set_up(service, cast("NodeParams", params), claims)
             if self.params.secured:  # as ``telegraft auth new-claim`` does
                 (cluster.nodes[min(cluster.serving)].data_dir / CLAIM_REQUEST_FILE).touch()
             await users.add_scenarios()
@@ -407,7 +411,10 @@ class ChatRun(Run[Cluster]):
             )
 
 
-def _claims_of(cluster: Cluster) -> list[str]:
-    """Return the secrets for claiming the first administrator. That of a deposed leader may be invalid."""
-    files = (node.data_dir / CLAIM_FILE for node in cluster.nodes.values())
+async def _claims_of(cluster: Cluster) -> list[str]:
+    """Wait until a node has a secret for claiming the first administrator, and return all that exist then."""
+    files = [node.data_dir / CLAIM_FILE for node in cluster.nodes.values()]
+    with trio.move_on_after(CLAIM_TIMEOUT_S):
+        while not any(file.exists() for file in files):  # noqa: ASYNC110 - no event to wait on
+            await trio.sleep(CLAIM_POLL_S)
     return [file.read_text().strip() for file in files if file.exists()]

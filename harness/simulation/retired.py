@@ -28,8 +28,8 @@ RETIRED: dict[str, tuple[str, ...]] = {
     "snapshot-pace": ("impl/node/snapshots/tests/test_snapshots.py",),
     # operations and the upkeep of replicas
     "log-guard": ("impl/node/integrity/tests/test_log_guard.py",),
-    "bootstrap": ("impl/chat/node/tests/test_auth_bootstrap.py", "impl/chat/node/tests/test_claims.py"),
-    "required-login": ("impl/chat/node/tests/test_auth_bootstrap.py",),
+    "bootstrap": ("impl/chat/node/tests/test_logins.py", "impl/chat/node/tests/test_claims.py"),
+    "required-login": ("impl/chat/node/tests/test_logins.py",),
     "restores": ("impl/node/backups/tests/test_restore.py",),
     "health": (
         "impl/node/membership/tests/test_member_health.py",

@@ -27,7 +27,7 @@ from impl.transport.tcp import NetworkStatistics
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted((ROOT / "docs").rglob("*.md"))
-DOCUMENTS = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "linearizability/README.md", *PAGES)
+DOCUMENTS = (*sorted(ROOT.glob("*.md")), ROOT / "linearizability/README.md", *PAGES)
 TEXTS = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in DOCUMENTS}
 
 PACKAGES = ("spec", "impl", "model_checks", "linearizability", "harness")

@@ -18,6 +18,7 @@ from impl.cli.backup import save
 from impl.cli.init import format_node
 from impl.cli.recover import recover
 from impl.cli.restore import restore
+from impl.node.tests.chatting import BEFORE_ADOPTION
 from impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, ask
 from impl.storage.disk import RealDisk
 from impl.storage.identity import read_identity
@@ -273,7 +274,10 @@ async def test_branches_of_one_history_are_distinguished_despite_overlapping_tim
 
 @pytest.mark.parametrize("is_restored", [False, True])
 async def test_only_a_restored_cluster_has_files_that_earlier_releases_refuse(tmp_path, virtual_clock, is_restored):
-    async with ClusterOnDisk(tmp_path / "old", 1).running() as cluster:
+    cluster = ClusterOnDisk(tmp_path / "old", 2)
+    for machine in cluster.machines.values():
+        machine.release = BEFORE_ADOPTION
+    async with cluster.running():
         await Chat().create(cluster)
         backup = await cluster.back_up(1, "backup")
     if is_restored:

@@ -48,7 +48,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import derived
 from impl.chat.store.database import FORMAT_3_USER_VERSION, FORMAT_4_USER_VERSION, Origin, open_read_only
 from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES
-from impl.chat.store.migration import ADDITIONS, FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, FORMAT_6_SCHEMA, REPLACEMENTS
+from impl.chat.store.migration import ADDITIONS, FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, REPLACEMENTS
 from impl.chat.store.tests.files import copy_of
 from impl.cli.restore import restore
 from impl.client.credentials import session_of
@@ -82,7 +82,8 @@ class StoredCluster(ScriptedCluster):
     def config(self, node_id: int):
         simulated = super().config(node_id)
         addresses = {"http": simulated.http, "peer": simulated.peer, "peers": simulated.peers, "dial": simulated.peers}
-        return load_config(self.homes / f"node-{node_id}" / "node.toml").model_copy(update=addresses)
+        stored = load_config(self.homes / f"node-{node_id}" / "node.toml")
+        return stored.model_copy(update=addresses | {"trust_user_header": True})  # the oldest have no passwords
 
 
 def add_plug_in(home: Path) -> None:
@@ -238,7 +239,7 @@ def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, versi
         assert listed == machine.database.conn.execute(is_open).fetchall() != []
         assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (version,)
     created = [event.get("creating") for event in events]
-    assert created == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None, *ADDITIONS[9], None, *ADDITIONS[10], None]
+    assert created == [name for later in (5, 6, 9, 10, 12) for name in (*ADDITIONS[later], None)]
 
 
 @pytest.mark.nightly_except("format_1", "format_7")

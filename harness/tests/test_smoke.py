@@ -74,6 +74,7 @@ class Shell:
         """Write the configuration ``name``.toml. Returns the node's URL."""
         http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
         config = {"cluster": cluster, "node_id": node_id, "data_dir": name, "http": http, "peer": peer, **options}
+        config["trust_user_header"] = "proxies" not in options
         if founder:
             config["peers"] = {str(node_id): peer}
         (self.folder / f"{name}.toml").write_text(tomli_w.dumps(config))

@@ -244,6 +244,7 @@ def main() -> int:
         passed, done = fuzz(url, named, create_fixtures(url, "ann", named), *limits)
         named, in_session = register(url, "bob")
         request_json(url, "PUT", f"/v1/administrators/{named[header_formats.USER_HEADER]}", in_session)
+        request_json(url, "DELETE", "/v1/registration/closed", in_session)
         passed_too, done_too = fuzz(url, in_session, create_fixtures(url, "bob", in_session), *limits)
     done |= done_too
     wanted = {

@@ -27,7 +27,8 @@ import msgspec
 
 from impl.chat import commands as impl
 from impl.chat.commands.batch_entry import BatchEntry, encode_batch
-from impl.chat.rules.accounts import EVERY_NAME, SELECT_SESSION
+from impl.chat.rules.accounts import SELECT_SESSION
+from impl.chat.rules.registration import EVERY_NAME
 from impl.chat.rules.reset_codes import SELECT_CODE
 from impl.chat.secrets import digest_of
 from impl.chat.state_machine import ChatStateMachine
@@ -259,6 +260,8 @@ class LogicalState(NamedTuple):
     followed: frozenset[tuple[int, int]] = frozenset()
     push_subscriptions: tuple[account_types.PushSubscription, ...] = ()
     join_links: tuple[account_types.JoinLinkRecord, ...] = ()
+    is_registration_opened: bool = False
+    standby_claims: frozenset[str] = frozenset()
 
 
 def specified_state(specified: account_types.State) -> LogicalState:
@@ -275,7 +278,7 @@ def specified_state(specified: account_types.State) -> LogicalState:
         closed_names |= {EVERY_NAME}
     return LogicalState(
         users=state.users,
-        chats=state.chats,
+        chats=tuple(chat._replace(departed=frozenset()) for chat in state.chats),  # the database reads it off the log
         responses=tuple(sorted(responses)),
         last_id=state.last_id,
         time_ms=state.time_ms,
@@ -295,6 +298,8 @@ def specified_state(specified: account_types.State) -> LogicalState:
         followed=specified.personal.followed,
         push_subscriptions=specified.push_subscriptions,
         join_links=specified.join_links,
+        is_registration_opened=specified.is_registration_opened,
+        standby_claims=specified.standby_claims,
     )
 
 
@@ -446,6 +451,8 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         followed=frozenset(connection.execute("SELECT user_id, chat_id FROM followed_chats")),
         push_subscriptions=_implemented_subscriptions(connection),
         join_links=_implemented_links(connection),
+        is_registration_opened=bool(column("SELECT only_row FROM opened_registration")),
+        standby_claims=frozenset(column("SELECT claim FROM standby_claims")),
     )
 
 
@@ -472,7 +479,7 @@ class Lockstep:
         self.term = 1
         self.step_limit = 0
         """The step limit that the leader gives to the next entries; 0 as in earlier releases."""
-        self.rules_version = spec.RULES_V7
+        self.rules_version = spec.RULES_V10
         """The version of the rules that the leader selects for the next entries; 0 as in earlier releases."""
         self.agrees = True
         """Whether the last comparison succeeded; after a divergence neither side can be used any more."""
@@ -543,7 +550,7 @@ class Lockstep:
     def _rules_in_force(self, write: account_types.Command) -> int:
         """Return the newest rules that all members know when they accept this write."""
         if impl.schema_of(cast("impl.Write", to_impl(write))) > spec.RULES_V7:
-            return spec.RULES_V7  # no release has both this command or kind and older rules
+            return max(self.rules_version, spec.RULES_V7)  # no release has both this command or kind and older rules
         return self.rules_version
 
     def _rules_version_for(self, write: account_types.Command) -> int:

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from impl.chat import commands, snowflake
-from impl.chat.rules import accounts, dispatch, idempotency
+from impl.chat.rules import dispatch, idempotency, registration
 from impl.chat.snowflake import EPOCH_MS, ID_MAX, SEQUENCE_MAX, TIME_SHIFT, Snowflakes
 from impl.chat.store.logical_state import Progress
 from model_checks.contracts.contract import bug, contract
@@ -103,7 +103,7 @@ WITHOUT_DATABASE = Bug(
         Replacement(idempotency, "stored_response", lambda _: _record_horizon),
         Replacement(idempotency, "store_response", lambda _: lambda *_: None),
         Replacement(dispatch, "run_transaction", lambda _: _record_id),
-        Replacement(accounts, "is_registration_closed", lambda _: lambda *_: False),
+        Replacement(registration, "may_register", lambda _: lambda *_: True),
     ),
 )
 

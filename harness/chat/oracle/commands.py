@@ -19,8 +19,8 @@ DIRECTORY = -1
 """The log key of the user directory. The key of a chat is its id."""
 
 FIRST_RULES = 0
-TODAYS_RULES = spec.RULES_V7
-RULES_VERSIONS = (FIRST_RULES, spec.RULES_V6, TODAYS_RULES)
+TODAYS_RULES = spec.RULES_V10
+RULES_VERSIONS = (FIRST_RULES, spec.RULES_V6, spec.RULES_V7, TODAYS_RULES)
 """The versions of the chat's rules (``spec.chat.old_rules``). A cluster adopts the next when all members know it, and
 never goes back."""
 
@@ -187,8 +187,8 @@ def first_rules_with(command: spec.Command) -> int:
     return spec.RULES_V6 if is_new else FIRST_RULES
 
 
-def depends_on_rules(command: spec.Command) -> bool:
-    """Return whether the versions of the rules differ in what they do with a command, while no account is closed."""
+def changed_before_v10(command: spec.Command) -> bool:
+    """Return whether the rules up to ``RULES_V7`` differ in what they do with a command, while no account is closed."""
     if type(command) is spec.Invite or getattr(command, "kind", "") in ("delete", "remove"):
         return True
     return first_rules_with(command) != FIRST_RULES

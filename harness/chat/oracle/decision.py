@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from harness.chat.oracle import excuses
-from harness.chat.oracle.commands import FIRST_RULES, TODAYS_RULES, depends_on_rules
+from harness.chat.oracle.commands import FIRST_RULES, TODAYS_RULES, changed_before_v10
 from harness.chat.oracle.conflicts import conflicts_of
 from harness.chat.oracle.evidence import Evidence, reports_whole_length
 from harness.chat.oracle.explanation import explain_reply
@@ -70,13 +70,15 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> FastRes
 
 def possible_rules(evidence: Evidence) -> tuple[int, ...]:
     """Return the rules under which the history may have begun, the newest first, without those that change nothing."""
-    if evidence.oldest_rules == TODAYS_RULES:
-        return (TODAYS_RULES,)
-    if any(depends_on_rules(call.command) for call in evidence.calls):
-        return (TODAYS_RULES, spec.RULES_V6, FIRST_RULES)
-    if all(map(reports_whole_length, evidence.calls)):
-        return (TODAYS_RULES,)
-    return (TODAYS_RULES, FIRST_RULES)
+    changed = [call.command for call in evidence.calls if evidence.depends_on_rules(call.command)]
+    versions = [TODAYS_RULES]
+    if not all(map(changed_before_v10, changed)):
+        versions.append(spec.RULES_V7)
+    if any(map(changed_before_v10, changed)):
+        versions += [spec.RULES_V6, FIRST_RULES]
+    elif evidence.oldest_rules == FIRST_RULES and not all(map(reports_whole_length, evidence.calls)):
+        versions.append(FIRST_RULES)
+    return tuple(versions)
 
 
 def _find_order(evidence: Evidence) -> _Order | Anomaly:
@@ -149,7 +151,7 @@ def _search_whole(requests: Sequence[Request], proposal: Proposal) -> _Order | A
 def _excused(evidence: Evidence, order: _Order) -> dict[str, list[Call]]:
     excused = {excuses.EXPIRED_RESPONSE: excuses.repeated_executions(order.requests)}
     if not evidence.counts_users:
-        excused[excuses.USER_COUNT] = excuses.excess_counts(evidence) or _first_inexact_count(evidence)
+        excused[excuses.USER_COUNT] = excuses.excess_counts(evidence) or _first_inexact_count(evidence, order.rules)
         excused[excuses.CLOSED_REGISTRATION] = excuses.refused_registrations(evidence)
 
     # To find out which old rule a call needed takes two more replays. The first release had no such calls.
@@ -160,11 +162,11 @@ def _excused(evidence: Evidence, order: _Order) -> dict[str, list[Call]]:
     return excused
 
 
-def _first_inexact_count(evidence: Evidence) -> list[Call]:
+def _first_inexact_count(evidence: Evidence, rules: int) -> list[Call]:
     """Return the call, if any, at which a valid history fails if it has no users but its own."""
     exact = Evidence([call.operation for call in evidence.calls], evidence.tick, counts_users=True)
     requests = requests_of(exact)
-    proposal = revise(propose(exact, requests))
+    proposal = revise(propose(exact, requests, rules))
     stuck = proposal.furthest.stuck
     if stuck is None or _try_briefly(requests, proposal, _budget_without_excuse(proposal)):
         return []

@@ -23,6 +23,7 @@ from harness.chat.oracle.commands import (
     TODAYS_RULES,
     Scope,
     acknowledged_entry,
+    changed_before_v10,
     is_rejected,
     log_of,
     scope_of_entry,
@@ -68,8 +69,15 @@ class Evidence:
         self.calls = list(map(Decoder().call, ticking(operations, tick)))
 
         lookups = (call.operation for call in self.calls if type(call.command) is spec.FindUser)
-        self.opened_ns = min((op.call for op in lookups if op.input[1].get(OPEN_DIRECTORY)), default=math.inf)
-        self.oldest_rules = FIRST_RULES if self.opened_ns == math.inf else TODAYS_RULES
+        openings = [op for op in lookups if op.input[1].get(OPEN_DIRECTORY)]
+        self.opened_ns = min((op.call for op in openings), default=math.inf)
+        self.oldest_rules = max(map(_rules_declared_by, openings), default=FIRST_RULES)
+
+        commands = [call.command for call in self.calls]
+        private_chats = {command.chat_id for command in commands if type(command) is spec.MakePrivate}
+        leaves = (command for command in commands if type(command) is spec.Leave)
+        self._private_leaves = {(leave.chat_id, leave.actor) for leave in leaves if leave.chat_id in private_chats}
+
         self.is_relaxed = False  # whether its requests take the steps of ``relaxation``
         self.upgraded_ns: Mapping[int, float] = {}  # if so, by when each version of the rules had begun
 
@@ -89,6 +97,16 @@ class Evidence:
         self._add_pages()
         self._add_listed()
         self.ids = sorted(self.by_id)
+
+    def depends_on_rules(self, command: spec.Command) -> bool:
+        """Return whether the versions of the rules that the history allows differ in what they do with a command."""
+        if self.oldest_rules == TODAYS_RULES:
+            return False
+        if type(command) is spec.Join:
+            return (command.chat_id, command.actor) in self._private_leaves
+        if type(command) is spec.CreateUser:
+            return spec.notifies_everyone(command.username)
+        return self.oldest_rules < spec.RULES_V7 and changed_before_v10(command)
 
     def next_id(self, last_id: int) -> float:
         """Return the least id after ``last_id`` that a reply shows, or infinity."""
@@ -228,3 +246,8 @@ def reports_whole_length(call: Call) -> bool:
 
 def is_beyond_retention(since_ms: int, entry_id: int) -> bool:
     return (entry_id >> spec.TIME_SHIFT) - since_ms > spec.RETENTION_MS
+
+
+def _rules_declared_by(opening: Operation) -> int:
+    """Return the oldest rules that a lookup with ``OPEN_DIRECTORY`` allows."""
+    return TODAYS_RULES if opening.input[1][OPEN_DIRECTORY] == TODAYS_RULES else spec.RULES_V7

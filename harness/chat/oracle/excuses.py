@@ -9,7 +9,7 @@ Such a reply is still a violation if the history rules its excuse out:
 * No reply may follow an old rule after an earlier reply has needed a newer one.
 
 The directory *opens* at the lookup with ``open_directory``, which every run of real nodes has recorded since 0.3.0.
-With that lookup, only today's rules apply. Without it, the rules may become newer at any point, as in a rolling
+That lookup rules out the rules of earlier releases. The remaining ones may become newer at any point, as in a rolling
 upgrade, but never older.
 """
 
@@ -37,6 +37,8 @@ TOLD_LENGTH = "a chat's length that was told to a non-member, as only the first 
 OLD_DELETION = "a moderator's deletion of a message by the owner or another moderator, as releases before 0.3.0 allowed"
 KEPT_REACTION = "a refusal to delete a reaction, which is right only in a release before 0.3.0"
 OLD_ADMISSION = "a reply about an invitation or a right to join that is right only in a release before 0.3.0"
+OLD_RETURN = "a return to a private chat without a new invitation, as releases before 0.11.0 allowed"
+OLD_USERNAME = "a username that notifies everyone, as releases before 0.11.0 allowed"
 
 MAX_NAMED_CALLS = 3
 
@@ -136,4 +138,14 @@ def _old_rule(state: State, request: Request, *, appends: bool) -> str:
         return TOLD_LENGTH
     if isinstance(request.call.command, spec.SendAbout):
         return OLD_DELETION if appends else KEPT_REACTION
+    if isinstance(request.call.command, spec.CreateUser):
+        return OLD_USERNAME
+    if appends and isinstance(request.call.command, spec.Join) and _may_return(state, request.call.command):
+        return OLD_RETURN
     return OLD_ADMISSION
+
+
+def _may_return(state: State, join: spec.Join) -> bool:
+    """Return whether the last rules before today's accept a join."""
+    effect = state.service.write(join, 0, spec.RULES_V7, None)
+    return isinstance(effect.reply, spec.Posted)

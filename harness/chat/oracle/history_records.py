@@ -33,8 +33,8 @@ OPEN_DIRECTORY = "open_directory"
 """A key in a ``find_user`` request, by which a history declares that from then on other clients create users, close
 their accounts and close registration. Those users must not have the names that the history uses.
 
-The harness has written it since release 0.3.0, and runs only nodes of its own release. So it also rules out old
-rules."""
+The harness has written it since release 0.3.0, and runs only nodes of its own release. So it also rules out the
+rules before that release. Since 0.11.0, its value is the version of today's rules, which rules out all others."""
 
 Json: TypeAlias = dict[str, Any]
 

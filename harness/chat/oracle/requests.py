@@ -20,11 +20,9 @@ from itertools import accumulate
 
 from harness.chat.oracle.commands import (
     DIRECTORY,
-    TODAYS_RULES,
     Scope,
     Target,
     acknowledged_entry,
-    depends_on_rules,
     entry_of,
     is_ban,
     is_reuse,
@@ -69,7 +67,7 @@ class Request:
 
     @property
     def depends_on_rules(self) -> bool:
-        return self.evidence.oldest_rules != TODAYS_RULES and depends_on_rules(self.call.command)
+        return self.evidence.depends_on_rules(self.call.command)
 
     @property
     def is_unseen_text(self) -> bool:

@@ -64,7 +64,7 @@ def _exact_successors(state: State, request: Request) -> list[State]:
             found.append(upgraded)
         else:
             fingerprint = state.fingerprint ^ _fingerprint(request, effect, appended)
-            if request.evidence.oldest_rules != TODAYS_RULES and not request.evidence.is_relaxed:
+            if request.evidence.oldest_rules < spec.RULES_V7 and not request.evidence.is_relaxed:
                 fingerprint ^= _admission_fingerprint(effect)
             if appended and type(call.command) not in FIRST_WRITES:
                 rules = max(rules, HIDDEN_LENGTHS)

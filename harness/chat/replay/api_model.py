@@ -474,6 +474,8 @@ def to_json(value: Any, state: State = _EMPTY, chat_id: int = 0) -> Any:
             encoded = _fields_json(value._asdict(), state)
             del encoded["ends_ms"]
             return encoded | _time_json(value.ends_ms << chat.TIME_SHIFT, 0, "expires_at")
+        case account.Registration():
+            return {"open": value.open}
         case account.JoinOffer():
             return {"invited_by": value.invited_by, "chats": to_json(value.chats, state)}
         case timeline.Timeline():

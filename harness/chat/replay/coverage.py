@@ -46,8 +46,9 @@ def required_names(*, is_secured: bool) -> list[str]:
     exempt.append(file_types.ExpireUploads)  # only after a day
     exempt.append(account_types.MayBackUp)  # only the operator of a simulation takes backups
     exempt += [account_types.SubscribePush, *OF_PUSH_SENDER]  # push is off
-    if not is_secured:  # only a cluster that requires login from its start has claims
-        exempt += [account_types.AskForSessions, account_types.OfferClaim, *ADMINISTRATIVE]
+    exempt.append(account_types.AskForSessions)  # only in the logs of earlier releases
+    if not is_secured:  # only nodes that require logins offer claims
+        exempt += [account_types.OfferClaim, *ADMINISTRATIVE]
     return [name for name, kind in REQUEST_TYPES.items() if kind not in exempt]
 
 

@@ -1,7 +1,7 @@
 """Pairs the requests of clients with the committed writes that they ask for.
 
-Apart from the writes of guests, only the entries that nodes add by themselves need no request. They require logins,
-offer a claim, correct the clock, expire uploads, or keep sessions and log time current.
+Apart from the writes of guests, only the entries that nodes add by themselves need no request. They offer a claim,
+correct the clock, expire uploads, or keep sessions and log time current. Those of earlier releases also require logins.
 """
 
 from __future__ import annotations
@@ -278,6 +278,8 @@ class Ledger(Generic[P]):
 
     def is_early_refusal(self, part: P, state: account.State) -> bool:
         """Return whether a node in this state may give a write this response without proposing it."""
+        if not part.question.session_id and part.response.get("reason") == "session-needed":
+            return state.needs_sessions and not isinstance(part.commands[0], account.OPEN_TO_ALL)
         return any(matches(part.response, refusal) for refusal in self._early_refusals(part.question, state))
 
     def _early_refusals(self, q: Question, state: account.State) -> Iterator[Json]:

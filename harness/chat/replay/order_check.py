@@ -415,7 +415,8 @@ class OrderCheck:
         if isinstance(command, account.AskForSessions):  # only a new cluster, which has assigned no id, proposes this
             return not self._log.states[write.log_index - 1].chat.last_id
         if isinstance(command, account.OfferClaim):  # an operator's request is a file, which is not recorded
-            return self._log.states[write.log_index - 1].needs_sessions
+            before = self._log.states[write.log_index - 1]
+            return not command.is_requested or before.needs_sessions or bool(before.claims)
         if not isinstance(command, account.UseSession):
             return False
 

@@ -30,7 +30,7 @@ from typing import Any, Final
 
 import trio
 
-from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, MANAGE
+from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, MANAGE, TODAYS_RULES
 from harness.chat.oracle.history_records import OPEN_DIRECTORY, REQUESTS
 from harness.chat.params import NodeParams
 from harness.randomness import substream
@@ -206,7 +206,7 @@ class ChatWorkload:
 
     # --- Setup ---
 
-    async def set_up(self) -> None:
+    async def set_up(self, before_chats: Callable[[], Awaitable[object]] | None = None) -> None:
         """Create one user per client and the home chats, and let all clients join. Raises ``SetUpFailed``."""
         with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
             if self._params.secured:  # a node hashes passwords serially, even for clients that timed out
@@ -214,6 +214,8 @@ class ChatWorkload:
                     await self._register(person)
             else:
                 await self._for_each_client(self._register)
+            if before_chats is not None:
+                await before_chats()
 
             for number in range(self._params.chats):
                 owner = self.people[number % len(self.people)]
@@ -225,7 +227,7 @@ class ChatWorkload:
 
     async def open_directory(self) -> None:
         """Declare in the history that clients outside it are about to create users and close their accounts."""
-        await self._retry(self.people[0], "find_user", "users", username="user-0", **{OPEN_DIRECTORY: True})
+        await self._retry(self.people[0], "find_user", "users", username="user-0", **{OPEN_DIRECTORY: TODAYS_RULES})
 
     async def _for_each_client(self, part: Callable[[ClientState], Awaitable[object]]) -> None:
         async with trio.open_nursery() as nursery:

@@ -72,7 +72,8 @@ class Accounts:
 async def require_login(
     caller: RecordedCaller, client: Client, nodes: Mapping[int, Client], accounts: Accounts, claims: Sequence[str] = ()
 ) -> list[int]:
-    """Create an administrator, wait until every node requires a login, and return the ids of ``IDLE_USERS``.
+    """Create an administrator who opens registration, wait until every node requires a login, and return the ids of
+    ``IDLE_USERS``.
 
     Users are created through ``caller`` so that they are in the history. ``nodes`` has one client per node, which calls
     only that node. One of ``claims`` is the secret of a cluster that has required a login from its start. Raises
@@ -91,6 +92,7 @@ async def require_login(
 
         administrator, *idle_users = users
         await _become_administrator(client.as_user(administrator), administrator, claims)
+        await client.as_user(administrator).set_registration(True)
         for node in nodes.values():
             while not (await node.status()).needs_sessions:  # noqa: ASYNC110 - no event to wait on
                 await trio.sleep(POLL_S)
@@ -107,7 +109,7 @@ async def _become_administrator(client: Client, user_id: int, claims: Sequence[s
         with suppress(RequestRejected):
             await client.claim_administration(claim)
             return
-    await client.set_administrator(user_id)  # this is rejected if the cluster has a claim
+    await client.set_administrator(user_id)  # only a node that trusts callers accepts this
 
 
 class Event(msgspec.Struct, frozen=True):

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 
 import trio
 
@@ -65,25 +66,36 @@ class ChatUsers:
         self.scenarios: Scenarios | None = None
 
     async def set_up(
-        self, service: Service, params: NodeParams | None = None, claims: Callable[[], Sequence[str]] = tuple
+        self,
+        service: Service,
+        params: NodeParams | None = None,
+        claims: Sequence[str] = (),
+        before_login: Callable[[], None] = lambda: None,
     ) -> None:
-        """Create the users and chats and, in a secured run, make the nodes require a login. ``params`` replaces the
-        run's parameters for the workload. ``claims`` returns those of ``require_login``. Raises ``SetUpFailed``."""
+        """Create the users and chats and, in a secured run, an administrator. ``params`` replaces the run's parameters
+        for the workload. ``claims`` are those of ``require_login``. Raises ``SetUpFailed``."""
         self.service = service
         self.workload = ChatWorkload(params or self._params, self._recorder, self._caller, self._move_on_after)
         self._announce("setting up users and chats")
-        await self.workload.set_up()
+        if claims:  # these nodes require logins already, so the first chat would close registration
+            await self.workload.set_up(before_chats=partial(self._require_login, claims, before_login))
+        else:
+            await self.workload.set_up()
+            await self._require_login(claims, before_login)
 
-        if self.accounts is not None:
-            self._announce("enabling authentication")
-            caller = self.workload.people[0].caller
-            client = service.client(0)
-            with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
-                self.deletions.idle_users += await require_login(
-                    caller, client, service.through, self.accounts, claims()
-                )
-            if scope.cancelled_caught:
-                raise SetUpFailed(f"the nodes did not enable authentication within {SET_UP_TIMEOUT_S:g} s")
+    async def _require_login(self, claims: Sequence[str], before_login: Callable[[], None]) -> None:
+        if self.accounts is None:
+            return
+        self._announce("enabling authentication")
+        before_login()
+        caller = self.workload.people[0].caller
+        client = self.service.client(0)
+        with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
+            self.deletions.idle_users += await require_login(
+                caller, client, self.service.through, self.accounts, claims
+            )
+        if scope.cancelled_caught:
+            raise SetUpFailed(f"the nodes did not enable authentication within {SET_UP_TIMEOUT_S:g} s")
 
     async def add_visitors(
         self, weights: Mapping[str, int], rate: float, before_unrecordable: Callable[[], None] = lambda: None

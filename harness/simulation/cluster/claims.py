@@ -32,10 +32,7 @@ def secret_on(machine: Machine) -> str:
 
 
 async def first_claim(machines: list[Machine], log: CommittedLog, journal: Journal) -> str:
-    """Wait until every node has a secret with which the first administrator can be created, and return one.
-
-    The first leader's secret is the last choice, to test that a cluster can be claimed without that node's disk.
-    """
+    """Wait until every node has a secret with which the first administrator can be created, and return one."""
 
     def nodes_without_secret() -> list[int]:
         claims = log.states[-1].claims
@@ -44,11 +41,7 @@ async def first_claim(machines: list[Machine], log: CommittedLog, journal: Journ
     if node_ids := await wait_out(nodes_without_secret, TIMEOUT_S):
         journal.fail(LOST_ADMINISTRATION, f"the cluster is unclaimed, but the nodes {node_ids} have no claim secret")
 
-    for secret in map(secret_on, machines):
-        is_from_first_leader = digest_of(secret) == log.states[-1].claim
-        if not is_from_first_leader:
-            return secret
-    return secret_on(machines[0])
+    return secret_on(machines[-1])
 
 
 def request_claim(machine: Machine) -> None:

@@ -198,13 +198,12 @@ class ChatClients(Clients):
             # Behind a proxy, creating the first user takes a claim secret from a node's disk.
             claims.append(await first_claim(initial, self._log, self._journal))
 
-        def before_login() -> list[str]:
+        def before_login() -> None:
             if any(behavior.before_login for behavior in self._plan.subscribers):
                 for machine in initial:
                     self._cluster.nursery.start_soon(self._subscribe_without_token, machine.url)
-            return claims
 
-        await self.users.set_up(self.service, claims=before_login)
+        await self.users.set_up(self.service, claims=claims, before_login=before_login)
 
         if self._plan.mix:
             self.users.workload.mix = self._plan.mix

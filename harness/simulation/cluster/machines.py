@@ -41,7 +41,7 @@ from impl.cli.node_process import NodeServer
 from impl.node.environment import Environment
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base
-from impl.runtime.config import NodeConfig
+from impl.runtime.config import NodeConfig, is_loopback
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.identity import FIRST_INCARNATION, Identity
 from impl.storage.initialization import format_directory
@@ -230,6 +230,7 @@ class Machine:
             **self.cluster.options,
         )
         values.setdefault("check_invariants", True)
+        values.setdefault("trust_user_header", not values.get("proxies") and is_loopback(str(values["http"])))
         if self.trace_bytes:
             values |= {"trace_file": self.database_dir / "trace.jsonl", "trace_limit_bytes": self.trace_bytes}
         return NodeConfig.model_validate(values, context={})  # ignores the real environment variables

@@ -17,8 +17,8 @@ from impl.api import costs
 from impl.api.auth import sessions
 from impl.api.endpoints import subscriptions
 from impl.chat.commands import replies
-from impl.chat.node import auth_bootstrap
-from impl.chat.node.tests import test_auth_bootstrap as successor
+from impl.chat.node import logins
+from impl.chat.node.tests import test_logins as successor
 from impl.client import retry_loop
 from impl.node.disk.fatal_errors import FatalErrors
 from impl.node.membership import address_book
@@ -146,8 +146,8 @@ async def test_the_successor_of_a_retired_workload_exposes_the_bug_of_its_plan(t
     (workload,) = load_plan(PLANS / f"{RETIRED_PLAN}.json").workloads
     assert successor.__file__.endswith(RETIRED[workload])
 
-    correct = "isinstance(write, SetAdministrator | AskForSessions)"
-    put_back(monkeypatch, auth_bootstrap._may_require_login, correct, "False")
+    correct = "isinstance(request, MAKE_LOGIN_MANDATORY)"
+    put_back(monkeypatch, logins._may_require_login, correct, "False")
     test = successor.test_a_rolled_back_database_does_not_make_a_node_trust_user_ids_again
     with pytest.RaisesGroup(pytest.RaisesExc(AssertionError, match="trusts a user id")):
         await test(False, tmp_path, virtual_clock)

@@ -11,8 +11,9 @@ from harness.tests.deployment.nginx import TELEGRAFT, is_listening, running, wai
 
 
 class SingleNode:
-    def __init__(self, url):
+    def __init__(self, url, folder):
         self.url = url
+        self._claim_file = folder / "data" / "first-administrator"
 
     def call(self, token, method, path, **body):
         headers = {"Authorization": f"Bearer {token}"} if token else {}
@@ -21,10 +22,14 @@ class SingleNode:
         )
         return response.raise_for_status().json()
 
-    def new_account(self):
+    def claim_secret(self):
+        wait_until(self._claim_file.exists)
+        return self._claim_file.read_text().strip()
+
+    def new_account(self, **registration):
         """Register a user, and return the response to its login."""
         login = {"username": f"user-{secrets.token_hex(3)}", "password": secrets.token_urlsafe()}
-        self.call(None, "POST", "/users", **login)
+        self.call(None, "POST", "/users", **login, **registration)
         return self.call(None, "POST", "/sessions", **login)
 
 
@@ -38,4 +43,4 @@ def single_node(folder, **options):
     url = f"http://127.0.0.1:{http}"
     with running([*TELEGRAFT, "node", "--bootstrap", "--config", config], folder / "node.log"):
         wait_until(lambda: is_listening(http) and httpx2.get(f"{url}/readyz", trust_env=False).is_success)
-        yield SingleNode(url)
+        yield SingleNode(url, folder)

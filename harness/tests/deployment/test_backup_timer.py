@@ -71,8 +71,7 @@ class Machine:
 def test_unit_takes_a_restorable_backup_and_deletes_old_ones_only_then(tmp_path):
     machine = Machine(tmp_path / "machine")
     with single_node(tmp_path) as node:
-        ann = node.new_account()
-        node.call(ann["token"], "PUT", f"/administrators/{ann['user_id']}")
+        ann = node.new_account(join_secret=node.claim_secret())
         machine.install(TELEGRAFT_URL=node.url, TELEGRAFT_TOKEN=ann["token"])
         assert ann["token"] not in machine.path_of("EnvironmentFile").read_text()
 

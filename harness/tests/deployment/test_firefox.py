@@ -60,8 +60,8 @@ def firefox(tmp_path):
 def test_user_logs_in_writes_receives_and_reloads(firefox, tmp_path):
     with single_node(tmp_path) as node:
         bob = node.new_account()["token"]
-        chat = node.call(bob, "POST", "/chats", name="tea")["chat_id"]
         node.call(None, "POST", "/users", username="ann", password="a password for Firefox")
+        chat = node.call(bob, "POST", "/chats", name="tea")["chat_id"]
 
         firefox.call("/url", url=f"{node.url}/#{chat}")
         firefox.type("//input[@name='username']", "ann")

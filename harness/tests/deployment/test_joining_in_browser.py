@@ -45,19 +45,21 @@ def lose_response(user, path, respond):
 def test_a_newcomer_joins_by_link_and_is_notified_of_an_alert(browser, tmp_path):
     with single_node(tmp_path) as node:
         ann = User(browser, node.url, "ann", "desk")
-        chat = set_up_team(ann)
+        chat = set_up_team(node, ann)
         link = create_link(ann)
         bob = User(browser, node.url, "bob", "phone")
         open_link(bob, link)
         join(bob, chat)
         alert(node, ann, bob, chat)
+        consider_removal(ann)
+        leave(bob)
         revoke(ann, bob, link)
     assert ann.errors + bob.errors == []
     assert link.rpartition("/")[2] not in (tmp_path / "node.log").read_text()
 
 
 def test_an_outsider_is_invited_and_cannot_return_by_link_once_the_account_is_closed(browser, tmp_path):
-    with single_node(tmp_path) as node:
+    with single_node(tmp_path, trust_user_header=True) as node:
         ann = User(browser, node.url, "ann", "desk")
         bob = User(browser, node.url, "bob", "phone")
         bob.register()
@@ -95,6 +97,8 @@ def invite_everyone(ann, bob):
 def close_with_links(node, ann):
     ann.open_settings("Administration")
     ann.press("Become administrator")
+    ann.sees("newcomers need a join link")
+    inspect(ann, "first_administrator")
     ann.confirm()
     for label in ("one", "two"):
         node.call(ann.token(), "POST", "/join-links", label=label, chat_ids=[])
@@ -106,15 +110,18 @@ def close_with_links(node, ann):
     assert node.call(ann.token(), "GET", "/join-links")["items"] == []
 
 
-def set_up_team(ann):
-    ann.register()
+def set_up_team(node, ann):
+    ann.page.goto(f"{node.url}/#join/{node.claim_secret()}")
+    ann.sees("Your new account will be an administrator.")
+    inspect(ann, "join_as_administrator")
+    ann.log_in("Join")
     ann.create_chat("general")
     chat = ann.create_chat("operations", is_private=True)
     assert ann.page.get_by_text("Registration is open").count() == 0
     ann.open_settings("Administration")
-    ann.press("Become administrator")
-    ann.confirm()
     ann.sees("There are no join links.")
+    ann.press("Open registration")
+    ann.sees("Registration is open.")
 
     ann.open_chat("operations")
     ann.sees("Registration is open", ".banners")
@@ -181,6 +188,24 @@ def alert(node, ann, bob, chat):
     bob.open_chat("operations")
     bob.send("I will look")
     ann.sees("Bob Builder", ".messages")  # he joined before he had this name
+
+
+def consider_removal(ann):
+    ann.open_chat("operations")
+    ann.press("Members")
+    for action in ("Remove", "Ban"):
+        ann.page.click(f"button[aria-label^={action}][aria-label*=Bob]")
+        ann.sees("Existing join links will no longer lead to this chat.")
+        inspect(ann, action.lower())
+        ann.press("Cancel")
+
+
+def leave(bob):
+    bob.press("More")
+    bob.press("Leave")
+    bob.sees("To return, you will need a new invitation. Any webhooks that you created for it end for good.")
+    inspect(bob, "leave")
+    bob.confirm()
 
 
 def revoke(ann, bob, link):

@@ -531,8 +531,6 @@ def administer(team):
     ann = team.ann
     ann.open_chat("tea")  # so that her page has the message that is erased below
     ann.open_settings("Administration")
-    ann.press("Close registration")
-    ann.sees("Registration is closed.")
     cy = team.open_window("cy")
     cy.sees("Registration is closed. If you need an account, ask an administrator for a join link.")
     assert cy.page.get_by_text("Create an account").count() == 0

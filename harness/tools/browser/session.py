@@ -70,6 +70,7 @@ def run_seeds(
         bot_id = client.register(BOT, BOT_PASSWORD).user_id
         bot = client.log_in(BOT, BOT_PASSWORD)
         bot.set_administrator(bot_id)  # nobody else can delete a direct chat
+        bot.set_registration(is_open=True)
         windows = []
         for name, node_id, size in zip(PEOPLE, (1, 2), ("desk", "phone"), strict=True):
             user = User(browser, nodes.urls[node_id], name, size)

@@ -131,6 +131,8 @@ def running_cluster(python: Path, format_number: int, folder: Path) -> Iterator[
                 "peer": peers[str(node_id)],
                 "peers": peers,
             }
+            if format_number >= 12:
+                config["trust_user_header"] = True
             (process.home / "node.toml").write_text(tomli_w.dumps(config), encoding="utf-8")
             process.start("--bootstrap")
             stack.callback(process.stop)

@@ -23,6 +23,7 @@ from model_checks.conformance.chat_rules import (
     grants,
     interruptions,
     join_links,
+    newcomers,
     notifications,
     push,
     roles,
@@ -49,7 +50,7 @@ SIZES = {"ci": Size(walks=40, in_every_state=False), "deep": Size(walks=500, in_
 FIRST_WALKS = 3
 """The walks that run before all else, because they find most differences within a fraction of a second."""
 
-NOT_RULES = ("compat", "permissions", "tests")
+NOT_RULES = ("compat", "logins", "permissions", "tests")
 """The modules of the specification that state no rules for the state machine to implement."""
 
 
@@ -74,6 +75,7 @@ def parts_of(size: Size, seed: int = 0) -> dict[str, Iterable[Scenario]]:
         "push subscriptions": push.SCENARIOS,
         "join links": join_links.SCENARIOS,
         "grants": grants.scenarios(),
+        "newcomers": newcomers.scenarios(),
         "callers": roles.caller_scenarios(),
         "limits and deadlines": boundaries.scenarios(),
         "rollbacks and restarts": interruptions.scenarios(seed, are_all=size.in_every_state),

@@ -13,12 +13,12 @@ from spec import chat
 from spec.chat import account_types as account
 from spec.chat import timeline, user_views
 from spec.chat.account_types import InSession
-from spec.chat.notifications import BROADCAST_NAMES, LEVELS
+from spec.chat.notifications import LEVELS
 
 EVERYTHING = chat.Page(0, 100)
 
 TEXTS = (
-    *(f"@{name}" for name in sorted(BROADCAST_NAMES)),
+    *(f"@{name}" for name in sorted(chat.BROADCAST_NAMES)),
     *("tea", "@bob", "@ALL.", "@all @here @bob @ann", "@allen", "`@all`", "ann@here"),
 )
 
@@ -40,7 +40,9 @@ def _send_about(driver: Driver, actor: int, chat_id: int, kind: str, seq: int, r
 
 def addressed_texts(driver: Driver) -> None:
     """Put each text into each kind of message, and then move a marker past them. One user has a broadcast's name."""
+    driver.rules_version = chat.RULES_V7  # the last under which an account could have the name of a broadcast
     users = driver.register("ann", "bob", "here")
+    driver.rules_version = chat.RULES_V10
     ann, bob, _ = users
     chat_id = driver.create_chat(*users)
     driver.create_chat(*users)

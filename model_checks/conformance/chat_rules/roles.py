@@ -59,6 +59,7 @@ class Role(NamedTuple):
     is_moderator: bool
     is_successor: bool  # of an owner whose account is closed
     is_guest: bool
+    has_left: bool
     is_invited: bool
     is_banned: bool
 
@@ -72,6 +73,7 @@ def role_of(state: permissions.State, user: int) -> Role:
         is_moderator=user in state.moderators,
         is_successor=user == successor and state.owner not in state.accounts,
         is_guest=user in (state.guests or ()),
+        has_left=user in state.departed,
         is_invited=user in state.invited,
         is_banned=user in state.banned,
     )
@@ -156,7 +158,7 @@ def _try_pairs(driver: Driver, path: Sequence[Action], pairs: Sequence[Pair]) ->
     written = {USERS[0]: _write_and_react(driver, USERS[0], chat_id)}
     for action in path:
         if action.name == "Upgrade":
-            driver.rules_version = chat.RULES_V7
+            driver.rules_version = chat.RULES_V10
             continue
         reply = driver.do(permissions.command_of(action, chat_id, driver.unique()))
         if action.name == "Join" and isinstance(reply, chat.Posted):

@@ -99,8 +99,9 @@ class _Walk:
             lambda: driver.take(self._random.choice(EVENTS)): 6,
             lambda: driver.take(Event.SNAPSHOT): 0.2,
         }
-        current = chat.RULES_V7
-        versions = self._random.choice(([current], [current], [0, current], [0, chat.RULES_V6, current]))
+        current = chat.RULES_V10
+        upgrades = ([current], [chat.RULES_V7, current], [0, current], [0, chat.RULES_V6, chat.RULES_V7, current])
+        versions = self._random.choice(upgrades)
         for number, move in enumerate(self._random.choices(list(moves), list(moves.values()), k=LENGTH)):
             driver.rules_version = versions[number * len(versions) // LENGTH]
             driver.step_limit = self._random.choice((0, 1, 2, 3, 10))

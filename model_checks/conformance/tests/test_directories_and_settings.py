@@ -58,8 +58,8 @@ def test_the_directories_omit_private_direct_and_deleted_chats_and_closed_accoun
 class Resets(ThreeUsers):
     """Ann is the administrator, and Bob has a password and a session."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, rules_version=spec.RULES_V10) -> None:
+        super().__init__(rules_version)
         for user in (self.ann, self.bob):
             self.write(accounts.SetPassword(user, "", "old"))
             self.write(accounts.LogIn(user, "old", str(user), ""))
@@ -122,8 +122,7 @@ def test_a_reset_code_expires(early_ms):
 
 @pytest.mark.parametrize("table", ["", "bans", "invitations", "mutes", "reset_codes"])
 def test_only_a_state_that_needs_format_5_is_refused_by_earlier_releases(table):
-    with closing(Resets()) as both:
-        both.lockstep.rules_version = spec.RULES_V6
+    with closing(Resets(spec.RULES_V6)) as both:
         commands = {
             "": spec.Send(both.ann, both.tea, "t", "hello"),
             "bans": spec.Manage(both.ann, both.tea, "t", "ban", both.cid),
@@ -143,8 +142,7 @@ def test_only_a_state_that_needs_format_5_is_refused_by_earlier_releases(table):
 
 @pytest.mark.parametrize("demoted_under", [spec.RULES_V6, spec.RULES_V7])
 def test_code_without_an_issuer_ends_with_any_demotion_under_the_current_rules(demoted_under):
-    with closing(Resets()) as both:
-        both.lockstep.rules_version = spec.RULES_V6
+    with closing(Resets(spec.RULES_V6)) as both:
         both.issue("code")
         both.lockstep.rules_version = demoted_under
         for is_one in (True, False):

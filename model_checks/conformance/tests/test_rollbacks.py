@@ -94,7 +94,7 @@ def new_machine(*, undoes_transaction=False, is_restored=False):
 
 def visible_state(machine, queries):
     """Return what a node can see. Attributes come first, because a query may repair them."""
-    auth = machine.needs_sessions, machine.claim, machine.offered_claims
+    auth = machine.auth
     progress = machine.applied_index, machine.last_id, machine.progress.epochs
     return auth, progress, machine.has_sessions(), [machine.query(query) for query in queries]
 

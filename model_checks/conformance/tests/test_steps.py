@@ -93,7 +93,7 @@ def test_both_users_leave_a_direct_chat_in_its_first_step(crowd):
 
 
 @pytest.mark.parametrize("limit", [1, USERS])
-def test_the_members_of_a_chat_that_was_made_private_may_rejoin(crowd):
+def test_under_earlier_rules_the_members_of_a_chat_that_was_made_private_may_rejoin(crowd):
     _, bob, cid, dan, *_ = crowd.users
     crowd.do(spec.Leave(dan, crowd.tea, "early"))
     crowd.do(spec.MakePrivate(crowd.ann, crowd.tea, "p"))
@@ -101,6 +101,8 @@ def test_the_members_of_a_chat_that_was_made_private_may_rejoin(crowd):
     crowd.do(spec.Leave(bob, crowd.tea, "leave"))
     crowd.do(spec.Manage(crowd.ann, crowd.tea, "remove", "remove", cid))
     crowd.lockstep.compare_states()
+    assert crowd.do(spec.Join(bob, crowd.tea, "today")).reason == "not-invited"
+    crowd.lockstep.rules_version = spec.RULES_V7
     replies = [crowd.do(spec.Join(user, crowd.tea, "again")) for user in (bob, cid, dan)]
     assert [type(reply) for reply in replies] == [spec.Posted, spec.Rejected, spec.Rejected]
 

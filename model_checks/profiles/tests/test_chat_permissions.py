@@ -76,7 +76,7 @@ def posting(kind, change):
 
 BUGS = {
     "BannedStaysOut": ("ban", lambda subject, _: subject._replace(banned=frozenset())),
-    "FormerMemberCanReturn": ("leave", lambda subject, command: chat.without_admission(subject, command.actor)),
+    "FormerMemberStaysOut": ("leave", lambda subject, command: chat.without_departure(subject, command.actor)),
     "OwnerIsStable": ("join", lambda subject, command: subject._replace(owner=command.actor)),
     "JoiningIsVoluntary": ("invite", lambda subject, command: subject._replace(members=frozenset({command.user_id}))),
 }
@@ -100,6 +100,7 @@ PRIVATE_WITH_TWO = ("Join", 2), ("MakePrivate", 1)
 INVITER_BANNED = ("Invite", 2, 3), ("Ban", 1, 2)
 KEEPS_INVITATIONS = chat, "invitees_of", lambda *_: []
 FORGETS_REPLACED = chat, "remember_admission", lambda subject, _: subject
+FORGETS_LEAVING = chat, "may_join", lambda subject, user: subject.guests is None or chat.is_admitted(subject, user)
 ALLOWS_ALL_WRITES = sessions, "allows_write", lambda *_: True
 
 
@@ -109,7 +110,7 @@ ALLOWS_ALL_WRITES = sessions, "allows_write", lambda *_: True
         ("RemovedStaysOut", KEEPS_INVITATIONS, (*PRIVATE_WITH_TWO, *INVITER_BANNED)),
         ("InvitationIsListed", KEEPS_INVITATIONS, (("Join", 2), *INVITER_BANNED)),
         ("InvitationCanBeAccepted", FORGETS_REPLACED, (*PRIVATE_WITH_TWO, ("Invite", 1, 3), *INVITER_BANNED)),
-        ("FormerMemberCanReturn", FORGETS_REPLACED, (("Join", 3), *PRIVATE_WITH_TWO, ("Leave", 3), *INVITER_BANNED)),
+        ("RemovedStaysOut", FORGETS_LEAVING, (("Join", 3), *PRIVATE_WITH_TWO, ("Leave", 3), *INVITER_BANNED)),
         ("NarrowTokenOnlyPosts", ALLOWS_ALL_WRITES, (("Join", 2), ("Join", 3))),
     ],
 )

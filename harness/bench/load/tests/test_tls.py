@@ -26,10 +26,11 @@ PASSWORD = "correct horse battery"
 
 
 async def ask_for_sessions(url):
-    """Create the first administrator, which makes login required."""
+    """Create the first administrator, which makes login required, and return a token."""
     async with Client([url]) as client:
         ann = await client.create_user("ann", password=PASSWORD)
         await client.as_user(ann.user_id).set_administrator(ann.user_id)
+        return (await client.log_in("ann", PASSWORD)).token
 
 
 @pytest.fixture
@@ -52,7 +53,7 @@ def url(tmp_path, monkeypatch):
 @pytest.mark.nightly
 def test_a_load_registers_logs_in_and_uses_tls(url, monkeypatch):
     monkeypatch.setattr(workloads, "CHATS", 10)
-    trio.run(ask_for_sessions, url)
+    monkeypatch.setenv("TELEGRAFT_TOKEN", trio.run(ask_for_sessions, url))
     loads = [Load("send", 2), Load("original", 2), Load("listen-to-many", 3), Load("send-beside-log-ins", 1)]
     loads = run_loads([telegraft_system([url], loads)], loads, seconds=0.2, warm_up_s=0.0, rounds=1)
     for _, run in loads:

@@ -16,6 +16,7 @@ from linearizability import Operation
 from spec import chat as spec
 
 FIRST_RELEASE = ("create_user", "create_chat", "join", "leave", "send")
+LATER_RULES = (spec.RULES_V6, spec.RULES_V7, spec.RULES_V10)
 
 
 def is_linearizable(operations: Sequence[Operation]) -> bool:
@@ -47,7 +48,7 @@ def is_linearizable(operations: Sequence[Operation]) -> bool:
                 stamps += tuple(stamp - 1 for stamp in stamps if stamp)
             is_new = op.input[0] == "decline" or op.input[1].get("kind") in ("ban", "unban")
             oldest = max(rules, spec.RULES_V6 if is_new else 0)
-            rules_versions = [oldest, *(version for version in (spec.RULES_V6, spec.RULES_V7) if version > oldest)]
+            rules_versions = [oldest, *(version for version in LATER_RULES if version > oldest)]
             outcomes = set()
             for stamp, rules_version in product(stamps, rules_versions):
                 command = commands[i]

@@ -54,7 +54,7 @@ class Mix:
     manage: tuple[str, ...] = ("remove", "uninvite", *spec.ROLES)
     last_reads: bool = True
     hides_lengths: bool = False  # from the start; otherwise the first release answers until it lacks a command
-    rules: int = spec.RULES_V7  # after the first release
+    rules: int = spec.RULES_V10  # after the first release
     upgrade: float = 0.0  # the chance that newer rules begin at a command
 
 
@@ -198,7 +198,7 @@ class Simulator:
             stamp = (max(1, 1000 + now // NS_PER_MS + jitter_ms)) << spec.TIME_SHIFT
             command = command._replace(proposed_id=stamp)
         if self.mix.upgrade and self.random.random() < self.mix.upgrade:
-            self.rules = spec.RULES_V7 if self.rules else spec.RULES_V6
+            self.rules = {0: spec.RULES_V6, spec.RULES_V6: spec.RULES_V7}.get(self.rules, spec.RULES_V10)
         if isinstance(command, spec.Decline) or getattr(command, "kind", "") in ("ban", "unban"):
             self.rules = max(self.rules, spec.RULES_V6)  # an older cluster does not accept it
 

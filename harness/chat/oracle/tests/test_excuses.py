@@ -44,7 +44,7 @@ FIND = spec.FindUser("ann")
 LIST = spec.ListChats(ANN)
 
 
-def played(*script):
+def played(*script, opening=True):
     state = spec.initial()
     release = V7
     operations = []
@@ -63,7 +63,7 @@ def played(*script):
 
         name, request = request_record(command)
         if item == OPEN:
-            request[OPEN_DIRECTORY] = True
+            request[OPEN_DIRECTORY] = opening
         operations.append(Operation(at, at, 10 * at, 10 * at + 5, (name, request), reply_record(reply)))
     return operations
 
@@ -100,6 +100,19 @@ def test_an_old_reply_is_named_unless_the_history_rules_it_out(release, commands
 
     assert_invalid(played(release, *commands, OPEN))
     assert_invalid(played(REACT, PROMOTE, DELETE, release, *commands))  # only today's rules refuse that deletion
+
+
+@pytest.mark.parametrize(
+    ("commands", "excuse"),
+    [
+        ([CLOSE, spec.Leave(BEN, TEA, ""), spec.Join(BEN, TEA, "")], excuses.OLD_RETURN),
+        ([spec.CreateUser("", "all")], excuses.OLD_USERNAME),
+    ],
+)
+def test_a_reply_of_the_last_release_is_named_unless_the_opening_has_todays_rules(commands, excuse):
+    old = played(OPEN, *commands)
+    assert excused(old) == excused(old, fast=False) == [f"{excuse} ({old[-1].input[0]} #{old[-1].index})"]
+    assert_invalid(played(OPEN, *commands, opening=spec.RULES_V10))
 
 
 @pytest.mark.parametrize("newer", [REACT, BAN, spec.Decline(CY, TEA, "")])

@@ -89,6 +89,7 @@ def record(folder, script, *, needs_login=False):
             await run.client.create_user(ADMINISTRATOR, password=PASSWORD)
             administrator = await run.client.log_in(ADMINISTRATOR, PASSWORD)
             await administrator.claim_administration(CLAIM)
+            await administrator.set_registration(True)
             run.service.caller_of(0).client = administrator
         await run.call("find_user", username="nobody", open_directory=True)
         run.service.caller_of(0).client = run.client

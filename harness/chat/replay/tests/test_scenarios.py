@@ -74,7 +74,7 @@ def test_run_without_logins_checks_all_but_the_bootstrap_and_administration(tmp_
     assert all(row.ok for row in coverage_rows(coverage, is_secured=False))
     unmet = [row.advice for row in coverage_rows(coverage, is_secured=True) if not row.ok]
     assert unmet == [
-        "never accepted: AskForSessions, ClaimAdministration, CreateJoinLink, FindJoinLink, IssueResetCode, "
+        "never accepted: ClaimAdministration, CreateJoinLink, FindJoinLink, IssueResetCode, "
         "ListJoinLinks, OfferClaim, RedeemResetCode, RegisterByLink, RevokeJoinLink, SetRegistration"
     ]
 

@@ -119,6 +119,7 @@ async def test_a_cluster_that_cannot_be_secured_is_reported(quick, autojump_cloc
     lane = Lane()
     ann = int(await lane.log_in())
     await lane.nodes[1].as_user(ann).set_administrator(ann)  # from now on, only ann makes others
+    await lane.nodes[1].as_user(ann).set_registration(True)
     with pytest.raises(SetUpFailed, match="not-an-administrator"):
         await lane.require_login()
 

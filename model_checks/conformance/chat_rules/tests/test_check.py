@@ -174,7 +174,6 @@ def test_a_limit_that_is_off_by_one_is_found(module, limit, scenario, error, mon
     [
         (chats._end_membership, "state.cache.forget_member(chat_id, user_id)", "pass", "announced as left"),
         (admission.add_invitation, "announce(state, [user_id])", "pass", "their invitations changed"),
-        (admission.ban, "update_user_version(state.database.conn)", "pass", "version of the database"),
         (erasure.delete_chat, "steps.record_erasure(state, progress)", "pass", "last erasure"),
         (dispatch.execute, "type(request) in REGISTRATIONS:", "False:", "count of rejections"),
         (idempotency.body_of, "getattr(command, field)", "[getattr(command, field)]", "state of responses"),
@@ -184,6 +183,17 @@ def test_a_limit_that_is_off_by_one_is_found(module, limit, scenario, error, mon
 def test_a_difference_that_no_response_shows_is_found(edit, function, old, new, what):
     edit(function, old, new)
     assert what in failure_of(sequences.departures, sequences.retries).divergence.what
+
+
+@pytest.mark.long
+def test_a_row_that_earlier_releases_would_ignore_is_found(edit):
+    def ban(driver):
+        driver.rules_version = chat.RULES_V7  # the later rules raise the version with their first entry
+        ann, bob = driver.create_users("ann", "bob")
+        driver.do(chat.Manage(ann, driver.create_chat(ann), "t", "ban", bob))
+
+    edit(admission.ban, "update_user_version(state.database.conn)", "pass")
+    assert "version of the database" in failure_of(ban).divergence.what
 
 
 @pytest.mark.parametrize(
