@@ -73,7 +73,8 @@ class Relocation(BuildHookInterface):
         """Return the manual and the pages that it links to, by their path in the wheel, with links that work there."""
         root = Path(self.root)
         pages = {}
-        for path in (root / "README.md", root / "CONTRIBUTING.md", *sorted(root.glob("docs/**/*.md"))):
+        top_level = [root / name for name in ("README.md", "CHANGELOG.md", "CONTRIBUTING.md")]
+        for path in (*top_level, *sorted(root.glob("docs/**/*.md"))):
             name = f"telegraft/{path.relative_to(root).as_posix()}"
             pages[name] = LINK_TO_CHECKER.sub(r"\g<0>_bundled/", path.read_text(encoding="utf-8"))
         return pages
