@@ -27,7 +27,15 @@ import msgspec
 import trio
 
 from harness.bench.framework import BenchmarkError, Figure, interleave, timed
-from harness.bench.load.cluster import THIS_RELEASE, discover, fetch, run_telegraft, running, version_of
+from harness.bench.load.cluster import (
+    FOR_ANY_RELEASE,
+    THIS_RELEASE,
+    discover,
+    fetch,
+    run_telegraft,
+    running,
+    version_of,
+)
 from harness.bench.load.generator import Address
 from harness.bench.processes import cpu_time_s, disk_bytes, peak_rss_mb, suspended, total_s, wait_until_idle
 from harness.chat.cluster import Cluster, Node, prepare_direct, prepare_node, url
@@ -294,7 +302,8 @@ def _add_node(
     node_id = next(_unused_ids)
     cluster = ("--cluster", url(leader.http, None))
     with tempfile.TemporaryDirectory(dir=folder) as home:
-        node = prepare_node(Path(home), node_id, http, peer, {"cluster": load_config(leader.config_path).cluster})
+        config = {"cluster": load_config(leader.config_path).cluster, **FOR_ANY_RELEASE}
+        node = prepare_node(Path(home), node_id, http, peer, config)
         run_telegraft(program, "init", "--join", "--config", node.config_path)
         with running(Cluster({node_id: node}), program):
             seconds = run_telegraft(program, "member", "add", url(http, None), "--learner", *cluster)
@@ -308,7 +317,7 @@ def _add_node(
 def _restored(program: Sequence[str], backup: Path, read: Callable[[Address], object]) -> Iterator[tuple[Node, float]]:
     """Restore a backup as a cluster of one node. Yield the running node, and the seconds until its first read."""
     with tempfile.TemporaryDirectory(dir=backup.parent) as home:
-        cluster = prepare_direct(Path(home), nodes=1, name="restored")
+        cluster = prepare_direct(Path(home), nodes=1, name="restored", options=FOR_ANY_RELEASE)
         start_s = time.perf_counter()
         run_telegraft(program, "restore", backup, "--config", cluster.nodes[1].config_path)
         with running(cluster, program) as (node,):

@@ -75,8 +75,8 @@ DIFFERENCES = frozenset({"diverged", "disputed"})
 FILE_CONTENT = Random(0).randbytes(600_000)
 """Enough for requests of several chunks, and for snapshots of several chunks."""
 
-OPTIONS = {"keep_entries": 0, "trust_user_header": False}
-"""A node that has missed a snapshot then needs it. The cluster has an administrator before its first upgrade."""
+OPTIONS = {"keep_entries": 0}
+"""A node that has missed a snapshot then needs it."""
 
 SNAPSHOT_RECEIVERS = {1: 3, 2: 1}
 """By leader, while only node 1 is upgraded."""

@@ -9,7 +9,16 @@ import trio
 
 from harness.bench.distance.subject import TIMEOUT_S, Progress, Subject, read_metrics
 from harness.bench.framework import BenchmarkError
-from harness.bench.load.cluster import CLUSTER_NAME, Endpoints, discover, fetch, run_telegraft, set_program
+from harness.bench.load.cluster import (
+    CLUSTER_NAME,
+    FOR_ANY_RELEASE,
+    Endpoints,
+    discover,
+    fetch,
+    run_telegraft,
+    set_program,
+    trusting,
+)
 from harness.bench.load.generator import RawRequest, Workload
 from harness.bench.load.results import Load
 from harness.bench.load.systems import telegraft_system
@@ -50,12 +59,13 @@ class ChatSubject(Subject):
             "peers": proxies,
             "advertise_peer": proxies[str(site.node)],
             "peer_urls": {str(node): own for node, own in self._urls.items()},
+            **FOR_ANY_RELEASE,
             **(SHORT_LOG if has_short_log else {}),
         }
         peer = (HOST, site.bind["peer"])
         node = prepare_node(site.directory.parent, site.node, self.addresses[site.node], peer, config)
         run_telegraft(program, "init", "--config", node.config_path)
-        set_program(node, program)
+        set_program(node, trusting(program))
         return node
 
     def endpoints(self) -> Endpoints:

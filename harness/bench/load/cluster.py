@@ -22,6 +22,7 @@ from harness.bench.framework import BenchmarkError, InputError, Refused, TimedOu
 from harness.bench.load.generator import Address
 from harness.bench.load.tls import tls_context
 from harness.chat.cluster import Cluster, Node, prepare_direct
+from harness.chat.registration import open_registration
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.node import SupervisedNode
 from impl.cli.dev_cluster import node_command
@@ -39,6 +40,9 @@ POLL_S = 0.1
 THIS_RELEASE = tuple(python("-m", "impl"))
 
 CLUSTER_NAME = "load"
+
+FOR_ANY_RELEASE = {"trust_user_header": False}
+"""Leaves this option out of a configuration, because a baseline may reject it. ``trusting`` sets it instead."""
 
 
 class Endpoints(NamedTuple):
@@ -252,13 +256,16 @@ class Deployment(NamedTuple):
 def deployed(deployment: Deployment) -> Iterator[Cluster]:
     """Run a new cluster on loopback until the block ends, and then delete it. Raises ``BenchmarkError``."""
     with tempfile.TemporaryDirectory(prefix="telegraft-load-", dir=deployment.directory) as folder:
-        options = dict(deployment.options)
+        options = {**FOR_ANY_RELEASE, **deployment.options}
         cluster = prepare_direct(Path(folder), nodes=deployment.nodes, name=CLUSTER_NAME, options=options)
         if deployment.authority is not None:
             _configure_tls(cluster, deployment.authority)
         for node in cluster.nodes.values():
             run_telegraft(deployment.program, "init", "--config", node.config_path)
-        with running(cluster, deployment.program):
+        is_proxied = "proxies" in options  # such nodes must require logins
+        with running(cluster, deployment.program, trusts_user_header=not is_proxied) as nodes:
+            if is_proxied:
+                open_registration([*cluster.client_urls().values()], [node.data_dir for node in nodes])
             yield cluster
 
 
@@ -301,16 +308,23 @@ def version_of(program: Path) -> str:
     return version.strip()
 
 
+def trusting(program: Sequence[str]) -> list[str]:
+    """Return a ``telegraft`` command whose node trusts the user header. Releases without that option do so anyway."""
+    return ["env", "TELEGRAFT_TRUST_USER_HEADER=true", *program]
+
+
 def set_program(node: Node, program: Sequence[str]) -> None:
     """Make the node run this ``telegraft`` command from its next start on."""
     node.command = [*program, *node_command(node.config_path)[len(THIS_RELEASE) :]]
 
 
 @contextmanager
-def running(cluster: Cluster, program: Sequence[str] = THIS_RELEASE) -> Iterator[list[Node]]:
+def running(
+    cluster: Cluster, program: Sequence[str] = THIS_RELEASE, *, trusts_user_header: bool = True
+) -> Iterator[list[Node]]:
     """Run the nodes with this ``telegraft`` command until the block ends, and yield them. Raises ``BenchmarkError``."""
     for node in cluster.nodes.values():
-        set_program(node, program)
+        set_program(node, trusting(program) if trusts_user_header else program)
     try:
         trio.run(cluster.start)
         yield [*cluster.nodes.values()]

@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager
 import httpx2
 import tomli_w
 
+from harness.chat.registration import open_registration
 from harness.cluster.network.ports import free_ports
 from harness.tests.deployment.programs import DEPLOY, program
 
@@ -135,6 +136,9 @@ class Nodes:
                 wait_until(lambda host=host, port=port: is_listening(int(port), host.strip("[]")))
             wait_until(lambda: any(self._folder.glob("data*/first-administrator")))
             yield self
+
+    def open_registration(self):
+        open_registration(self.urls, [self._folder / f"data{number}" for number in "123"])
 
     def _start(self, number):
         command = [*TELEGRAFT, "node", "--config", self._folder / f"{number}.toml"]

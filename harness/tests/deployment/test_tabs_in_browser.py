@@ -34,6 +34,7 @@ STALL_DOWNLOADS = """async (chat) => {
 @pytest.fixture(scope="module")
 def url(tmp_path_factory):
     with Nodes(tmp_path_factory.mktemp("nodes")).run() as nodes:
+        nodes.open_registration()
         yield nodes.urls[0]
 
 
