@@ -1,11 +1,12 @@
-"""Lets a load or a test register its users at a new cluster that requires logins."""
+"""Reads the claim secrets of a new cluster that requires logins, and opens its registration."""
 
 from __future__ import annotations
 
 import secrets
-import time
 from collections.abc import Sequence
 from pathlib import Path
+
+import trio
 
 from harness.cluster.fault_interface import NodeFailed
 from impl.chat.secrets import CLAIM_FILE
@@ -18,20 +19,22 @@ POLL_S = 0.05
 
 def open_registration(urls: Sequence[str], data_dirs: Sequence[Path]) -> None:
     """Create the first administrator, who opens registration. Raises ``NodeFailed``, and the errors of a client."""
-    claim = _claim_secret(data_dirs)
+    claims = trio.run(claim_secrets, data_dirs)
+    if not claims:
+        raise NodeFailed(f"no node wrote a claim secret within {TIMEOUT_S:g} s")
+
     password = secrets.token_urlsafe()
     with SyncClient(list(urls), timeout_s=TIMEOUT_S) as client:
         client.register(ADMINISTRATOR, password)
         administrator = client.log_in(ADMINISTRATOR, password)
-        administrator.claim_administration(claim)
+        administrator.claim_administration(claims[0])
         administrator.set_registration(is_open=True)
 
 
-def _claim_secret(data_dirs: Sequence[Path]) -> str:
-    deadline_s = time.monotonic() + TIMEOUT_S
-    while time.monotonic() < deadline_s:
-        for data_dir in data_dirs:
-            if (file := data_dir / CLAIM_FILE).exists():
-                return file.read_text(encoding="ascii").strip()
-        time.sleep(POLL_S)
-    raise NodeFailed(f"no node wrote a claim secret within {TIMEOUT_S:g} s")
+async def claim_secrets(data_dirs: Sequence[Path]) -> list[str]:
+    """Wait until a node has a secret for claiming the first administrator, and return all that exist then."""
+    files = [data_dir / CLAIM_FILE for data_dir in data_dirs]
+    with trio.move_on_after(TIMEOUT_S):
+        while not any(file.exists() for file in files):  # noqa: ASYNC110 - no event to wait on
+            await trio.sleep(POLL_S)
+    return [file.read_text().strip() for file in files if file.exists()]

@@ -21,6 +21,7 @@ from harness.chat.demo.guest_chat import open_chat
 from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.oracle.commands import COMMANDS
 from harness.chat.params import NodeParams
+from harness.chat.registration import claim_secrets
 from harness.chat.replay.coverage import ADMINISTRATIVE, accepted_counts, required_names
 from harness.chat.replay.recording import Recording
 from harness.chat.replicas import unexplained_divergence, wait_until_equal, wait_until_purged
@@ -46,7 +47,7 @@ from harness.run.recorder import Recorder
 from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow, success_row
-from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
+from impl.chat.secrets import CLAIM_REQUEST_FILE
 from impl.chat.store.logical_state import UnusableEntry
 from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
 from impl.client.client import Client
@@ -88,9 +89,6 @@ CLOSED_ACCOUNTS = 3
 
 BEHIND_PROXY = {"proxies": ["127.0.3.1"], "trust_user_header": False}
 """The options of nodes that require logins from the start. No client has this address."""
-
-CLAIM_TIMEOUT_S = 60.0
-CLAIM_POLL_S = 0.05
 
 MIN_DELIVERED = 50
 """Messages delivered to subscribers: enough for each to have received some and to have changed nodes."""
@@ -273,7 +271,8 @@ class ChatRun(Run[Cluster]):
         users = self.users
         self.recording = Recording(self.folder.path, self.recorder)
         async with self._recorded_service(cluster, self.recording) as service:
-            claims = await _claims_of(cluster) if self.params.secured else []
+            data_dirs = [node.data_dir for node in cluster.nodes.values()]
+            claims = await claim_secrets(data_dirs) if self.params.secured else []
             await users.set_up(service, cast("NodeParams", params), claims)
             if self.params.secured:  # as ``telegraft auth new-claim`` does
                 (cluster.nodes[min(cluster.serving)].data_dir / CLAIM_REQUEST_FILE).touch()
@@ -409,12 +408,3 @@ class ChatRun(Run[Cluster]):
             found.history_check = msgspec.structs.replace(
                 check, reason=f"{check.reason} (not checked: {gap})", not_checked=[*check.not_checked, gap]
             )
-
-
-async def _claims_of(cluster: Cluster) -> list[str]:
-    """Wait until a node has a secret for claiming the first administrator, and return all that exist then."""
-    files = [node.data_dir / CLAIM_FILE for node in cluster.nodes.values()]
-    with trio.move_on_after(CLAIM_TIMEOUT_S):
-        while not any(file.exists() for file in files):  # noqa: ASYNC110 - no event to wait on
-            await trio.sleep(CLAIM_POLL_S)
-    return [file.read_text().strip() for file in files if file.exists()]

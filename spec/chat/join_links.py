@@ -4,8 +4,8 @@ A link lends its issuer's rights, and no more. It admits only to those of its ch
 it is used. It ends when it expires, when an administrator revokes it, and for good when the issuer stops being an
 administrator. An ended link is rejected exactly like one that never existed.
 
-Whoever is removed or banned from a private chat may hold a link to it, and could return with a new account. A removal
-or a ban therefore takes that chat out of every link.
+A user who is removed or banned from a private chat may hold a link to it, and could return with a new account. A
+removal or a ban therefore takes that chat out of every link.
 
 Links expire by *clock time*: the latest stamp, without the offset of the latest correction. Unlike log time, it counts
 the days during which the cluster was switched off. A clock that jumps ahead thus ends links early, which is harmless.

@@ -61,10 +61,11 @@ Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted",
 REPAIR_ADVICE = "Start the node and its peers. If no majority is intact, stop all nodes and run `telegraft recover`."
 
 NEEDS_SESSIONS = "EXISTS (SELECT 1 FROM claims) OR EXISTS (SELECT 1 FROM administrators)"
-REGISTRATION_IS_OPEN = f"""
-    NOT EXISTS (SELECT 1 FROM closed_names WHERE name = '{EVERY_NAME}')
-    AND (EXISTS (SELECT 1 FROM opened_registration)
-         OR NOT EXISTS (SELECT 1 FROM administrators UNION ALL SELECT 1 FROM chats))
+NOBODY_CLOSED_REGISTRATION = f"NOT EXISTS (SELECT 1 FROM closed_names WHERE name = '{EVERY_NAME}')"
+REGISTRATION_CLOSED_BY_DEFAULT = """
+    EXISTS (SELECT 1 FROM adopted_rules)
+    AND NOT EXISTS (SELECT 1 FROM opened_registration)
+    AND EXISTS (SELECT 1 FROM administrators UNION ALL SELECT 1 FROM chats)
 """
 
 
@@ -185,7 +186,7 @@ def examine(directory: Path, *, compare_state: bool = False, program: Path | Non
         if report.applied_index is not None:
             report.applied_time_ms = time_of_database(directory / STATE_FILE)
             report.needs_sessions = _holds(directory / STATE_FILE, NEEDS_SESSIONS)
-            report.is_registration_open = _holds(directory / STATE_FILE, REGISTRATION_IS_OPEN)
+            report.is_registration_open = _is_registration_open(directory / STATE_FILE)
         try:
             _examine_log(disk, directory, report)
         except LogDamaged as error:
@@ -387,6 +388,12 @@ def _examine_snapshots(disk: RealDisk, directory: Path, report: Report) -> None:
             found.problem = f"damaged at byte {error.offset}: {error.problem}"
         except FormatTooNew as error:
             found.problem = str(error)
+
+
+def _is_registration_open(database: Path) -> bool | None:
+    if _holds(database, REGISTRATION_CLOSED_BY_DEFAULT):  # None before format 12, which has no such default
+        return False
+    return _holds(database, NOBODY_CLOSED_REGISTRATION)
 
 
 def _holds(database: Path, condition: str) -> bool | None:

@@ -1,0 +1,34 @@
+"""``telegraft doctor`` tells whether registration is open, also in the database of an earlier release."""
+
+from contextlib import closing
+
+import pytest
+
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.migration import FORMAT_12_SCHEMA
+from impl.cli.doctor.inspection import _is_registration_open
+
+ADOPT = "INSERT INTO adopted_rules VALUES (10)"
+APPOINT = "INSERT INTO administrators VALUES (1)"
+OPEN = "INSERT INTO opened_registration VALUES (1)"
+CLOSE = "INSERT INTO closed_names VALUES ('*')"
+AS_FORMAT_11 = [f"DROP TABLE {table}" for table in FORMAT_12_SCHEMA]
+
+
+@pytest.mark.parametrize(
+    ("statements", "is_open"),
+    [
+        ([ADOPT], True),
+        ([ADOPT, APPOINT], False),
+        ([ADOPT, APPOINT, OPEN], True),
+        ([APPOINT], True),
+        ([APPOINT, *AS_FORMAT_11], True),
+        ([APPOINT, CLOSE, *AS_FORMAT_11], False),
+    ],
+)
+def test_registration_is_reported_by_the_rules_in_force(tmp_path, statements, is_open):
+    path = tmp_path / "chat.db"
+    with closing(ChatStateMachine.open(path)) as machine, machine.database.conn as connection:
+        for statement in statements:
+            connection.execute(statement)
+    assert _is_registration_open(path) is is_open
