@@ -8,7 +8,7 @@ Unlike linearizability, the guarantee is not local: it can hold for each key and
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -20,9 +20,8 @@ from linearizability.limits import gc_paused, ticking
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.keyed import STORES, removed_keys
-from linearizability.transactions.inference import MissingWrite
 from linearizability.transactions.isolation import decide_level, violation_headline
-from linearizability.transactions.levels import CALL_PREFIX, MISSED_OWN_WRITE, SEQUENTIAL
+from linearizability.transactions.levels import CALL_PREFIX, LOST_WRITE, MISSED_OWN_WRITE, SEQUENTIAL
 from linearizability.transactions.register_inference import RegisterInference
 from linearizability.transactions.sentences import show
 from linearizability.values import as_value
@@ -34,7 +33,12 @@ WRITES = ("write", "put")
 ONLY_KEY = object()
 """The key of a history that has none. No record can name it."""
 
-CLASSES = {"garbage-read": "garbage-read", "G1a": "false-not-done", MISSED_OWN_WRITE: MISSED_OWN_WRITE}
+CLASSES = {
+    "garbage-read": "garbage-read",
+    "G1a": "false-not-done",
+    MISSED_OWN_WRITE: MISSED_OWN_WRITE,
+    LOST_WRITE: LOST_WRITE,
+}
 """The classes of violations by those of transactions. All others are ``CYCLE``."""
 
 CYCLE = "dependency-cycle"
@@ -54,10 +58,6 @@ class _CallInference(RegisterInference):
         if ONLY_KEY in self._initial:
             return "every read returned the initial value, so the history shows little"
         return super().describe_unobserved()
-
-    def missing_writes(self) -> Iterator[MissingWrite]:
-        """A correct store may lag at any read, so only a read that is marked as final suggests a loss."""
-        return (missing for missing in super().missing_writes() if self.operations[missing.reader].is_final)
 
 
 @built_in_wrapper

@@ -117,6 +117,7 @@ def _evident_anomalies(
 
     If single reads violate ``level``, the deadline only ends the work on cycles.
     """
+    inference.examine_final_reads()
     try:
         cycles, order = _cycles(inference)
         findings = {anomaly: _cycle_finding(inference, anomaly, of_class) for anomaly, of_class in cycles.items()}

@@ -5,11 +5,13 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.history import FAIL, OK, Operation, Order
-from linearizability.transactions.accesses import Accesses, Schedule
+from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
 from linearizability.transactions.dependencies import DependencyGraph
+from linearizability.transactions.levels import LOST_WRITE
 from linearizability.values import literal, shorten
 
 MAX_EXAMPLES = 20
@@ -22,6 +24,9 @@ NOTHING_OBSERVED = (
 
 Cited: TypeAlias = Mapping[Hashable, Collection[Any]]
 """The keys that a sentence is about, each with the values or elements that matter."""
+
+ChooseReaders: TypeAlias = Callable[[Sequence[int]], Collection[int]]
+"""Selects some of a key's readers, which are in the order of their calls."""
 
 
 class Example(NamedTuple):
@@ -42,12 +47,16 @@ def fewest_others(examples: Iterable[Example | None], among: Collection[int]) ->
 
 
 class MissingWrite(NamedTuple):
-    """An acknowledged write that the last read of its key lacks, although that read began later."""
+    """An acknowledged write that a read lacks, although that read began later.
+
+    A register's read shows the older write of the transaction ``source`` instead, or else the initial value.
+    """
 
     writer: int
     reader: int
     key: Hashable
     value: Any
+    source: int = NOBODY
 
 
 class Inference(ABC):
@@ -128,6 +137,20 @@ class Inference(ABC):
         op = self.operations[earlier]
         return op.outcome is OK and op.known_order is Order.REAL_TIME and op.precedes(self.operations[later])
 
+    def examine_final_reads(self) -> None:
+        """Report the acknowledged writes that a read which is marked as final lacks."""
+        final = {number for number, op in enumerate(self.operations) if op.is_final}
+        for missing in self.missing_writes(final.intersection) if final else ():
+            shown = {missing.writer, missing.reader, missing.source} - {NOBODY}
+            self.report(LOST_WRITE, partial(self._describe_loss, missing), {missing.key: (missing.value,)}, *shown)
+
+    def _describe_loss(self, missing: MissingWrite) -> str:
+        write = f"the {shorten(literal(missing.value))} of {self.name(missing.writer)} in {self.key_name(missing.key)}"
+        sentence = f"{write} was acknowledged before the final read {self.name(missing.reader)} began, but is missing"
+        if missing.source == NOBODY:
+            return sentence
+        return f"{sentence}; that read shows the earlier write of {self.name(missing.source)}"
+
     @abstractmethod
     def examine_atomicity(self, readers: Collection[int]) -> None:
         """Report those of the ``readers`` that saw only a part of some transaction, unless the graph shows that."""
@@ -149,12 +172,8 @@ class Inference(ABC):
         """Return whether executing a schedule gives every read its value. Uses no edge."""
 
     @abstractmethod
-    def missing_writes(self) -> Iterator[MissingWrite]:
-        """Yield the acknowledged writes that are gone at the end of the history. The deadline does not apply."""
-
-    @abstractmethod
-    def count_acknowledged_writes(self) -> int:
-        """Return the number of writes that ``missing_writes`` could yield."""
+    def missing_writes(self, choose: ChooseReaders) -> Iterator[MissingWrite]:
+        """Yield each acknowledged write that a chosen reader of its key lacks, once. The deadline does not apply."""
 
     @abstractmethod
     def explain_edge(self, kind: str, source: int, target: int, among: Collection[int] = ()) -> Example | None:

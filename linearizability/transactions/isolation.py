@@ -20,20 +20,17 @@ from linearizability.transactions.levels import (
     SEQUENTIAL,
     SERIALIZABLE,
     SESSION,
-    SNAPSHOT_ISOLATION,
     STRONG,
     VISIBILITY_EDGES,
     Anomaly,
     Level,
+    allows_stale_reads,
     level_of,
     weakest_violated,
 )
 from linearizability.transactions.sentences import show
 from linearizability.vacuity import require
 from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
-
-FORBIDS_STALE_READS = level_of(SNAPSHOT_ISOLATION, STRONG)
-"""The weakest level under which a read must include every write that was acknowledged before it began."""
 
 NEEDED_ORDER = {PLAIN: Order.NONE, SESSION: Order.PROCESS, STRONG: Order.REAL_TIME}
 """By form, what a history must show about the order of its transactions."""
@@ -63,8 +60,10 @@ def decide_level(level: Level, operations: Sequence[Operation], infer: Infer) ->
         return vacuous
 
     decision = decide(analysis, level, operations)
-    warnings = [] if level.implies(FORBIDS_STALE_READS) else _lost_write_warnings(inference, level, decision.verdict)
-    if decision.verdict is Verdict.VALID and not inference.has_observed_writes:
+    if decision.verdict is not Verdict.VALID:
+        return decision
+    warnings = _durability_warnings(inference, level)
+    if not inference.has_observed_writes:
         warnings.append(inference.describe_unobserved())
     return replace(decision, warnings=tuple(warnings))
 
@@ -165,15 +164,20 @@ def _no_violation(analysis: Analysis, level: Level, operations: Sequence[Operati
     return Decision(Verdict.VALID, reason, order=serial)
 
 
-def _lost_write_warnings(inference: Inference, level: Level, verdict: Verdict) -> list[str]:
-    missing = list(inference.missing_writes())
+def _durability_warnings(inference: Inference, level: Level) -> list[str]:
+    """Say what a valid verdict does not cover, if the last reads are stale and are not marked as final."""
+    if level == SEQUENTIAL or not allows_stale_reads(level):  # a sequential store often lags at its last read
+        return []
+    missing = list(inference.missing_writes(lambda readers: readers[-1:]))
     if not missing:
         return []
-    writer, reader, key, value = missing[0]
-    stricter = "" if level == SEQUENTIAL else f"; {FORBIDS_STALE_READS.name} and {DEFAULT_LEVEL} do not"
-    why_valid = f". This level allows stale reads{stricter}" if verdict is Verdict.VALID else ""
+    first = missing[0]
+    example = f"{inference.name(first.reader)} missed the {show(first.value)} of {inference.name(first.writer)}"
     return [
-        f"{len(missing):,} of {inference.count_acknowledged_writes():,} acknowledged {inference.writes_noun} may be "
-        f"lost: the last read of the key began later, and lacks them. For example, {inference.name(reader)} missed the "
-        f"{show(value)} of {inference.name(writer)} in {inference.key_name(key)}{why_valid}"
+        sentences(
+            f"durability was not checked: the last reads lack {len(missing):,} of the acknowledged "
+            f"{inference.writes_noun}, but this level allows stale reads",
+            f"For example, {example} in {inference.key_name(first.key)}",
+            "To check it, read each key once the database has converged, and mark those reads with final?",
+        )
     ]

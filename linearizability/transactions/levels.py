@@ -33,6 +33,9 @@ FRACTURED_READ = "fractured-read"
 # The same, but the reader must see the writer because that came earlier in its session. The plain form has none.
 MISSED_OWN_WRITE = "missed-own-write"
 
+LOST_WRITE = "lost-write"
+"""A read that is marked as final lacks an acknowledged write. Only the other reads may be stale."""
+
 VISIBILITY_EDGES = (MISSED_OWN_WRITE, FRACTURED_READ, OTV)
 """A cycle is named for the first of these kinds that it has."""
 
@@ -50,6 +53,7 @@ FORBIDDEN_FROM = {
     "internal-inconsistency": READ_UNCOMMITTED,
     "future-read": READ_UNCOMMITTED,
     "reordered-append": READ_UNCOMMITTED,
+    LOST_WRITE: READ_UNCOMMITTED,
     "G1c": READ_COMMITTED,
     "G1a": READ_COMMITTED,
     "G1b": READ_COMMITTED,
@@ -138,6 +142,11 @@ _CANONICAL = {(level.strength, level.form): level for level in LEVELS.values()} 
 
 def level_of(strength: int, form: int) -> Level:
     return _CANONICAL[strength, form]
+
+
+def allows_stale_reads(level: Level) -> bool:
+    """Return whether a read may lack a write that was acknowledged before it began."""
+    return not level.implies(level_of(SNAPSHOT_ISOLATION, STRONG))
 
 
 def searched_levels(level: Level) -> list[Level]:

@@ -26,7 +26,15 @@ from linearizability.limits import ticking
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
 from linearizability.transactions.excerpts import lists_alone
 from linearizability.transactions.graph import on_snapshot_cycles
-from linearizability.transactions.inference import MAX_EXAMPLES, Cited, Example, Inference, MissingWrite, fewest_others
+from linearizability.transactions.inference import (
+    MAX_EXAMPLES,
+    ChooseReaders,
+    Cited,
+    Example,
+    Inference,
+    MissingWrite,
+    fewest_others,
+)
 from linearizability.transactions.labels import list_label
 from linearizability.transactions.levels import FRACTURED_READ, MISSED_OWN_WRITE, OTV, RW, SNAPSHOT_ISOLATION, WR, WW
 from linearizability.transactions.sentences import Evidence, excerpt, show
@@ -387,18 +395,17 @@ class ListInference(Inference):
                     return False
         return True
 
-    def missing_writes(self) -> Iterator[MissingWrite]:
+    def missing_writes(self, choose: ChooseReaders) -> Iterator[MissingWrite]:
         for key in self.keys.values():
-            if key.reads and len(key.reads[-1][1]) < len(key.writers):
-                reader, values, _, _ = key.reads[-1]
+            readers = choose([read[0] for read in key.reads])
+            unreported = dict(key.writers)
+            for reader, values, _, _ in key.reads:
+                if reader not in readers or len(values) == len(key.writers):
+                    continue
                 present = set(values)
-                for element, writer in key.writers.items():
-                    if element not in present and self.is_acknowledged_before(writer, reader):
-                        yield MissingWrite(writer, reader, key.name, element)
-
-    def count_acknowledged_writes(self) -> int:
-        writers = (writer for key in self.keys.values() for writer in key.writers.values())
-        return sum(self.operations[writer].outcome is OK for writer in writers)
+                for element in [element for element in unreported if element not in present]:
+                    if self.is_acknowledged_before(unreported[element], reader):
+                        yield MissingWrite(unreported.pop(element), reader, key.name, element)
 
     def explain_edge(self, kind: str, source: int, target: int, among: Collection[int] = ()) -> Example | None:
         shared = (self._evidence(name) for name in self._keys_of(source) if name in self._keys_of(target))

@@ -18,9 +18,12 @@ that it read, as ``models.register_steps`` returns them.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
-from itertools import chain
+from functools import partial
+from itertools import accumulate, chain
+from math import inf
 from types import MappingProxyType
 from typing import Any, TypeAlias
 
@@ -28,7 +31,15 @@ from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Proces
 from linearizability.limits import ticking
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
 from linearizability.transactions.excerpts import registers_alone
-from linearizability.transactions.inference import MAX_EXAMPLES, Cited, Example, Inference, MissingWrite, fewest_others
+from linearizability.transactions.inference import (
+    MAX_EXAMPLES,
+    ChooseReaders,
+    Cited,
+    Example,
+    Inference,
+    MissingWrite,
+    fewest_others,
+)
 from linearizability.transactions.labels import register_label
 from linearizability.transactions.levels import (
     FRACTURED_READ,
@@ -340,20 +351,33 @@ class RegisterInference(Inference):
                 return False
         return True
 
-    def missing_writes(self) -> Iterator[MissingWrite]:
-        last_readers = {key: reader for reader, sources in enumerate(self._sources) for key in sources}
-        last_sources = {key: self._sources[reader][key] for key, reader in last_readers.items()}
-        for writer, written in enumerate(self._written):
+    def missing_writes(self, choose: ChooseReaders) -> Iterator[MissingWrite]:
+        readers: defaultdict[Hashable, list[int]] = defaultdict(list)
+        writers: defaultdict[Hashable, list[int]] = defaultdict(list)
+        for number, written in enumerate(self._written):
+            for key in self._sources[number]:
+                readers[key].append(number)
             for key in written:
-                source = last_sources.get(key, writer)
-                if source >= writer:  # it was called no earlier, so it is not older
-                    continue
-                is_older = source == NOBODY or self.is_acknowledged_before(source, writer)
-                if is_older and self.is_acknowledged_before(writer, last_readers[key]):
-                    yield MissingWrite(writer, last_readers[key], key, written[key])
+                writers[key].append(number)
+        for key, of_key in readers.items():
+            yield from self._missing_writes_of(key, writers[key], choose(of_key))
 
-    def count_acknowledged_writes(self) -> int:
-        return sum(len(written) for op, written in zip(self.operations, self._written, strict=True) if op.outcome is OK)
+    def _missing_writes_of(self, key: Hashable, writers: list[int], readers: Collection[int]) -> Iterator[MissingWrite]:
+        """A write is missing if a later read shows a value that was acknowledged before that write began."""
+        age = partial(self._acknowledgment_of_source, key)
+        oldest_first = sorted(readers, key=age)
+        latest = list(accumulate(oldest_first, max))
+        for writer in writers:
+            older = bisect_left(oldest_first, self.operations[writer].call, key=age)
+            if older and self.is_acknowledged_before(writer, reader := latest[older - 1]):
+                yield MissingWrite(writer, reader, key, self._written[writer][key], self._sources[reader][key])
+
+    def _acknowledgment_of_source(self, key: Hashable, reader: int) -> float:
+        source = self._sources[reader][key]
+        if source == NOBODY:
+            return -inf
+        op = self.operations[source]
+        return op.ret if op.outcome is OK and op.ret is not None else inf
 
     def explain_edge(self, kind: str, source: int, target: int, among: Collection[int] = ()) -> Example | None:
         if kind in self._witnesses:

@@ -165,11 +165,11 @@ def test_a_key_is_named_only_if_the_history_has_one(layout, name):
 
 
 @pytest.mark.parametrize("is_final", [False, True])
-def test_only_a_stale_read_that_is_final_suggests_a_lost_write(is_final):
+def test_only_a_stale_read_that_is_final_shows_a_lost_write(is_final):
     *writes, read = operations_of(STALE[:3], "one")
     result = check(model_for("one"), [*writes, replace(read, is_final=is_final)])
-    assert result.verdict == "valid"
-    assert ["#2 missed the 2 of #1 in the register" in warning for warning in result.warnings] == [True] * is_final
+    assert (result.verdict, result.anomaly) == (("invalid", "lost-write") if is_final else ("valid", None))
+    assert not result.warnings
 
 
 def test_the_deadline_gives_no_verdict():

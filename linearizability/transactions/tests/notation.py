@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -18,17 +19,18 @@ OUTCOMES = {"!": Outcome.FAIL, "?": Outcome.UNKNOWN}
 def history(text: str, order: str = "") -> list[Operation]:
     """Parse transactions separated by "|". "x+1" appends 1 to x, and "x=12" reads x as [1, 2].
 
-    A transaction that ends with "!" failed, and one with "?" has no reply. All are concurrent, unless ``order`` is
-    "realtime" (one after another) or "process" (also in one process).
+    A transaction that ends with "!" failed, one with "?" has no reply, and one with "." is marked as final. All are
+    concurrent, unless ``order`` is "realtime" (one after another) or "process" (also in one process).
     """
     operations = []
     for index, part in enumerate(text.split("|")):
         steps = [
             ["append", word[0], int(word[2:])] if word[1] == "+" else ["r", word[0], [*map(int, word[2:])]]
-            for word in part.rstrip(" !?").split()
+            for word in part.rstrip(" !?.").split()
         ]
         call, outcome = 2 * index if order else 0, OUTCOMES.get(part.strip()[-1], Outcome.OK)
-        operations.append(transaction(index, steps, call, call + 1, 0 if order == "process" else index, outcome))
+        op = transaction(index, steps, call, call + 1, 0 if order == "process" else index, outcome)
+        operations.append(replace(op, is_final=part.strip().endswith(".")))
     return operations
 
 

@@ -10,13 +10,15 @@ from linearizability import Verdict, check
 from linearizability.limits import Exhausted
 from linearizability.transactions import cycles, findings
 from linearizability.transactions.inference import NOTHING_OBSERVED
-from linearizability.transactions.levels import FORBIDDEN_FROM, MISSED_OWN_WRITE
+from linearizability.transactions.levels import FORBIDDEN_FROM, LOST_WRITE, MISSED_OWN_WRITE
 from linearizability.transactions.list_append import ListAppend
 from linearizability.transactions.tests.brute_force import BASES
 from linearizability.transactions.tests.notation import checked, concurrent, history
 from linearizability.transactions.tests.stores import run_store, transaction
 
 LADDER = RU, RC, MAV, RA, SI, SER = BASES
+
+NEED_ORDER = (MISSED_OWN_WRITE, LOST_WRITE)  # see test_prefixes and test_final_reads
 
 ANOMALIES = {
     "G0": ("x+1 y+1 | x+2 y+2 | x=12 y=21", RU, "T1 appended 2 to key 'y', and T0 appended 1 later: T2 read [2, 1]"),
@@ -39,7 +41,7 @@ ANOMALIES = {
 }
 
 
-@pytest.mark.parametrize("name", [name for name in FORBIDDEN_FROM if name != MISSED_OWN_WRITE])  # see test_prefixes
+@pytest.mark.parametrize("name", [name for name in FORBIDDEN_FROM if name not in NEED_ORDER])
 def test_an_anomaly_is_forbidden_from_its_level_on(name: str) -> None:
     text, weakest, sentence = ANOMALIES[name]
     for level in LADDER[: LADDER.index(weakest)]:
@@ -226,7 +228,7 @@ def test_lost_appends_are_mentioned_where_the_level_allows_them(text: str, level
     order = "" if text.endswith("13") and level.startswith("strong") else "realtime"
     result = checked(text, level, order)
     assert result.verdict is Verdict.VALID
-    assert [warning[:39] for warning in result.warnings] == ["2 of 4 acknowledged appends may be lost"] * bool(order)
+    assert ["lack 2 of the acknowledged appends" in warning for warning in result.warnings] == [True] * bool(order)
 
 
 def test_an_append_that_is_concurrent_or_doubtful_is_not_lost() -> None:

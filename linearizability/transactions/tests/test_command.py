@@ -155,7 +155,7 @@ def test_completions_alone_are_checked_at_levels_without_real_time(model, functi
     steps = [[["r", "p", None], [function, "q", 1]], [["r", "q", None], [function, "p", 1]]]
     path.write_text("".join(json.dumps({"type": "ok", "value": value}) + "\n" for value in steps))
     assert run(Arguments(path, model, level="snapshot-isolation")) is ExitCode.VALID
-    assert "may be lost" not in capsys.readouterr().out
+    assert "durability" not in capsys.readouterr().out
     assert run(Arguments(path, model, level="serializable", out=out)) is ExitCode.INVALID
     assert "A history of 2 operations with this" in out.read_text(encoding="utf-8")
     for level in ("", "strong-session-serializable"):

@@ -66,16 +66,9 @@ def test_a_stale_read_says_why_the_writes_are_in_that_order() -> None:
 
 def test_lost_writes_are_mentioned_where_the_level_allows_them() -> None:
     (warning,) = checked("x+1 | x+2 | y+1 | y+2 | x=1 y=2", SER, "realtime").warnings
-    assert warning.startswith("1 of 4 acknowledged writes may be lost")
+    assert "lack 1 of the acknowledged writes" in warning
     assert "T4 missed the 2 of T1 in key 'x'" in warning
-    assert "This level allows stale reads" in warning
-
-
-def test_an_invalid_verdict_mentions_lost_writes_without_saying_what_the_level_allows() -> None:
-    result = checked("x+1 | x+2 | y+1 | y+2 | x=1 y=2 | z=9", SER, "realtime")
-    assert result.verdict is Verdict.INVALID
-    (warning,) = result.warnings
-    assert warning.endswith("T4 missed the 2 of T1 in key 'x'")
+    assert "this level allows stale reads" in warning
 
 
 @pytest.mark.parametrize("text", ["x+1 ! | x=", "x+1 ? | x=", "x+1 | y+1"])
