@@ -182,6 +182,15 @@ class FaultLedger:
             return "missed"
         return "untested" if self._why_untested(entry) else "tested"
 
+    def may_test(self, family: str) -> bool:
+        """Return whether a fault of this family is tested, or will be once every key has been read."""
+        return any(entry.family == family and self._may_be_tested(entry) for entry in self.entries)
+
+    def _may_be_tested(self, entry: Entry) -> bool:
+        if not entry.took_effect or entry.unreached or entry.is_cut_short:
+            return False
+        return entry not in self._unread or any(at < entry.exposed_until for at in self._at_stake.values())
+
     def _why_untested(self, entry: Entry) -> str:
         if entry.unreached:
             return entry.unreached.reason

@@ -40,7 +40,7 @@ class NodeCrashed(Doubt, code="node-crashed"):
 
 
 class TiersUnused(Doubt, code="tiers-unused"):
-    """These ``tiers`` exchanged no data with the top level, even through others. They are all tiers, or all targets."""
+    """These ``tiers`` exchanged no data with the top level, even through others."""
 
     tiers: list[str]
 
@@ -48,7 +48,7 @@ class TiersUnused(Doubt, code="tiers-unused"):
         return joined(
             f"no traffic connects {' or '.join(self.tiers)} with the nodes that clients reach, so faults there "
             "test nothing",
-            "Check that the tiers reach each other by their host names",
+            "Check that the tiers reach each other by their host names, or remove those that are not needed",
         )
 
 
@@ -125,6 +125,23 @@ class DataFileShared(Doubt, code="data-file-shared"):
             "So faults between them have tested nothing. Give each node its own file, with a relative path or in "
             "`volumes`. List a file that holds no data in `scratch_files`",
         )
+
+
+class FilesUnwatched(Doubt, code="files-unwatched"):
+    """The run has faults between nodes, but could not rule out that those share their data files."""
+
+    template = "the nodes may share their data files, so faults between them may have tested nothing: {detail}"
+    detail: Detail
+
+
+class OldDataPossible(Doubt, code="old-data-possible"):
+    """A violation preceded all faults, but the nodes keep files outside their folders, and the keys were not new."""
+
+    template = "data of an earlier run may have caused the violation"
+    detail: Detail
+
+    def message(self, command: Command) -> Message:
+        return joined(self.template, self.detail, "List a file that holds no data in `scratch_files`")
 
 
 class DataFileOfOtherRun(Doubt, code="data-file-of-other-run"):
@@ -223,6 +240,27 @@ class HostIgnored(Doubt, code="host-ignored"):
     def message(self, command: Command) -> Message:
         nodes = " or ".join(f"node {node}" for node in self.nodes)
         return joined(f"the client never connected to {nodes}", "It must use the address in its variable HOST")
+
+
+class NodesUnused(Doubt, code="nodes-unused"):
+    """The client program or ``load`` sent nothing to these ``nodes``, and that is not because it follows the leader."""
+
+    nodes: list[int]
+
+    def message(self, command: Command) -> Message:
+        nodes = " or ".join(f"node {node}" for node in self.nodes)
+        return joined(
+            f"no request was sent to {nodes}, so lost writes and stale reads there would go unseen",
+            "Use the address in the variable HOST. A client may instead follow the leader, if the file says how to "
+            "find that",
+        )
+
+
+class AllNodesLead(Doubt, code="leader-ambiguous"):
+    """All nodes claimed to lead at once, and none ever denied it."""
+
+    template = "every node always claimed to lead, so faults on the leader may have missed it"
+    remedy = "Correct `leader`, or set `has_leader` to false"
 
 
 class HealthCheckDeletes(Doubt, code="health-check-deletes"):
@@ -349,7 +387,8 @@ class StartErrorsLeft(Doubt, code="start-errors-left"):
 class FaultsMissed(Doubt, Hint, code="faults-missed"):
     """Families did not fire, had no effect, tested nothing, or left a server running for the reason in ``unreached``.
 
-    It is a doubt if ``--faults`` names one, and else a hint. ``has_notes`` says whether ``fault_notes`` may say more.
+    It is only a hint for a default family that a short run had no time for, or that hit only idle workers.
+    ``has_notes`` says whether ``fault_notes`` may say more.
     """
 
     not_fired: list[str]
@@ -361,10 +400,14 @@ class FaultsMissed(Doubt, Hint, code="faults-missed"):
 
     def message(self, command: Command) -> Message:
         longer = f"use a longer --duration{command.redirect('--duration')}"
-        no_target = "target nodes down, or cluster too small"
+        cause = "see the fault notes" if self.has_notes else "target nodes down, or cluster too small"
         clauses = [
             ("did not fire", self.not_fired, longer if self.has_workload_begun else "the workload never began"),
-            ("had no effect", self.ineffective, "see the fault notes" if self.has_notes else no_target),
+            (
+                "had no effect",
+                self.ineffective,
+                f"{cause}; to run without them, list the others in --faults{command.redirect('--faults')}",
+            ),
             ("tested nothing", self.untested, "no update that was acknowledged before them was read afterwards"),
             *(("tested nothing", [family], reason) for family, reason in self.unreached.items()),
         ]

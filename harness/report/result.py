@@ -39,6 +39,8 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         if self.verdict == "invalid" and not self.coded_violations:
             self.coded_violations = earlier.violations(self)
             self.suspect_syncs()  # those releases did not store when power was lost
+        if not all(isinstance(warning, Suspicion) for warning in self.coded_warnings):  # a code of another release
+            self.code_warnings(warning for warning in self.coded_warnings if isinstance(warning, Suspicion))
         self.coded_hints = [*self.coded_hints, *(hint for hint in self._hints() if hint not in self.coded_hints)]
         return self
 

@@ -21,13 +21,6 @@ class AboutFile(Suspicion, code="about-file"):
     detail: str
 
 
-class TiersIdle(Suspicion, code="tiers-idle"):
-    """These ``tiers`` exchanged no data with the top level, but faults hit others, or the run has a violation."""
-
-    tiers: list[str]
-    detail: str
-
-
 class OldData(Suspicion, code="old-data"):
     """The ``key`` had a ``value``, in JSON, before the workload, so the run used other keys."""
 
@@ -37,29 +30,6 @@ class OldData(Suspicion, code="old-data"):
     key: str
     value: str
     detail: str
-
-
-class NodesNotAsked(Suspicion, code="nodes-not-asked"):
-    """The client program sent no request to these ``nodes``."""
-
-    nodes: list[int]
-
-    def sentence(self, command: Command) -> str:
-        nodes = " or ".join(f"node {node}" for node in self.nodes)
-        return f"the client sent no request to {nodes}, so stale reads there would go unseen"
-
-
-class FilesNotWatched(Suspicion, code="files-not-watched"):
-    """The harness could not look for files that the nodes share."""
-
-    template = "the nodes were not checked for shared files: {detail}"
-    detail: str
-
-
-class AllNodesLead(Suspicion, code="all-nodes-lead"):
-    """All nodes claimed to lead at once, and none ever denied it."""
-
-    template = "every node always claimed to lead, so faults on the leader may have missed it. Check `leader`"
 
 
 class FileShared(Suspicion, code="file-shared"):
@@ -84,13 +54,6 @@ class NoPeerTraffic(PossibleCause, code="no-peer-traffic"):
     def sentence(self, command: Command) -> str:
         advice = f"for one server, use --nodes 1{command.redirect('--nodes')}"
         return f"the nodes sent each other nothing. Check that they form a cluster; {advice}"
-
-
-class OldDataSuspected(PossibleCause, code="old-data-suspected"):
-    """The nodes keep files outside their folders, and the workload could not avoid the keys of an earlier run."""
-
-    template = "data of an earlier run may be the cause. {detail}"
-    detail: str
 
 
 class WritesNeverRead(PossibleCause, code="writes-never-read"):

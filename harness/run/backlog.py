@@ -8,9 +8,9 @@ A gain of any key on any node counts, because one worker may serve them all in t
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import pairwise, product
 from typing import Any, NamedTuple
 
 from harness.run.recorder import EndType
@@ -44,6 +44,20 @@ class _Adds:
     uncertain: list[Any] = field(default_factory=list)  # in flight, or of unknown outcome
 
 
+class Content(NamedTuple):
+    """How many of a key's updates one read shows, and how many acknowledged ones it lacks."""
+
+    level: int = 0
+    missing: int = 0
+
+
+def content_of_collection(reply: Any, acknowledged: Iterable[Any]) -> Content:
+    if not isinstance(reply, list | tuple | set | frozenset | None):
+        return Content()
+    elements = set(map(as_value, reply or ()))
+    return Content(len(elements), sum(as_value(value) not in elements for value in acknowledged))
+
+
 class _Reading(NamedTuple):
     """What the reads of one key through one node have shown, in elements of a set or units of a counter."""
 
@@ -56,6 +70,8 @@ class _Reading(NamedTuple):
 class Backlog:
     """Compares reads with the adds to each key. ``initial`` is a key's value before the first add, or None."""
 
+    noun = "add"
+
     def __init__(self, *, is_counter: bool, initial: Any = None) -> None:
         self._is_counter = is_counter
         self._initial = initial
@@ -67,30 +83,31 @@ class Backlog:
         self.has_lagged = False
         """Whether any read has lacked acknowledged adds."""
 
-    def note_call(self, add: Request) -> None:
-        self._adds[add.key].uncertain.append(add.value)
+    def note_call(self, request: Request) -> None:
+        if request.f == "add":
+            self._adds[request.key].uncertain.append(request.value)
 
-    def note_outcome(self, add: Request, outcome: EndType) -> None:
-        adds = self._adds[add.key]
+    def note_outcome(self, request: Request, outcome: EndType) -> None:
+        if request.f != "add":
+            return
+        adds = self._adds[request.key]
         if outcome != "info":
-            adds.uncertain.remove(add.value)
+            adds.uncertain.remove(request.value)
         if outcome == "ok":
-            adds.acknowledged.append(add.value)
-            self._last_key = add.key
+            adds.acknowledged.append(request.value)
+            self._last_key = request.key
+
+    def _measure(self, key: Hashable, reply: Any) -> Content:
+        adds = self._adds[key]
+        if self._is_counter and isinstance(total := 0 if reply is None else as_integer(reply), int):
+            level = total - (self._initial if isinstance(self._initial, int) else 0)
+            return Content(level, _missing_amount(level, adds))
+        return Content() if self._is_counter else content_of_collection(reply, adds.acknowledged)
 
     def note_read(self, key: Hashable, node: int, reply: Any, now_s: float) -> None:
         """Take note of a read that began after the last add. A reply of the wrong type is left to the checker."""
         adds = self._adds[key]
-        if self._is_counter and isinstance(total := 0 if reply is None else as_integer(reply), int):
-            level = total - (self._initial if isinstance(self._initial, int) else 0)
-            missing = _missing_amount(level, adds)
-        elif not self._is_counter and isinstance(reply, list | tuple | set | frozenset | None):
-            elements = set(map(as_value, reply or ()))
-            level = len(elements)
-            missing = sum(as_value(value) not in elements for value in adds.acknowledged)
-        else:
-            level = missing = 0
-
+        level, missing = self._measure(key, reply)
         self.has_lagged |= missing > 0
         before = self._readings.get((key, node), _Reading(0, now_s, 0, False))
         since_s = now_s if level > before.level else before.since_s
@@ -114,6 +131,9 @@ class Backlog:
         reading = self._readings.get((key, node))
         return reading is not None and reading.is_settled
 
+    def unsettled(self, keys: Iterable[Any], nodes: Iterable[int]) -> list[tuple[Any, int]]:
+        return [pair for pair in product(keys, nodes) if not self.is_settled(*pair)]
+
     def missing(self) -> int:
         """Return how many elements or units the last reads lack, counting for each key the node that lacks the most."""
         by_key: defaultdict[Hashable, int] = defaultdict(int)
@@ -135,10 +155,10 @@ class Backlog:
         """Return what the run is waiting for."""
         missing = self.missing()
         if not missing:
-            return "no read has shown yet that all acknowledged adds have arrived"
+            return f"no read has shown yet that all acknowledged {self.noun}s have arrived"
         if self._is_counter:
             return f"the counters are at least {missing:,} short of the acknowledged adds"
-        return f"the reads lack {missing:,} acknowledged {'add' if missing == 1 else 'adds'}"
+        return f"the reads lack {missing:,} acknowledged {self.noun}{'' if missing == 1 else 's'}"
 
     def is_gaining(self, began_s: float, now_s: float) -> bool:
         """Return whether the last gain of a wait that began at ``began_s`` is recent.

@@ -2,7 +2,8 @@
 
 Most clients fail over, and so leave a node that is cut off. Others are pinned to one node through timeouts and errors:
 a reader, which detects stale reads, and several writers, whose operations are pending when a deposed leader rejoins.
-At the end every key is read through each node and every queue is drained, which reveals lost writes.
+At the end every key is read through each node and every queue is drained, which reveals lost writes. Where the
+model allows stale reads, a key that lacks a write gets time to catch up, and is then read again as a *final* read.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from itertools import cycle, islice, product
 from typing import Any
 
@@ -98,7 +100,7 @@ class Lane:
 
 @dataclass(frozen=True)
 class BacklogWait:
-    """How the final reads wait for acknowledged adds that are missing."""
+    """How the final reads wait for acknowledged updates that are missing."""
 
     backlog: Backlog
     patience_s: float
@@ -246,16 +248,18 @@ class KeyedWorkload:
         if not lane.is_control:
             self._operations += HURRIED_WEIGHT if self._is_hurrying else 1
             self._keys.update(self._workload.keys_of(request))
-        f = FINAL_READ if self._has_settled and request.f == "read" else request.f
+        is_final = self._has_settled and self._params.allows_stale_reads
+        f = FINAL_READ if self._has_settled and not is_final and request.f == "read" else request.f
         backlog = self._wait.backlog if self._wait else None
-        if backlog and f == "add":
+        if backlog:
             backlog.note_call(request)
         called_s = trio.current_time()
-        done = await lane.caller.call(f, request.recorded, node=node, timeout_s=self.timeout_s)
-        if backlog and f == "add":
+        done = await lane.caller.call(f, request.recorded, node=node, timeout_s=self.timeout_s, is_final=is_final)
+        if backlog:
             backlog.note_outcome(request, done.outcome)
-        elif backlog and self._is_settling and node and done.outcome == "ok":
-            backlog.note_read(request.key, node, done.value["reply"], trio.current_time())
+        if backlog and self._is_settling and node and done.outcome == "ok":
+            for key in self._workload.keys_of(request):
+                backlog.note_read(key, node, done.value["reply"], trio.current_time())
 
         lane.is_unknown = done.outcome == "info"
         if done.outcome != "ok":
@@ -314,14 +318,21 @@ class KeyedWorkload:
     async def read_everything(self) -> str:
         """Read each key through each node. Return an error message, or "" on success."""
         reads = self._final_reads()
-        if not self._workload.settle_s:
+        wait = self._wait
+        if not wait and not self._workload.settle_s:
             return await self._read_keys(reads)
 
-        wait = self._wait
         if wait:
             wait.backlog.forget_reads()
         self._is_settling = True
-        await self._wait_for_agreement()
+        if wait and not self._workload.settle_s:  # such a system seldom lags, so one round of reads mostly suffices
+            problem = await self._read_keys(reads)
+            lagging = {key for key, _ in wait.backlog.unsettled(reads, self.nodes)}
+            reads = {key: read for key, read in reads.items() if key in lagging}
+            if problem or not reads:
+                return problem
+        else:
+            await self._wait_for_agreement()
         began_s = trio.current_time()
         if wait:
             await self._wait_for_backlog(wait, reads)
@@ -424,9 +435,7 @@ class KeyedWorkload:
     async def _wait_for_backlog(self, wait: BacklogWait, reads: Mapping[Any, Request]) -> None:
         """Read the keys that lack acknowledged adds until they have them. Nodes with one database agree without."""
         backlog = wait.backlog
-
-        def unsettled() -> list[tuple[Any, int]]:
-            return [pair for pair in product(reads, self.nodes) if not backlog.is_settled(*pair)]
+        unsettled = partial(backlog.unsettled, reads, self.nodes)
 
         async def poll() -> None:
             for key, node in unsettled():

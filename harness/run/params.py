@@ -30,6 +30,7 @@ from harness.run.defaults import MAX_CLIENTS as MAX_CLIENTS
 from harness.run.defaults import RUNS as RUNS
 from harness.shape import Shape, format_parts
 from impl.cli.portable_paths import portable, working_directory
+from linearizability.transactions.levels import LEVELS, SEQUENTIAL, allows_stale_reads
 
 if TYPE_CHECKING:
     from harness.cluster.tracer.messages import CrashState
@@ -235,6 +236,12 @@ class Params(BaseModel):
     @property
     def check_options(self) -> dict[str, str]:
         return self.subject.checker.options
+
+    @property
+    def allows_stale_reads(self) -> bool:
+        """Whether the history is checked at a level that takes a lost write for a late one, except in a final read."""
+        level = self.check_options.get("level")
+        return level is not None and allows_stale_reads(LEVELS.get(level, SEQUENTIAL))
 
     # --- the faults ---
 

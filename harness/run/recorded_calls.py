@@ -116,9 +116,11 @@ class RecordedCaller:
         self._idle: list[int] = []
         self._unused = count(process, stride * recorder.lanes)
 
-    async def call(self, f: str, request: Value, *, node: int | None = None, timeout_s: float) -> Completion:
+    async def call(
+        self, f: str, request: Value, *, node: int | None = None, timeout_s: float, is_final: bool = False
+    ) -> Completion:
         """Execute and record an operation. A canceled call stays pending, so its outcome is unknown."""
-        process = self._invoke(f, request)
+        process = self._invoke(f, request, is_final=is_final)
         try:
             completion = await self._caller.call(f, request, node=node, timeout_s=timeout_s)
         except BaseException:
@@ -148,9 +150,9 @@ class RecordedCaller:
         """Record an earlier call as if it happened now. No call that began after it may be in the history yet."""
         self._complete(self._invoke(f, request), completion)
 
-    def _invoke(self, f: str, request: Value) -> int:
+    def _invoke(self, f: str, request: Value, *, is_final: bool = False) -> int:
         process = self._idle.pop() if self._idle else next(self._unused)
-        self._recorder.invoke(process, f, request)
+        self._recorder.invoke(process, f, request, is_final=is_final)
         return process
 
     def _complete(self, process: int, completion: Completion) -> Completion:

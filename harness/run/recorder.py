@@ -22,6 +22,7 @@ from typing import Any, BinaryIO, Literal, TypeAlias
 import msgspec
 
 from harness.faults.ledger import Effect, FaultLedger
+from linearizability.formats.fields import FINAL
 from linearizability.formats.reader import END_OF_RUN
 
 Value: TypeAlias = dict[str, Any]
@@ -118,15 +119,15 @@ class Recorder:
         self.uncounted = Counter({kind: tally.ok for kind, tally in self.tallies.items()})
         self.ledger.updates = 0
 
-    def invoke(self, process: int, f: str, request: Value) -> int:
-        """Record that ``process`` is about to call ``f``; returns the record's index."""
+    def invoke(self, process: int, f: str, request: Value, *, is_final: bool = False) -> int:
+        """Record that ``process`` is about to call ``f``; returns the record's index. A final read may not be stale."""
         if process in self._open:
             raise MalformedHistory(f"process {process} invoked {f} while its {self._open[process][0]} is pending")
         if process in self._retired:
             raise MalformedHistory(f"process {process} continued after an unknown outcome; use {process + self.lanes}")
         self._open[process] = f, request, self.ledger.tick()
         self.tallies.setdefault(f, Tally()).pending += 1
-        return self._write(process, "invoke", f, request)
+        return self._write(process, "invoke", f, request, is_final=is_final)
 
     def complete(self, process: int, outcome: EndType, value: Value) -> int:
         """Record an operation's outcome. Return the client's process number, a new one if the outcome is unknown."""
@@ -179,7 +180,7 @@ class Recorder:
         """Record something about the run that is neither an operation nor a fault."""
         return self._write(CLUSTER, "info", name, value)
 
-    def _write(self, process: Process, kind: str, f: str, value: Value) -> int:
+    def _write(self, process: Process, kind: str, f: str, value: Value, *, is_final: bool = False) -> int:
         index = self._next_index
         self._next_index += 1
         record = {
@@ -191,6 +192,8 @@ class Recorder:
             "value": value,
             "utc": self._wall_clock(),  # "2026-08-01T12:00:00.000000Z"
         }
+        if is_final:
+            record[FINAL] = True
         self._stream.write(msgspec.json.encode(record) + b"\n")
         self._stream.flush()
         return index

@@ -219,6 +219,7 @@ class Run(ABC, Generic[C]):
         self.restarts = RestartCheck(recorder.replies_by_node, self.enter)
         self.liveness = ""
         self.all_exited = ""  # the reason, if the run ended early because no node was left
+        self.has_run_out_of_time = False  # its faults ended early, to meet ``deadline``
         self.interrupted = False
         self.obstacle = ""  # why the run is waiting, if it is
         self.resources = ExitStack()  # closed after the report
@@ -230,6 +231,7 @@ class Run(ABC, Generic[C]):
         planned_s = None if params.planned_s is None else (params.planned_s + schedule.overrun_s) * self._schedule_scale
         self.view = View(params, recorder, planned_s)
         self._avoids_tracer = False
+        self._has_begun_faults = False
         self._kills_s: list[float] = []
         self._faults_deadline_s = math.inf  # on trio's clock
         self._scope = trio.CancelScope()  # the phase that a signal cancels
@@ -274,8 +276,17 @@ class Run(ABC, Generic[C]):
             await self._wait_for_updates()
         target = self.fault_target(cluster, observer)
         limit = partial(self.machine.move_on_after, max(MAX_WAITING * self.params.duration_s, WARM_UP_S))
+        self._has_begun_faults = True
+        retried = self._required_faults if self.params.schedule is None else ()  # a written schedule is exact
         nemesis = Nemesis(
-            self.schedule, target, self.recorder, self._announce, self._schedule_scale, self.params.families, limit
+            self.schedule,
+            target,
+            self.recorder,
+            self._announce,
+            self._schedule_scale,
+            self.params.families,
+            limit,
+            retried,
         )
         nemesis.recovered_operations = self.params.needed(RECOVERED_OPERATIONS)
         self.nemesis = self.view.nemesis = nemesis
@@ -290,6 +301,14 @@ class Run(ABC, Generic[C]):
             if self.params.in_campaign or not self.params.may_be_short:  # a slow system completes few operations
                 with self.machine.move_on_after(max(MAX_WAITING * self.params.duration_s, EXTENSION_S)):
                     await self._wait_for_successes()
+
+    @property
+    def _required_faults(self) -> tuple[str, ...]:
+        """The families that a valid run has tested: the named ones, and the default ones for which it had time."""
+        had_time = self._has_begun_faults and not (self.has_run_out_of_time or self.interrupted)
+        faults = self.schedule.faults if had_time else self.recorder.ledger.entries
+        scheduled = {fault.family for fault in faults if self.supports(self.params.families[fault.family])}
+        return tuple(name for name in self.params.faults if name in scheduled or name in self.params.required_faults)
 
     async def _wait_for_successes(self) -> None:
         """Extend the workload until enough operations have succeeded, unless a fault has stopped them for good."""
@@ -605,7 +624,7 @@ class Run(ABC, Generic[C]):
                 for disk in self._traced_disks.values()
                 for loss in disk.status.losses
             ],
-            faults_required=self.params.required_faults,
+            faults_required=self._required_faults,
             leader_changes=self.observer.leader_changes if self.observer is not None else 0,
             split_terms=self.observer.split_terms if self.observer is not None else [],
             all_exited=self.all_exited,

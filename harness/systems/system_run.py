@@ -47,6 +47,7 @@ from harness.run.runner import Run
 from harness.run.verdict import Findings
 from harness.run.words import Words, words_of
 from harness.run.workload import BuiltInWorkload, Workload
+from harness.run.write_backlog import WriteBacklog
 from harness.systems import registry
 from harness.systems.adapter_calls import (
     FAILOVER_SHARE,
@@ -68,6 +69,7 @@ from harness.systems.params import SystemParams
 from harness.systems.system import Site, System
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.report.contradiction import MAX_ROWS
+from linearizability.transactions.levels import SEQUENTIAL
 
 HEALTH_CHECK_TIMEOUTS = 2
 """The operation timeouts that a health check gets at first. It may be slow while the system is unhealthy."""
@@ -217,7 +219,9 @@ class SystemRun(Run[SystemCluster]):
         may_share_files = has_faults_between_nodes or may_meet_other_run or bool(self.params.tiers)
 
         options = super().cluster_options
-        may_trace = self.params.seed % UNAIMED_EVERY != 0 or any(options[name] for name in NEED_TRACER)
+        # The seed must not decide whether a mistake in a user's set-up is seen.
+        keeps_timing = not self.params.user_file and self.params.seed % UNAIMED_EVERY == 0
+        may_trace = not keeps_timing or any(options[name] for name in NEED_TRACER)
         return options | {"watch_files": may_share_files and may_trace}
 
     async def prepare_cluster(self) -> SystemCluster:
@@ -291,6 +295,7 @@ class SystemRun(Run[SystemCluster]):
                 await check.before_faults()
             await super().inject_faults(cluster, observer)
         if limit.cancelled_caught:
+            self.has_run_out_of_time = not self._check_context.has_ended_faults
             self.display.expect_delay(CLOSING_S)  # a busy machine may need longer, and only the verdict is missing
         for check in self._run_checks:
             await check.after_faults()
@@ -421,8 +426,13 @@ class SystemRun(Run[SystemCluster]):
         return json.loads(self.params.check_options.get("initial", "null"))
 
     def _backlog_wait(self, generator: Workload) -> BacklogWait | None:
-        """Return the wait for missing adds, if the workload is a built-in one for an eventually consistent system."""
-        if type(generator) is not Mix or not generator.settle_s:
+        """Return the wait for missing updates, if reads may be stale and the harness knows what they should show."""
+        backlog: Backlog
+        if self.params.allows_stale_reads:
+            backlog = WriteBacklog(has_transactions=self.params.check_options["level"] != SEQUENTIAL.name)
+        elif type(generator) is Mix and generator.settle_s:
+            backlog = Backlog(is_counter=generator.increments, initial=self._initial)
+        else:
             return None
 
         def show(waited_s: float, missing: str) -> None:
@@ -430,7 +440,6 @@ class SystemRun(Run[SystemCluster]):
             if missing:
                 self._note_obstacle(missing, f"waiting, after {waited_s:.0f} of {self.system.patience_s:g} s: ")
 
-        backlog = Backlog(is_counter=generator.increments, initial=self._initial)
         return BacklogWait(backlog, self.system.patience_s, self.display.expect_delay, show)
 
     @contextmanager

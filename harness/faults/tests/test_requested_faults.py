@@ -15,7 +15,7 @@ from harness.chat.params import ChatParams
 from harness.chat.run import ChatRun
 from harness.cluster.tracer.messages import TracerSettings
 from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.faults.nemesis import Nemesis
+from harness.faults.nemesis import RETRIES, Nemesis
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import GAP_S, Schedule, draw_schedule
 from harness.faults.tests.support import params as system_params
@@ -27,6 +27,7 @@ from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
 from harness.run.tests.records import verdict_record
 from harness.run.tests.sample_findings import findings
+from harness.run.verdict import decide
 from harness.systems.params import SYSTEM_FAULTS
 from harness.systems.tests.scripted_system import SMALL
 
@@ -163,3 +164,39 @@ async def test_power_loss_before_any_success_proves_nothing(reply_s, verdict, tm
     record = verdict_record(params, found, run_dir="x", replay="y", duration_s=15)
     assert record["verdict"] == verdict
     assert ("too few power losses that were tested" in record["reason"]) == (verdict == "unknown")
+
+
+async def with_missed_pauses(misses, tmp_path, **changes):
+    """The findings of a run whose schedule has a kill and a pause, where the first pauses find their victim down."""
+    params = ChatParams(seed=1, duration_s=10).model_copy(update=changes)
+    schedule = Schedule(1, 10, (plan("kill", "one"), plan("pause", "one", index=1, start_ms=5000)))
+    recorder = Recorder(io.BytesIO(), lanes=1)
+    here = target(params.nodes)
+    run = ChatRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())
+    run.time_scale = 1
+    run.fault_target = lambda cluster, observer: here
+    remaining = iter(range(misses))
+
+    def can_affect(nemesis, family, fault):
+        return family.name != "pause" or next(remaining, None) is None
+
+    for _ in range(200):
+        succeed(recorder, "send")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Nemesis, "_can_affect", can_affect)
+        await run.inject_faults(here.cluster, None)
+    succeed(recorder, "read")
+    found = run.findings(findings().history_check)
+    return decide(found, [])[0], found.fault_outcomes["pause"]["missed"], found.fault_outcomes["pause"]["tested"]
+
+
+@pytest.mark.parametrize(
+    ("misses", "expected"),
+    [(0, ("valid", 0, 1)), (1, ("valid", 1, 1)), (RETRIES, ("valid", RETRIES, 1)), (9, ("unknown", RETRIES + 1, 0))],
+)
+async def test_a_default_family_that_has_missed_is_tried_again(misses, expected, tmp_path, autojump_clock):
+    assert await with_missed_pauses(misses, tmp_path) == expected
+
+
+async def test_a_written_schedule_gets_no_further_faults(tmp_path, autojump_clock):
+    assert await with_missed_pauses(1, tmp_path, schedule=(plan("pause", "one"),)) == ("unknown", 1, 0)

@@ -37,3 +37,9 @@ def test_only_an_old_result_gets_keys_from_its_sentences(keys, history_reason):
 def test_a_power_loss_is_suspected_only_if_it_lost_something(lost, hints):
     result = Result(verdict="invalid", unsynced_writes_lost=lost, beyond_ext4=[])
     assert [hint.code for hint in result.coded_hints] == hints
+
+
+def test_a_saved_warning_whose_code_is_gone_keeps_its_text():
+    coded = [{"code": "tiers-idle", "tiers": ["db"], "detail": "idle"}, {"code": "about-file", "detail": "a typo"}]
+    result = Result.model_validate({"verdict": "valid", "warnings": ["idle", "a typo"], "coded_warnings": coded})
+    assert result.record()["coded_warnings"] == [{"code": "warning", "detail": "idle"}, coded[1]]

@@ -89,6 +89,27 @@ def test_a_fault_is_tested_only_if_a_read_could_have_missed_an_update(model, eve
     assert ledger.outcome(entry) == outcome
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [
+        (["add"], [], True),
+        ([], ["add"], False),
+        (["add"], ["overwrite"], False),
+        (["add"], ["read", "overwrite"], True),
+    ],
+)
+def test_a_family_needs_no_retry_while_a_final_read_can_still_test_it(before, after, expected):
+    ledger = FaultLedger()
+    for kind in before:
+        ledger.acknowledge([(kind, "x")], ledger.tick())
+    entry = ledger.start("pause", "a pause")
+    entry.took_effect = True
+    ledger.healed(entry)
+    for kind in after:
+        ledger.acknowledge([(kind, "x")], ledger.tick())
+    assert (ledger.may_test("pause"), ledger.may_test("kill")) == (expected, False)
+
+
 class OneNode(Table):
     """Serves while its node is up, from ``serves_from_s`` on."""
 

@@ -110,4 +110,4 @@ class FailFast(Check):
         if self.params.fail_fast and self.context.has_ended_faults:
             planned = len(self.run.schedule.faults)
             started = len(self.run.nemesis.started) if self.run.nemesis else 0
-            findings.hints.append(hints.FaultsEndedEarly(planned=planned, left_out=planned - started))
+            findings.hints.append(hints.FaultsEndedEarly(planned=planned, left_out=max(planned - started, 0)))

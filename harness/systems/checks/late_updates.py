@@ -1,4 +1,4 @@
-"""Excuses the updates that an eventually consistent system lacks at the end, if they may only be late."""
+"""Excuses the updates that a system with stale reads lacks at the end, if they may only be late."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class LateUpdates(Check):
         self._tiers = context.need(Tiers)
 
     def judge(self, history: HistoryCheck) -> Found:
-        if history.verdict != "invalid" or not self.system.workload().settle_s:
+        if history.verdict != "invalid" or not (self.system.workload().settle_s or self.params.allows_stale_reads):
             return
 
         waited_s, was_gaining, is_total, is_overtaken = self.context.shortfall or Shortfall(0.0, was_gaining=False)

@@ -30,13 +30,17 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.HealthCheckDeletes,
     doubts.DataFileOfOtherRun,
     doubts.DataFileShared,
+    doubts.OldDataPossible,
     doubts.SocketShared,
     doubts.NodeCrashed,
     doubts.ReadsPaged,
     Problem,  # stands for the others of the run's own phases, which keep the order in which they occurred
     doubts.OnlyErrorResponses,  # such a load may never make the application use a tier
     doubts.TiersUnused,
+    doubts.NodesUnused,
+    doubts.AllNodesLead,
     doubts.ProxiesBypassed,
+    doubts.FilesUnwatched,
     doubts.NeverSucceeded,
     doubts.NothingDoubled,
     doubts.CheckUndecided,
@@ -70,13 +74,6 @@ class Excuse(NamedTuple):
         return anomaly in self.only if self.only else anomaly not in self.never
 
 
-class Caveat(NamedTuple):
-    """A doubt that is only a warning if the history has a violation."""
-
-    doubt: Doubt
-    warning: Suspicion
-
-
 class Comment(NamedTuple):
     """Words around the checker's reason, unless its violations are excused. See ``HistoryCheck.amended``."""
 
@@ -85,7 +82,7 @@ class Comment(NamedTuple):
     remark: str = ""
 
 
-Finding: TypeAlias = Violation | Doubt | Excuse | Caveat | Suspicion | Comment
+Finding: TypeAlias = Violation | Doubt | Excuse | Suspicion | Comment
 
 
 def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
@@ -99,7 +96,6 @@ def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
             history = history.amended(*comment)
 
     remarks = [*found, *findings.warnings, *(excuse.doubt for excuse in used)]
-    remarks += [caveat.warning if stands else caveat.doubt for caveat in found if isinstance(caveat, Caveat)]
     if findings.history_check.verdict != "invalid" or any(not excuse.reason for excuse in used):
         remarks = [remark for remark in remarks if not isinstance(remark, PossibleCause)]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.report import warnings
+from harness.report import doubts, warnings
 from harness.run.checker_process import HistoryCheck
 from harness.systems.checks.check import Context, Found, ServiceCheck
 from harness.systems.checks.shared_files import DataFiles
@@ -15,8 +15,8 @@ class ServiceCluster(ServiceCheck):
 
     def judge(self, history: HistoryCheck) -> Found:
         yield from (warnings.AboutFile(detail=text) for text in self.system.warnings)
-        if self.system.do_all_nodes_lead:
-            yield warnings.AllNodesLead()
+        if self.system.do_all_nodes_lead and self.run.schedule.faults:
+            yield doubts.AllNodesLead()
 
         needs_traffic = self.params.nodes > 1 and not self.params.tiers and not self._files.shared
         if history.verdict == "invalid" and needs_traffic and not self.cluster.links.peer_bytes(self.cluster.nodes):

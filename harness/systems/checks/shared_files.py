@@ -8,8 +8,8 @@ Inotify does not say who has read a file, and people read logs. So a file that i
 time, and no file counts that a program such as ``tail`` holds open.
 
 A file that nodes share makes a run with faults between them *unknown*. A violation still counts, with a warning, if it
-began after a fault, or if the nodes do not replicate their data. A seed that is a multiple of ``UNAIMED_EVERY`` traces
-the nodes only if a fault needs that, and otherwise sees just the files that they hold open.
+began after a fault, or if the nodes do not replicate their data. Without a tracer, only the files that the nodes
+hold open are seen, so they must show by their traffic that they replicate.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from harness.cluster.tracer.outside_files import CACHES, READ_ONCE
 from harness.faults.ledger import Unreached
 from harness.report import doubts, warnings
 from harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
+from harness.run.bank_workload import BANK_TOTAL
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import FILES_NAMED, printable
 from harness.systems import socket_owners
@@ -61,7 +62,12 @@ HEAD_BYTES = 64 * 1024
 MIN_REPLICATION_BYTES = 10
 """The least that a peer must be sent to learn the key and the value of an update."""
 
-UNTRACED = "they ran untraced, and nothing shows that each has its own data. Try a seed that is no multiple of 5"
+UNTRACED = (
+    "they sent each other too little to replicate the updates, and could not be traced. Allow ptrace, or list only "
+    "faults of single nodes in --faults"
+)
+
+NEVER_FROM_OLD_DATA = ("lost-write", "undercount")
 
 NO_DATA = (*CACHES, "*.pyc", "*.pyc.*", "/proc/*", "/sys/*", "/var/log/*", "*.pid")
 
@@ -231,16 +237,12 @@ class DataFiles(Check):
         needed_bytes = MIN_REPLICATION_BYTES * self.run.recorder.ledger.updates * (len(nodes) - 1)
         return self.cluster.links.peer_bytes(nodes) >= needed_bytes
 
-    def _seem_separate(self) -> bool:
-        """Heartbeats alone can pass for replication, so the nodes must also have files in their own folders."""
-        paths = (path for site in self.cluster.sites.values() for path in site.directory.rglob("*"))
-        return self._replicate(self.cluster.nodes) and any(map(os.path.isfile, paths))
-
     def judge(self, history: HistoryCheck) -> Found:
-        if self._problem:
-            yield warnings.FilesNotWatched(detail=self._problem)
-        if self.had_outside_files and not self.context.first_generation:
-            yield warnings.OldDataSuspected(detail=self.advice)
+        if self._problem and self._shared and self.faults_between_nodes:
+            yield doubts.FilesUnwatched(detail=f"inotify failed: {self._problem}")
+        assumes_start = self.params.model_name != BANK_TOTAL or "initial" in self.params.check_options
+        if self.had_outside_files and assumes_start and not self.context.first_generation:
+            yield Excuse(doubts.OldDataPossible(detail=self.advice), never=NEVER_FROM_OLD_DATA, from_start=True)
 
         paths = [printable(path) for path, writers in self.data_files().items() if OTHER_RUN in writers]
         if paths:
@@ -256,8 +258,9 @@ class DataFiles(Check):
 
         if not (shared := self.shared):
             needs_replication = self.faults_between_nodes and not self.params.tiers and history.verdict == "valid"
-            if not self._is_traced and needs_replication and not self._seem_separate():
-                yield warnings.FilesNotWatched(detail=UNTRACED)
+            is_suspect = self.params.user_file and not self._is_traced
+            if is_suspect and needs_replication and not self._replicate(self.cluster.nodes):
+                yield doubts.FilesUnwatched(detail=UNTRACED)
             return
         yield warnings.SharedFileSuspected(paths=shared.paths, detail=shared.finding)
         if self.faults_between_nodes:

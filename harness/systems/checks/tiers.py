@@ -16,13 +16,11 @@ from harness.faults.ledger import Entry
 from harness.faults.tier_links import TierLink, calling_nodes, link_of, used_links
 from harness.report import doubts, hints, warnings
 from harness.report.hints import tier_label
-from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import SystemKeys
 from harness.run.checker_process import HistoryCheck
 from harness.run.params import Params
 from harness.run.verdict import Findings
 from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.merge import Caveat
 from harness.systems.checks.shared_files import OTHER_RUN, DataFiles
 
 
@@ -92,10 +90,7 @@ class Tiers(Check):
         if self.run.nemesis:
             self._early = self.run.nemesis.workers.judge()
         if unused := self.unused():
-            doubt = doubts.TiersUnused(tiers=unused)
-            warning = warnings.TiersIdle(tiers=unused, detail=doubt.sentence(HARNESS_RUN))
-            is_all_in_vain = any(set(unused).issuperset(names) for names in (params.tiers, params.targets) if names)
-            yield Caveat(doubt, warning) if params.faults and is_all_in_vain else warning
+            yield doubts.TiersUnused(tiers=unused)
 
         topology = params.topology
         if params.model in ("set", "counter") and calling_nodes(self.cluster.links, topology) & topology.names.keys():

@@ -1,7 +1,5 @@
 """Neither the control nor a run without the tracer hides what the workload would show."""
 
-from types import SimpleNamespace
-
 import pytest
 import trio
 
@@ -9,7 +7,7 @@ from harness.run.checker_process import check_history
 from harness.run.tests.conclusion import idle_run
 from harness.run.verdict import sanity_rows, success_row
 from harness.systems.checks.shared_files import DataFiles
-from harness.systems.checks.tests.support import VALID, MemoryStore, check_of, cluster_of, outcome
+from harness.systems.checks.tests.support import VALID, MemoryStore, check_of, cluster_of, invalid, outcome
 from harness.systems.checks.tests.test_control import controlled
 from harness.systems.checks.tests.test_initial_data import examined
 from harness.systems.system_run import SystemRun
@@ -72,15 +70,40 @@ async def test_unknown_outcome_does_not_end_the_evidence(tmp_path, autojump_cloc
 
 
 @pytest.mark.parametrize(
-    ("is_traced", "sent", "has_file", "warns"),
-    [(False, 19, True, True), (False, 20, True, False), (False, 20, False, True), (True, 0, False, False)],
+    ("is_traced", "sent", "adapter", "is_suspect"),
+    [(False, 19, "my.py", True), (False, 20, "my.py", False), (True, 0, "my.py", False), (False, 0, "etcd", False)],
 )
-def test_untraced_nodes_that_replicate_nothing_get_a_warning(is_traced, sent, has_file, warns, tmp_path):
-    if has_file:
-        (tmp_path / "data").touch()
-    check = check_of(DataFiles, cluster_of(peer_bytes=lambda nodes: sent))
-    check.cluster.sites = {1: SimpleNamespace(directory=tmp_path)}
+def test_untraced_nodes_of_a_user_must_replicate(is_traced, sent, adapter, is_suspect):
+    check = check_of(DataFiles, cluster_of(peer_bytes=lambda nodes: sent), adapter=adapter)
     check._is_traced = is_traced
     check.run.recorder.ledger.start("partition", "node 1 cut off", (), ())
     check.run.recorder.ledger.updates = 1
-    assert outcome(check, VALID) == ("valid files-not-watched" if warns else "valid")
+    assert outcome(check, VALID) == ("unknown files-unwatched" if is_suspect else "valid")
+
+
+@pytest.mark.parametrize(
+    ("model", "first_generation", "violation", "expected"),
+    [
+        ("register", 0, invalid("phantom"), "unknown old-data-possible"),
+        ("register", 0, invalid("phantom", follows_fault=True), "invalid"),
+        ("register", 0, invalid("lost-write"), "invalid"),
+        ("register", 0, VALID, "valid"),
+        ("register", 1, invalid("phantom"), "invalid"),
+        ("bank-total", 0, invalid("wrong-total"), "invalid"),
+    ],
+)
+def test_files_of_an_earlier_run_excuse_only_what_they_can_explain(model, first_generation, violation, expected):
+    check = check_of(DataFiles, cluster_of(), model=model)
+    check.had_outside_files = True
+    check.context.first_generation = first_generation
+    assert outcome(check, violation) == expected
+
+
+@pytest.mark.parametrize(("writers", "expected"), [((1, 2), "unknown files-unwatched"), ((1,), "valid")])
+def test_a_file_with_several_writers_must_have_been_watched(writers, expected):
+    check = check_of(DataFiles, cluster_of())
+    check._problem = "too many open files"
+    for writer in writers:
+        check._add_writer("/data", writer)
+    check.run.recorder.ledger.start("partition", "node 1 cut off", (), ())
+    assert outcome(check, VALID) == expected

@@ -12,7 +12,7 @@ from harness.report.violations import ImpossibleStep, Violation
 from harness.run.checker_process import HistoryCheck
 from harness.run.found_violations import proof_in
 from harness.run.verdict import Findings, decide, violations_in
-from harness.systems.checks.merge import Caveat, Comment, Excuse, merge
+from harness.systems.checks.merge import Comment, Excuse, merge
 from harness.systems.checks.tests.support import (
     VALID,
     invalid,
@@ -25,11 +25,10 @@ CAUSES = [
     doubts.ReadsPaged(size=5),
     doubts.ProxiesBypassed(detail="x"),
 ]
-PLAIN = [warnings.AllNodesLead(), warnings.AboutFile(detail="x")]
+PLAIN = [warnings.RunNotShortened(detail="x"), warnings.AboutFile(detail="x")]
 POSSIBLE_CAUSE = warnings.NoPeerTraffic()
-CAVEAT = Caveat(doubts.TiersUnused(tiers=["db"]), warnings.TiersIdle(tiers=["db"], detail="x"))
 STEP = ImpossibleStep(detail="why", evidence=["line 2"])
-REMARKS = [*CAUSES, *PLAIN, POSSIBLE_CAUSE, CAVEAT, STEP, Comment("a "), Comment("b ", " c")]
+REMARKS = [*CAUSES, *PLAIN, POSSIBLE_CAUSE, STEP, Comment("a "), Comment("b ", " c")]
 
 subsets = st.sampled_from([(), ("lost-write",), ("phantom", "stale-read"), ("impossible-step",)])
 excuses = st.builds(
@@ -102,14 +101,13 @@ def test_no_doubt_plain_warning_or_violation_is_lost(history, found):
     assert result.workload_violations["own"] == "x"
     assert result.problems.index("z") < result.problems.index("a")
     assert len(set(result.problems)) == len(result.problems)
-    assert (CAVEAT.doubt in kept) + (CAVEAT.warning in kept) == (CAVEAT in found)
     assert (STEP.undecided() in kept) + ("impossible-step" in result.workload_violations) == (STEP in found)
 
 
 @quick
 @given(histories, combinations)
 def test_run_is_valid_exactly_if_nothing_speaks_against_it(history, found):
-    objections = [one for one in found if isinstance(one, Doubt | Caveat | Violation)]
+    objections = [one for one in found if isinstance(one, Doubt | Violation)]
     assert (verdict(history, found) == "valid") == (history == VALID and not objections)
 
 

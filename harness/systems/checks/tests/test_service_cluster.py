@@ -26,9 +26,14 @@ def test_silent_peers_are_a_possible_cause(tmp_path, peer_bytes, params, warning
     assert (outcome(check, VALID), outcome(check, invalid())) == ("valid", f"invalid{warning}")
 
 
-def test_warnings_about_the_file_and_the_leaders_reach_a_valid_run():
+@pytest.mark.parametrize(
+    ("faults", "expected"), [((), "valid about-file"), (("kill",), "unknown leader-ambiguous about-file")]
+)
+def test_faults_prove_nothing_if_every_node_claims_to_lead(faults, expected):
     system = SimpleNamespace(model="register", warnings=["a typo"], do_all_nodes_lead=True)
-    assert outcome(check_of(ServiceCluster, system=system), VALID) == "valid about-file all-nodes-lead"
+    check = check_of(ServiceCluster, system=system)
+    check.run.schedule = SimpleNamespace(faults=faults)
+    assert outcome(check, VALID) == expected
 
 
 def test_nodes_that_share_a_file_need_no_traffic(tmp_path):

@@ -28,9 +28,9 @@ from harness.systems.checks.tiers import Tiers
     [
         ([(1, 4), (5, 4)], (), {}, "valid"),
         ([(5, 4)], (), {}, "unknown tiers-unused"),
-        ([(1, 4)], (), {}, "valid tiers-idle"),
+        ([(1, 4)], (), {}, "unknown tiers-unused"),
         ([(1, 4)], (), {"targets": ("worker",)}, "unknown tiers-unused"),
-        ([], (), {"faults": ()}, "valid tiers-idle"),
+        ([], (), {"faults": ()}, "unknown tiers-unused"),
         ([(5, 4)], (1, 5), {}, "valid"),
         ([(5, 4)], (OTHER_RUN, 5), {}, "unknown tiers-unused"),
     ],
@@ -40,7 +40,7 @@ def test_tier_is_used_if_links_or_files_connect_it_to_the_front(tmp_path, pairs,
     share_file(check.context.need(DataFiles), *writers)
     record(check, tmp_path, [("read", "a", None, 1)])
     assert outcome(check, VALID) == expected
-    assert outcome(check, invalid()) == ("invalid" if expected == "valid" else "invalid tiers-idle")
+    assert outcome(check, invalid()) == ("invalid" if expected == "valid" else "invalid tiers-unused")
 
 
 @pytest.mark.parametrize("untested", [None, 0, 1, 2])
