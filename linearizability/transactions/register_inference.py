@@ -366,9 +366,10 @@ class RegisterInference(Inference):
         """A write is missing if a later read shows a value that was acknowledged before that write began."""
         age = partial(self._acknowledgment_of_source, key)
         oldest_first = sorted(readers, key=age)
+        acknowledgments = list(map(age, oldest_first))
         latest = list(accumulate(oldest_first, max))
         for writer in writers:
-            older = bisect_left(oldest_first, self.operations[writer].call, key=age)
+            older = bisect_left(acknowledgments, self.operations[writer].call)
             if older and self.is_acknowledged_before(writer, reader := latest[older - 1]):
                 yield MissingWrite(writer, reader, key, self._written[writer][key], self._sources[reader][key])
 
