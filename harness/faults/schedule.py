@@ -48,7 +48,7 @@ TOTAL_KILL_SHARE = 0.75
 """Without a spare slot, the share of schedules in which the kill of all nodes replaces that of the leader."""
 
 UNAIMED_EVERY = 5
-"""Seeds that are multiples of this aim no kills, and so keep the timing of nodes whose writes are not traced."""
+"""Seeds that are multiples of this trace nodes only if a fault needs it, and so keep the timing of untraced nodes."""
 
 TIER_AIMING_MS = 500
 """How long the plain kill of a tier waits for its sync or rename."""

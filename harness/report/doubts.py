@@ -242,20 +242,6 @@ class HostIgnored(Doubt, code="host-ignored"):
         return joined(f"the client never connected to {nodes}", "It must use the address in its variable HOST")
 
 
-class NodesUnused(Doubt, code="nodes-unused"):
-    """The client program or ``load`` sent nothing to these ``nodes``, and that is not because it follows the leader."""
-
-    nodes: list[int]
-
-    def message(self, command: Command) -> Message:
-        nodes = " or ".join(f"node {node}" for node in self.nodes)
-        return joined(
-            f"no request was sent to {nodes}, so lost writes and stale reads there would go unseen",
-            "Use the address in the variable HOST. A client may instead follow the leader, if the file says how to "
-            "find that",
-        )
-
-
 class AllNodesLead(Doubt, code="leader-ambiguous"):
     """All nodes claimed to lead at once, and none ever denied it."""
 

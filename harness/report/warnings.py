@@ -32,6 +32,16 @@ class OldData(Suspicion, code="old-data"):
     detail: str
 
 
+class NodesNotAsked(Suspicion, code="nodes-not-asked"):
+    """The client program sent no request to these ``nodes``, so the verdict covers only the others."""
+
+    nodes: list[int]
+
+    def sentence(self, command: Command) -> str:
+        nodes = " or ".join(f"node {node}" for node in self.nodes)
+        return f"the client sent no request to {nodes}, so the verdict covers only the other nodes"
+
+
 class FileShared(Suspicion, code="file-shared"):
     """Several nodes write the same files, of which ``paths`` has a few. The run had no faults between them."""
 

@@ -219,9 +219,7 @@ class SystemRun(Run[SystemCluster]):
         may_share_files = has_faults_between_nodes or may_meet_other_run or bool(self.params.tiers)
 
         options = super().cluster_options
-        # The seed must not decide whether a mistake in a user's set-up is seen.
-        keeps_timing = not self.params.user_file and self.params.seed % UNAIMED_EVERY == 0
-        may_trace = not keeps_timing or any(options[name] for name in NEED_TRACER)
+        may_trace = self.params.seed % UNAIMED_EVERY != 0 or any(options[name] for name in NEED_TRACER)
         return options | {"watch_files": may_share_files and may_trace}
 
     async def prepare_cluster(self) -> SystemCluster:

@@ -16,7 +16,7 @@ import trio
 from harness.cluster.network.http_streams import ErrorResponses
 from harness.cluster.network.links import Links
 from harness.cluster.network.proxy import Direction, tapped
-from harness.report import doubts
+from harness.report import doubts, warnings
 from harness.report.result_keys import SystemKeys
 from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import KeyedWorkload
@@ -102,6 +102,8 @@ class LoadCommand(ServiceCheck):
 
     def judge(self, history: HistoryCheck) -> Found:
         has_run = self.params.has_load and self.run.recorder.counted_successes
+        if has_run and (unused := sorted(self.cluster.sites.keys() - self.cluster.links.nodes_with_clients())):
+            yield warnings.NodesNotAsked(nodes=unused)
         if has_run and self._errors.are_all:
             statuses = {str(status): times for status, times in self._errors.statuses.most_common()}
             yield doubts.OnlyErrorResponses(statuses=statuses)

@@ -37,7 +37,6 @@ RANKS: Sequence[type[Doubt]] = (
     Problem,  # stands for the others of the run's own phases, which keep the order in which they occurred
     doubts.OnlyErrorResponses,  # such a load may never make the application use a tier
     doubts.TiersUnused,
-    doubts.NodesUnused,
     doubts.AllNodesLead,
     doubts.ProxiesBypassed,
     doubts.FilesUnwatched,

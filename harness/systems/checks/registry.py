@@ -29,7 +29,6 @@ from harness.systems.checks import (
     steps,
     tiers,
     unreadable_nodes,
-    unused_nodes,
 )
 from harness.systems.checks.check import Check
 from harness.systems.service.adapter import DescribedService
@@ -62,7 +61,6 @@ OF_TOML_FILES: list[type[Check]] = [
     service_client.ServiceClient,
     service_cluster.ServiceCluster,
     steps.Steps,
-    unused_nodes.UnusedNodes,
 ]
 
 

@@ -1,4 +1,4 @@
-"""Checks that the client program or [http] of a TOML file reports what the nodes answered."""
+"""Checks that the client program or [http] of a TOML file reaches the nodes, and reports what they answered."""
 
 from __future__ import annotations
 
@@ -24,3 +24,11 @@ class ServiceClient(ServiceCheck):
                 yield Excuse(doubts.ErrorTakenForNull(status=status), never=NEVER_LOSSES)
         if status := self.system.statuses.error_as_refusal:
             yield warnings.ErrorTakenForRefusal(status=status)
+
+        if self.system.description.client and not self.params.has_load and self.run.recorder.operations_succeeded:
+            unused = sorted(self.cluster.sites.keys() - self.cluster.links.nodes_with_clients())
+            if len(unused) == self.params.nodes:
+                yield doubts.HostIgnored(nodes=unused)
+                yield Excuse(doubts.HostIgnored(nodes=unused))
+            elif unused:  # many real clients talk only to the primary
+                yield warnings.NodesNotAsked(nodes=unused)

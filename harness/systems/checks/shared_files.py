@@ -8,8 +8,9 @@ Inotify does not say who has read a file, and people read logs. So a file that i
 time, and no file counts that a program such as ``tail`` holds open.
 
 A file that nodes share makes a run with faults between them *unknown*. A violation still counts, with a warning, if it
-began after a fault, or if the nodes do not replicate their data. Without a tracer, only the files that the nodes
-hold open are seen, so they must show by their traffic that they replicate.
+began after a fault, or if the nodes do not replicate their data. A seed that is a multiple of ``UNAIMED_EVERY`` traces
+the nodes only if a fault needs that, and otherwise sees just the files that they hold open. The nodes must then show
+by their traffic that they replicate.
 """
 
 from __future__ import annotations
@@ -32,10 +33,12 @@ from harness.cluster.tracer.file_tree import Inotify
 from harness.cluster.tracer.outside_files import CACHES, READ_ONCE
 from harness.faults.ledger import Unreached
 from harness.report import doubts, warnings
+from harness.report.result_keys import SystemKeys
 from harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
 from harness.run.bank_workload import BANK_TOTAL
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import FILES_NAMED, printable
+from harness.run.verdict import Findings
 from harness.systems import socket_owners
 from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.merge import NEVER_LOSSES, Excuse
@@ -63,8 +66,8 @@ MIN_REPLICATION_BYTES = 10
 """The least that a peer must be sent to learn the key and the value of an update."""
 
 UNTRACED = (
-    "they sent each other too little to replicate the updates, and could not be traced. Allow ptrace, or list only "
-    "faults of single nodes in --faults"
+    "they ran untraced, and sent each other too little to replicate the updates. Allow ptrace, and use a seed that is "
+    "not a multiple of 5"
 )
 
 NEVER_FROM_OLD_DATA = ("lost-write", "undercount")
@@ -237,6 +240,16 @@ class DataFiles(Check):
         needed_bytes = MIN_REPLICATION_BYTES * self.run.recorder.ledger.updates * (len(nodes) - 1)
         return self.cluster.links.peer_bytes(nodes) >= needed_bytes
 
+    @property
+    def _may_miss_files(self) -> bool:
+        """Whether a user's nodes could share a file unnoticed, and so bypass the faults between them."""
+        needs_replication = bool(self.faults_between_nodes) and not self.params.tiers
+        return bool(self.params.user_file) and not self._is_traced and needs_replication
+
+    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        if self._may_miss_files:
+            findings.not_checked.append("whether the untraced nodes share a file that they open only briefly")
+
     def judge(self, history: HistoryCheck) -> Found:
         if self._problem and self._shared and self.faults_between_nodes:
             yield doubts.FilesUnwatched(detail=f"inotify failed: {self._problem}")
@@ -257,9 +270,7 @@ class DataFiles(Check):
             yield warnings.SharedFileSuspected(paths=doubt.paths, detail=detail)
 
         if not (shared := self.shared):
-            needs_replication = self.faults_between_nodes and not self.params.tiers and history.verdict == "valid"
-            is_suspect = self.params.user_file and not self._is_traced
-            if is_suspect and needs_replication and not self._replicate(self.cluster.nodes):
+            if history.verdict == "valid" and self._may_miss_files and not self._replicate(self.cluster.nodes):
                 yield doubts.FilesUnwatched(detail=UNTRACED)
             return
         yield warnings.SharedFileSuspected(paths=shared.paths, detail=shared.finding)

@@ -16,10 +16,18 @@ from harness.systems.checks.tests.support import (
 )
 
 
-def client(folder):
-    check = check_of(ServiceClient, cluster_of(), service(folder))
+def client(folder, reached=(1, 2, 3)):
+    check = check_of(ServiceClient, cluster_of(nodes_with_clients=lambda: set(reached)), service(folder))
     record(check, folder, [("write", "a", 1, None), ("read", "a", None, None), ("read", "a", None, 2)])
     return check
+
+
+@pytest.mark.parametrize(
+    ("reached", "expected"), [((), "unknown host-ignored"), ((1,), "{} nodes-not-asked"), ((1, 2, 3), "{}")]
+)
+def test_one_reached_node_is_enough(tmp_path, reached, expected):
+    for history in (VALID, invalid()):
+        assert outcome(client(tmp_path, reached), history) == expected.format(history.verdict)
 
 
 def test_extra_answer_makes_any_history_unknown(tmp_path):

@@ -171,18 +171,20 @@ for request in map(json.loads, sys.stdin):
 """
 
 
-def test_client_of_one_node_is_unknown(flags):
+def test_client_of_one_node_is_valid_with_a_warning(flags):
     rest = python_client(FIXED_HOST_CLIENT)
     record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", rest=rest))
-    assert record["coded_doubts"] == [{"code": "nodes-unused", "nodes": [2]}]
+    assert record["verdict"] == "valid", record["reason"]
+    assert record["coded_warnings"] == [{"code": "nodes-not-asked", "nodes": [2]}]
 
 
 @pytest.mark.nightly
-def test_client_that_only_connects_to_its_host_has_not_asked_it(flags):
+def test_client_that_checks_its_host_may_send_all_requests_to_another(flags):
     program = f"import os, socket; socket.create_connection((os.environ['HOST'], 8000)).close(){FIXED_HOST_CLIENT}"
     rest = python_client(program)
     record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", rest=rest))
-    assert record["coded_doubts"] == [{"code": "nodes-unused", "nodes": [2]}]
+    assert record["verdict"] == "valid", record["reason"]
+    assert "no request to node 2" in record["warnings"][0]
 
 
 SHIFTING_CLIENT = """
