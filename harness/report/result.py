@@ -11,7 +11,7 @@ from pydantic import model_validator
 from harness.message import Message, as_message
 from harness.report import doubts, earlier, hints, warnings
 from harness.report.hints import ProcessingStopped
-from harness.report.remarks import HARNESS_RUN, Command, Hint, Suspicion
+from harness.report.remarks import HARNESS_RUN, Command, Hint, Problem, Suspicion
 from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
 from harness.report.violations import FAILED_RESTART, CrashImage, Violation
 
@@ -39,8 +39,9 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         if self.verdict == "invalid" and not self.coded_violations:
             self.coded_violations = earlier.violations(self)
             self.suspect_syncs()  # those releases did not store when power was lost
-        if not all(isinstance(warning, Suspicion) for warning in self.coded_warnings):  # a code of another release
-            self.code_warnings(warning for warning in self.coded_warnings if isinstance(warning, Suspicion))
+        for position, (text, warning) in enumerate(zip(self.warnings, self.coded_warnings, strict=False)):
+            if warning.code == Problem.code:  # its code is that of another release
+                self.coded_warnings[position] = warnings.OtherWarning(detail=text)
         self.coded_hints = [*self.coded_hints, *(hint for hint in self._hints() if hint not in self.coded_hints)]
         return self
 

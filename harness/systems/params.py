@@ -248,7 +248,9 @@ def params_for(
     from harness.systems.service.adapter import file_warnings  # its HTTP client would slow down every command
 
     adapter = load(system)
-    for warning in (*misspellings(adapter), *file_warnings(adapter)):
+    if misspelled := next(misspellings(adapter), ""):  # the run would test something else than its author intends
+        raise SystemUnusable(f"{misspelled} If the name is your own, begin it with an underscore")
+    for warning in file_warnings(adapter):
         print_warning(warning)
     check_attributes(adapter)
 

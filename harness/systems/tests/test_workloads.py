@@ -140,12 +140,16 @@ def test_a_usage_error_names_the_option_at_fault(attribute, options, message, tm
 
 
 @pytest.mark.long
-def test_a_misspelled_attribute_gives_a_warning_and_other_names_do_not(tmp_path, capfd):
-    attributes = "own_adresses = True; option_range = port = retries = _udp_ports = 1"  # it sets the plurals too
-    (tmp_path / "mine.py").write_text(OWN.read_text().replace("set_up_first = True", attributes))
-    params_for(ChatParams(seed=1, faults=()), str(tmp_path / "mine.py"), "", [])
-    expected = "warning: the harness does not use `own_adresses` of the adapter; did you mean `own_addresses`?\n"
-    assert capfd.readouterr().err == expected
+def test_a_misspelled_attribute_is_refused_and_other_names_are_not(tmp_path):
+    def params_with(name, attributes):
+        (tmp_path / name).write_text(OWN.read_text().replace("set_up_first = True", attributes))
+        return params_for(ChatParams(seed=1, faults=()), str(tmp_path / name), "", [])
+
+    with pytest.raises(
+        SystemUnusable, match="does not use `own_adresses` of the adapter; did you mean `own_addresses`"
+    ):
+        params_with("typo.py", "own_adresses = True")
+    params_with("mine.py", "option_range = port = retries = _udp_ports = 1")  # it sets the plurals too
     assert not [warning for name in BUILT_IN for warning in misspellings(load(name))]
 
 
