@@ -1,4 +1,4 @@
-"""Minimal HTTP/1.1 for the load generator and the adapters: encodes requests and finds the end of each response."""
+"""Minimal HTTP/1.1 for the load generator and the clients that test the chat. It also encodes all other requests."""
 
 from __future__ import annotations
 
@@ -7,8 +7,6 @@ import re
 _LENGTH = re.compile(rb"\r\nContent-Length:[ \t]*([0-9]+)", re.IGNORECASE)
 _RETRY_AFTER = re.compile(rb"\r\nRetry-After:[ \t]*([0-9]+)", re.IGNORECASE)
 _CHUNKED = re.compile(rb"\r\nTransfer-Encoding:[ \t]*chunked", re.IGNORECASE)
-_CLOSE = re.compile(rb"\r\nConnection:[ \t]*close", re.IGNORECASE)
-_WITHOUT_BODY = (b"HTTP/1.1 204", b"HTTP/1.1 304", b"HTTP/1.0 204", b"HTTP/1.0 304")
 _INTERIM = re.compile(rb"HTTP/1\.[01] 1(?!01)[0-9][0-9]")  # 101 is final: another protocol follows it
 
 MAX_INTERIM_RESPONSES = 100
@@ -45,8 +43,6 @@ def message_length(response: bytes) -> int:
     head = response.find(b"\r\n\r\n")
     if head < 0:
         return 0
-    if response.startswith(_WITHOUT_BODY):
-        return head + 4
     if match := _LENGTH.search(response, 0, head):
         end = head + 4 + int(match[1])
         return end if len(response) >= end else 0
@@ -63,23 +59,6 @@ def _end_of_chunks(response: bytes, at: int) -> int:
             return end + 4 if end >= 0 else 0
         at = line + 2 + size + 2
     return 0
-
-
-def response_status(response: bytes) -> int:
-    """Return the status code. Raises ``ValueError``."""
-    return int(response[len("HTTP/1.1 ") : len("HTTP/1.1 200")])
-
-
-def ends_connection(response: bytes) -> bool:
-    """Return whether the server closes the connection after this response."""
-    return response.startswith(b"HTTP/1.0") or _CLOSE.search(response, 0, response.find(b"\r\n\r\n")) is not None
-
-
-def message_headers(response: bytes) -> dict[str, str]:
-    """Return the headers by their lower-case names."""
-    _, *lines = response[: response.find(b"\r\n\r\n")].decode("latin-1").split("\r\n")
-    fields = (line.partition(":") for line in lines)
-    return {name.lower(): value.strip() for name, _, value in fields}
 
 
 def retry_after_s(response: bytes) -> int:

@@ -9,6 +9,11 @@ from __future__ import annotations
 
 from typing import Self
 
+from linearizability.report.formatting import shortened, visible
+
+MAX_CHARS_PER_COLUMN = 4
+"""Combining characters take no column, so the width alone would not bound a text."""
+
 
 class Message(str):
     """It is a ``str`` because exceptions and the released hooks of ``Run`` carry it. Editing it drops its parts."""
@@ -76,6 +81,17 @@ def suffixed(text: str, suffix: str) -> Message:
 def with_log(text: str, introduction: str, log: str) -> Message:
     """Add the lines of a log to a text, after a clause such as "its log ends"."""
     return joined(text, Message.with_parts(f"{introduction}:\n{log}", introduction, log, ""), separator="; ")
+
+
+def quotable(text: str, columns: int) -> str:
+    """Return the start of a service's text, in a form that can be stored and cannot control a terminal."""
+    return shortened(visible(text[: MAX_CHARS_PER_COLUMN * columns]), columns)
+
+
+def one_line(text: str, columns: int) -> str:
+    """Like ``quotable``, with one space for each run of white space."""
+    words = " ".join(text.split(maxsplit=columns))
+    return quotable(words, columns)
 
 
 def beginning_with(summary: str, text: str) -> Message:

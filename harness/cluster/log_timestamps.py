@@ -1,7 +1,8 @@
 """Timestamps the nodes' logs, whatever their format, by recording when each log grows.
 
 Each line of ``nodes/log-times.jsonl`` is ``[nanoseconds, {node: bytes, ...}]``, on the history's clock. A log line was
-written no later than the first entry whose length is beyond the line's start.
+written no later than the first entry whose length is beyond the line's start. A length includes what the log has
+omitted (``harness.cluster.log_reading``).
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ from typing import Any
 
 import msgspec
 import trio
+
+from harness.cluster.log_reading import written_bytes
 
 FILE = "log-times.jsonl"
 
@@ -51,7 +54,7 @@ async def note(nodes: Mapping[int, Any], folder: Path, now_ns: Callable[[], int]
             grown = {}
             for number, node in list(nodes.items()):
                 with suppress(OSError):  # no log yet
-                    size = node.log_path.stat().st_size
+                    size = written_bytes(node.log_path)
                     if size > sizes.get(number, 0):
                         grown[number] = size
             if grown:

@@ -29,7 +29,7 @@ from harness.cluster.disk_control import DiskControl
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.ld_preload import SteppedClock, merge_environments
 from harness.cluster.log_errors import LINES_READ, buried_error
-from harness.cluster.log_reading import LineSearch, last_lines
+from harness.cluster.log_reading import LineSearch, last_lines, written_bytes
 from harness.cluster.network.links import Links
 from harness.cluster.network.ports import is_free
 from harness.cluster.process_tree import ProcessTree
@@ -265,7 +265,7 @@ class SupervisedNode:
 
     async def _spawn(self) -> None:
         self.log_path.touch()
-        self._log_offset = self.log_path.stat().st_size
+        self._log_offset = written_bytes(self.log_path)
         self._ready_line = self._is_ready_line and LineSearch(self.log_path, self._is_ready_line, self._log_offset)
         self._trees = []
         self.crashed = ""

@@ -7,6 +7,10 @@ then exits as the command did. It has its own process group and is never paused,
 The reaper also copies the command's output from a pipe to the log. If the command had the file itself, a script's
 ``> /dev/stderr`` would open it again, and truncate it.
 
+A log that outgrows ``MAX_LOG_BYTES`` loses its middle. A note at a fixed place then counts the omitted bytes, so that
+an offset in all that was written stays valid (``harness.cluster.log_reading``). A log may have several writers. They
+and its readers hold a shared lock, and whoever cuts it holds an exclusive one.
+
 This file also runs as a script, and imports little so that it starts quickly.
 """
 
@@ -16,7 +20,8 @@ import os
 import resource
 import signal
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
@@ -27,6 +32,14 @@ LOG = 2
 
 READ_BYTES = 1 << 20
 """As much as a process without privileges can make a pipe hold. One read empties the pipe, and so splits no line."""
+
+MAX_LOG_BYTES = 64 << 20
+
+KEPT_BYTES = 16 << 20
+"""What a cut keeps of the beginning of a log, and of its end."""
+
+CUT_NOTE = b"\n[Telegraft has omitted %020d bytes of this log]\n"
+CUT_NOTE_BYTES = len(CUT_NOTE % 0)
 
 SIGNALS = {signal.SIGCHLD, signal.SIGTERM, signal.SIGIO}
 
@@ -136,8 +149,48 @@ def _take_output() -> bytes:
 
 def _log(output: bytes) -> None:
     with suppress(OSError):  # a full disk loses the output, but must not end the node
-        while output:
-            output = output[os.write(LOG, output) :]
+        if output:
+            append_to_log(LOG, f"/proc/self/fd/{LOG}", output)
+
+
+def append_to_log(log: int, path: str, output: bytes) -> None:
+    """Write through a descriptor that appends to ``path``, and keep that file within its bound. Raises ``OSError``."""
+    with locked(log, fcntl.LOCK_SH):
+        _write(log, output)
+    if os.fstat(log).st_size <= MAX_LOG_BYTES:
+        return
+
+    with locked(log, fcntl.LOCK_EX), open(path, "rb") as file:
+        size = file.seek(0, os.SEEK_END)
+        if size <= MAX_LOG_BYTES:  # another writer was faster
+            return
+        earlier = omitted_bytes(file.fileno())
+        written = size + earlier - CUT_NOTE_BYTES if earlier else size
+        end = os.pread(file.fileno(), KEPT_BYTES, size - KEPT_BYTES)
+        os.ftruncate(log, KEPT_BYTES)
+        _write(log, CUT_NOTE % (written - 2 * KEPT_BYTES))
+        _write(log, end)
+
+
+def omitted_bytes(log: int) -> int:
+    """Return how much is missing after the first ``KEPT_BYTES`` of a log."""
+    note = os.pread(log, CUT_NOTE_BYTES, KEPT_BYTES)
+    count = int(bytes(byte for byte in note if byte in b"0123456789") or 0)
+    return count if note == CUT_NOTE % count else 0
+
+
+@contextmanager
+def locked(log: int, mode: int) -> Iterator[None]:
+    fcntl.flock(log, mode)
+    try:
+        yield
+    finally:
+        fcntl.flock(log, fcntl.LOCK_UN)
+
+
+def _write(log: int, output: bytes) -> None:
+    while output:
+        output = output[os.write(log, output) :]
 
 
 def _has_running_children() -> bool:

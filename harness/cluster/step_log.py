@@ -29,6 +29,9 @@ EXIT_DELAY_NS = 250_000_000
 
 CHUNK_BYTES = 1 << 20
 
+MAX_BYTES = 256 << 20
+"""Each poll removes what lies beyond. Unlike other logs, this one keeps no end, since no check can skip steps."""
+
 BLOCK_BYTES = 3500
 """A buffer has 4 KiB or more, and some runtimes flush it before the line that would not fit."""
 
@@ -68,6 +71,7 @@ class StepLog:
         self._now_ns = now_ns
         self._size = len(MARK)
         self._checksum = zlib.crc32(MARK)
+        self._end_of_lines = len(MARK)
         self._running_at_ns: dict[int, int] = {}  # by node, when it was last seen
         self._halted_at: dict[int, int] = {}  # by node, the line since which it may not have run
         self._is_sealed = False
@@ -77,6 +81,8 @@ class StepLog:
         self.lines = Growth([now_ns()], [0])
         """The number of complete lines at each poll."""
         self.gaps: list[Gap] = []
+        self.is_cut = False
+        """Whether it has outgrown ``MAX_BYTES``. Its first steps may still show a violation, but never a pass."""
         for node in writers.values():
             node.step_log = self
 
@@ -126,7 +132,7 @@ class StepLog:
             checksum = zlib.crc32(chunk, checksum)
         if checksum != self._checksum:
             return "truncated or overwritten"
-        self._file.truncate(self._size)
+        self._file.truncate(self._end_of_lines if self.is_cut else self._size)
         return ""
 
     @property
@@ -149,9 +155,14 @@ class StepLog:
             return count
 
         size = os.fstat(self._file.fileno()).st_size
+        if size > MAX_BYTES:
+            self.is_cut = True
+            size = self._file.truncate(MAX_BYTES)
         self.lines.times.append(self._now_ns())
         known_bytes = self._size
         for chunk in self._chunks(self._size, size):
+            if b"\n" in chunk:
+                self._end_of_lines = self._size + chunk.rindex(b"\n") + 1
             self._size += len(chunk)
             self._checksum = zlib.crc32(chunk, self._checksum)
             count += chunk.count(b"\n")

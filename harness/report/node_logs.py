@@ -15,6 +15,7 @@ from pathlib import Path
 from harness.cluster import log_timestamps
 from harness.cluster.log_entries import ANSI_COLOR, format_line
 from harness.cluster.log_errors import MAX_COLUMNS, NUMBER
+from harness.cluster.log_reading import read_from
 from harness.cluster.log_timestamps import Growth
 from harness.cluster.topology import node_label, short_name
 from harness.report.recorded_run import RecordedRun, ReportError
@@ -93,18 +94,18 @@ def intervals(run: RecordedRun) -> list[tuple[int, int]]:
 def read_lines(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Line]:
     """Yield the log lines that were written in this interval."""
     first, last = (growth.size_at(at) for at in span)
+    start = max(first - 1, 0)  # the preceding byte shows whether a line begins
     try:
-        with path.open("rb") as log:
-            log.seek(max(first - 1, 0))
-            content = log.read(min(last - first, MAX_READ_BYTES) + min(first, 1))
+        piece = read_from(path, start, min(last - first, MAX_READ_BYTES) + first - start)
     except OSError:  # the folder was copied without it
         return
 
-    offset = first
-    if first:  # skip a partial first line, using the preceding byte
-        cut = 1 if content[:1] == b"\n" else content.find(b"\n") + 1 or len(content)
-        offset = first - 1 + cut
-        content = content[cut:]
+    offset = piece.start
+    content = piece.data[: max(last - offset, 0)]  # the log may have lost the start of the interval, or all of it
+    if first:
+        partial_line = content.find(b"\n") + 1 or len(content)
+        offset += partial_line
+        content = content[partial_line:]
 
     for line in content.splitlines(keepends=True):
         text = format_line(ANSI_COLOR.sub("", line.decode(errors="replace")).expandtabs(4).strip())

@@ -13,13 +13,15 @@ from typing import Any
 import msgspec
 import trio
 
-from harness.message import as_message
+from harness.message import as_message, one_line
 from harness.run.words import Words, words_of
 from harness.run.workload import Workload
 from impl.runtime.output import leaf_exceptions
 
 MODULE = "telegraft_system_"
 """Prefix of the module names of adapters that are loaded from files."""
+
+ERROR_COLUMNS = 1000
 
 
 class AdapterError(BaseException):
@@ -80,8 +82,9 @@ def describe_method(method: object) -> str:
     return _name(method) + _definition(method)
 
 
-def summarize(error: BaseException) -> str:
-    return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+def summarize(error: BaseException, columns: int = ERROR_COLUMNS) -> str:
+    """Return the type and the message on one line. The message often comes from the service."""
+    return one_line(f"{type(error).__name__}: {error}" if str(error) else type(error).__name__, columns)
 
 
 def locate(error: BaseException, method: object = None) -> str:

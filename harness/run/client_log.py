@@ -6,20 +6,33 @@ import logging
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
-from logging.handlers import RotatingFileHandler
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
-MAX_BYTES = 16 * 2**20
-"""A larger log is renamed, and replaces the one that was renamed before."""
+from harness.cluster.reaper import append_to_log
+
+
+class _BoundedLog(logging.Handler):
+    """Shares the file, and its bound, with the client programs."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__()
+        self._path = path.absolute()
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            line = f"{self.format(record)}\n".encode(errors="backslashreplace")
+        except Exception:
+            self.handleError(record)
+            return
+        with suppress(OSError), self._path.open("ab", buffering=0) as log:  # a full disk only loses the line
+            append_to_log(log.fileno(), str(self._path), line)
 
 
 @contextmanager
 def logging_to(path: Path) -> Iterator[None]:
     """Log to ``path`` in the ``with`` block. The first message creates the file. Levels and other files are kept."""
-    file = RotatingFileHandler(
-        path, maxBytes=MAX_BYTES, backupCount=1, encoding="utf-8", errors="backslashreplace", delay=True
-    )
+    file = _BoundedLog(path)
     formatter = logging.Formatter("%(asctime)s.%(msecs)03dZ %(levelname)s %(name)s: %(message)s", "%Y-%m-%dT%H:%M:%S")
     formatter.converter = time.gmtime
     file.setFormatter(formatter)

@@ -18,13 +18,14 @@ from typing import Any
 
 import trio
 
+from harness.message import one_line
 from harness.run.adapter_error import (
+    ERROR_COLUMNS,
     AdapterError,
     describe_method,
     failure,
     is_interruption,
     locate,
-    require_json,
     summarize,
     wrong_result,
 )
@@ -33,6 +34,7 @@ from harness.run.recorded_calls import Completion
 from harness.run.recorder import EndType, Value
 from harness.run.words import words_of
 from harness.run.workload import FINAL_READ, READS, Request
+from harness.systems.reply_limits import ReplyRefused, noting_refusals, recordable
 from harness.systems.system import Aborted, NotConnected, NotDone, Site, System, UnknownOutcome
 
 MAX_THREADS = 10_000
@@ -139,20 +141,20 @@ async def _finish(closing: Awaitable[object]) -> None:
         await closing
 
 
-def describe_error(error: BaseException, method: object = None, max_chars: int | None = None) -> str:
+def describe_error(error: BaseException, method: object = None, columns: int = ERROR_COLUMNS) -> str:
     """Format an error as ``KeyError: 'value' (my_service.py, line 41)``. The location is omitted for ``NotDone``,
     network errors, and errors that passed through neither an adapter file nor the module of ``method``.
 
     The names of the harness's own errors would mean nothing to the author of a TOML file, so they are left out."""
-    has_plain_message = type(error) in (NotDone, NotConnected, UnknownOutcome) and str(error)
-    message = (str(error) if has_plain_message else summarize(error))[:max_chars]
+    has_plain_message = type(error) in (NotDone, NotConnected, UnknownOutcome, ReplyRefused) and str(error)
+    message = one_line(str(error), columns) if has_plain_message else summarize(error, columns)
     return message if isinstance(error, NotDone | ConnectionError | TimeoutError) else message + locate(error, method)
 
 
 PAUSE_S = 0.1
 """Delay between connection attempts, since a node that is down refuses immediately."""
 
-MAX_ERROR_CHARS = 200
+RECORDED_ERROR_COLUMNS = 200
 
 
 class SystemClient:
@@ -215,7 +217,7 @@ class SystemClient:
                 if self._connection is None:
                     self.problem = f"{describe_method(connect)} returned None"
         except Exception as error:
-            self.problem = describe_error(error, connect, MAX_ERROR_CHARS)
+            self.problem = describe_error(error, connect, RECORDED_ERROR_COLUMNS)
         finally:
             if self._connection is None:  # also if the whole operation has timed out
                 self._sites.append(self._sites.pop(0))
@@ -264,8 +266,9 @@ class SystemCaller:
         value: dict[str, Any] = {"request": request}
         outcome: EndType = "ok"
         try:
-            with trio.fail_after(timeout_s) as limit:
-                value["reply"] = await client.call(*Request.from_record(f, deepcopy(request)))  # `ask` may fill it in
+            with trio.fail_after(timeout_s) as limit, noting_refusals(self._system):
+                reply = await client.call(*Request.from_record(f, deepcopy(request)))  # `ask` may fill it in
+                value["reply"] = self._checked_reply(f, reply)
         except Exception as error:
             is_certain = isinstance(error, NotDone) or not client.has_sent
             outcome = "fail" if is_certain or f in self._reads else "info"  # a failed read has no effect either way
@@ -274,6 +277,8 @@ class SystemCaller:
             timed_out = f"timed out after {timeout_s:.3g} s"
             value["method"] = "ask" if client.has_sent and not isinstance(error, NotConnected) else "connect"
             value["timed_out"] = limit.cancelled_caught if client.has_sent else not client.problem
+            if isinstance(error, ReplyRefused):
+                value["is_beyond_limit"] = True
             if not client.has_sent:
                 value["detail"] = "no connection: " + (
                     client.problem or f"{terms.get('connect', '`connect`')} {timed_out}"
@@ -281,20 +286,24 @@ class SystemCaller:
             elif limit.cancelled_caught:
                 value["detail"] = f"{terms.get('ask', '`ask`')} {timed_out}"
             else:
-                value["detail"] = describe_error(error, self._system.ask, MAX_ERROR_CHARS)
-        else:
-            self._check_reply(f, value["reply"])
+                value["detail"] = describe_error(error, self._system.ask, RECORDED_ERROR_COLUMNS)
         return Completion(outcome, value | {"node": client.node}, client.sent_s)
 
-    def _check_reply(self, f: str, reply: object) -> None:
-        """Raise ``AdapterError`` for a reply that the history cannot hold as it is."""
-        require_json(self._system.ask, reply)
+    def _checked_reply(self, f: str, reply: object) -> object:
+        """Return what the history gets. Raises ``ReplyRefused``, or ``AdapterError`` for a mistake of the adapter."""
+        try:
+            reply = recordable(reply)
+        except ReplyRefused:
+            raise
+        except Exception as error:
+            raise wrong_result(self._system.ask, reply, f"only JSON values ({error})") from None
 
         # Bytes are recorded in base64. Built-in workloads write none, so the checker would blame the system.
         sample = next(iter(reply), None) if isinstance(reply, list | tuple | set) else reply
         has_read_bytes = isinstance(sample, bytes | bytearray | memoryview) and f in (*READS, "dequeue")
         if has_read_bytes and type(self._system).workload is System.workload:
             raise wrong_result(self._system.ask, reply, "values of the type that was written, not bytes")
+        return reply
 
     async def aclose(self) -> None:
         """Close all connections."""

@@ -68,6 +68,7 @@ from harness.systems.params import SystemParams
 from harness.systems.system import Site, System
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.report.contradiction import MAX_ROWS
+from linearizability.report.formatting import visible
 
 HEALTH_CHECK_TIMEOUTS = 2
 """The operation timeouts that a health check gets at first. It may be slow while the system is unhealthy."""
@@ -221,7 +222,7 @@ class SystemRun(Run[SystemCluster]):
         return options | {"watch_files": may_share_files and may_trace}
 
     async def prepare_cluster(self) -> SystemCluster:
-        self._version = str(call_method(self.system.version) or "")  # here, an error still leads to a verdict
+        self._version = visible(str(call_method(self.system.version) or "").strip())  # an error here gets a verdict
         self._has_disk_faults = self.system.capabilities.disk_faults
         if self.cluster is None:  # the adapter has been loaded by now, and has set up its loggers
             self.resources.enter_context(logging_to(self.folder.client_log))

@@ -36,6 +36,17 @@ def test_log_seems_buffered_if_more_than_half_of_its_growths_are_blocks(tmp_path
         assert log.seems_buffered == is_buffered
 
 
+@pytest.mark.parametrize(("lines", "is_cut"), [(5, False), (50, True)])
+def test_log_beyond_its_bound_keeps_its_first_whole_lines(tmp_path, monkeypatch, lines, is_cut):
+    monkeypatch.setattr("harness.cluster.step_log.MAX_BYTES", 110)
+    with closing(StepLog(tmp_path / "steps.jsonl", {}, int)) as log:
+        for _ in range(lines):
+            grow(log, *LINE)
+            assert log.path.stat().st_size <= 110
+        assert (log.finish(), log.is_cut) == ("", is_cut)
+    assert log.path.stat().st_size == 101
+
+
 @pytest.mark.parametrize(("seen_after_ms", "first_line"), [(249, 0), (251, 1)])
 def test_gap_of_an_exit_begins_a_quarter_second_before_the_node_was_last_seen(tmp_path, seen_after_ms, first_line):
     node = SimpleNamespace(node_id=1, state="up", has_exited=False)

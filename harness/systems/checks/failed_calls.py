@@ -1,4 +1,4 @@
-"""Names the source of unreadable replies, and the most common error of each operation that never succeeded."""
+"""Names refused or unreadable replies, and the most common error of each operation that never succeeded."""
 
 from __future__ import annotations
 
@@ -22,6 +22,8 @@ NODE_LOGS = "the nodes' logs"
 
 class FailedCalls(Check):
     def judge(self, history: HistoryCheck) -> Found:
+        if refusal := self.system._reply_refusal:
+            yield doubts.ReplyBeyondLimit(detail=refusal)
         if history.is_unreadable:
             advice = f"Check that {self.words.of('models')} suits the service"
             yield Comment(remark=f"{advice}. The replies come from {describe_method(self.system.ask)}")

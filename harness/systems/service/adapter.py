@@ -25,6 +25,7 @@ from harness.run.recorded_calls import PINNED_WRITERS
 from harness.run.words import Words
 from harness.run.workload import Workload
 from harness.systems.adapter_calls import FAILOVER_SHARE
+from harness.systems.reply_limits import noting_refusals
 from harness.systems.service.client_program import ClientProgram, ProgramSettings
 from harness.systems.service.commands import Call, Invocation
 from harness.systems.service.description import (
@@ -182,9 +183,10 @@ class DescribedService(System):
         return await self._take_client(site, site.advertise_host)
 
     async def ask(self, connection: Client | LoadClient, f: str, key: str | None, value: Any) -> Any:
-        reply = await connection.ask(f, key, value)
-        self._has_had_answer = True
-        return typed_reply(self.model, f, reply)
+        with noting_refusals(self):
+            reply = await connection.ask(f, key, value)
+            self._has_had_answer = True
+            return typed_reply(self.model, f, reply)
 
     async def close(self, connection: Client | LoadClient) -> None:
         if not isinstance(connection, LoadClient):
@@ -229,7 +231,7 @@ class DescribedService(System):
         while len(idle) > 1:
             idle.pop().close()
         for client in idle:
-            with suppress(NotDone, UnknownOutcome):
+            with suppress(NotDone, UnknownOutcome), noting_refusals(self):
                 await client.prepare()
                 await client.ask(HEALTHY, None, None)
 
@@ -250,7 +252,8 @@ class DescribedService(System):
     async def _take_client(self, site: Site, host: str) -> Client:
         client = self._idle[host].pop(0) if self._idle[host] else self._new_client(site, host)
         try:
-            await client.prepare()
+            with noting_refusals(self):
+                await client.prepare()
         except BaseException:
             self._idle[host].append(client)
             raise
@@ -322,7 +325,8 @@ class DescribedService(System):
             client = self._new_client(site, host)
             self._idle[host].append(client)
             await client.prepare()
-            await client.ask(HEALTHY, None, None)
+            with noting_refusals(self):
+                await client.ask(HEALTHY, None, None)
 
     async def leader(self, sites: Mapping[int, Site]) -> int | None:
         if not self.has_leader:

@@ -20,19 +20,19 @@ from typing import Any, NamedTuple
 import trio
 
 from harness.cluster.log_errors import LINES_READ, exception_line
-from harness.cluster.log_reading import last_lines
+from harness.cluster.log_reading import last_lines, written_bytes
 from harness.cluster.process_tree import ProcessTree
-from harness.message import joined
+from harness.message import joined, one_line
 from harness.run.adapter_error import AdapterError
+from harness.systems.reply_limits import MAX_REPLY_BYTES, TOO_LARGE, ReplyRefused, recordable
 from harness.systems.service.commands import Invocation
 from harness.systems.service.description import HEALTHY, LEADER
+from harness.systems.service.replies import QUOTED_COLUMNS, decoded
 from harness.systems.system import NotDone, UnknownOutcome
 
-MAX_LINE_BYTES = 16 * 1024 * 1024
-
-QUOTED_CHARS = 120
-
 PIPE_BYTES = 64 * 1024
+
+BYTE_ORDER_MARK = "\ufeff"
 
 FLUSH_S = 1.0
 """Time for a program to write what it has buffered, once its input has ended."""
@@ -43,6 +43,10 @@ BUFFERED = joined(
     "the client answered only when its input ended",
     "It must read one line at a time, end each answer with a newline, and flush its output",
 )
+
+
+class _Exited(Exception):
+    """The program's output has ended."""
 
 
 class ProgramSettings(NamedTuple):
@@ -77,9 +81,12 @@ class ClientProgram:
         """A quotation of an answer without a request, if the history may have other answers that are misplaced."""
 
     async def prepare(self) -> None:
-        """Wait until the program can take a request. Start or replace it if necessary."""
+        """Wait until the program can take a request. Start or replace it if necessary.
+
+        Raises ``ReplyRefused`` if a late answer is beyond the limits.
+        """
         if self._due_s is not None:
-            with trio.move_on_at(self._due_s), suppress(UnknownOutcome):
+            with trio.move_on_at(self._due_s), suppress(_Exited):
                 await self._receive()
         if self._due_s is not None and not self._has_answered and self._settings.may_buffer():
             await self._check_buffering()
@@ -98,7 +105,7 @@ class ClientProgram:
         with trio.move_on_after(FLUSH_S):
             async for chunk in self._answers:
                 self._received += chunk
-                if len(self._received) > MAX_LINE_BYTES:
+                if len(self._received) > MAX_REPLY_BYTES:
                     return
             answer = _parse(self._received.strip())
             if answer and answer["type"] == "ok":  # an error may be due to the end of the input
@@ -115,17 +122,25 @@ class ClientProgram:
         with suppress(trio.BrokenResourceError):  # it has exited, which the answer will show
             await self._requests.send_all(json.dumps({"f": f, "key": key, "value": value}).encode() + b"\n")
 
-        answer = await self._receive()
+        try:
+            answer = await self._receive()
+        except _Exited:
+            raise UnknownOutcome(self._describe_exit()) from None
         if answer["type"] == "ok":
             return answer.get("value")
+        answer = recordable(answer)
         error = NotDone if answer["type"] == "fail" else UnknownOutcome
         raise error(str(answer.get("error") or f"the client answered {json.dumps(answer)}"))
 
     async def _receive(self) -> dict[str, Any]:
-        while not (line := (await self._receive_line()).strip()):
-            pass
+        try:
+            while not (line := (await self._receive_line()).strip()):
+                pass
+            answer = _parse(line)
+        except ReplyRefused:
+            self.close()  # the rest of the line must not be taken for an answer
+            raise
 
-        answer = _parse(line)
         if answer is None:
             raise AdapterError(joined(f"the client wrote {_quoted(line)}", ONE_LINE))
 
@@ -135,17 +150,18 @@ class ClientProgram:
         return answer
 
     async def _receive_line(self) -> bytearray:
-        searched = 0
-        while self._received.find(b"\n", searched) < 0:
-            searched = len(self._received)
-            if searched > MAX_LINE_BYTES:
-                raise AdapterError(f"the client wrote a line of more than {MAX_LINE_BYTES:,} bytes")
+        end = self._received.find(b"\n")
+        while end < 0 and len(self._received) <= MAX_REPLY_BYTES:
             chunk = await self._answers.receive_some()
             if not chunk:
-                raise UnknownOutcome(self._describe_exit())
+                raise _Exited
             self._received += chunk
+            end = self._received.find(b"\n", -len(chunk))
+        if not 0 <= end <= MAX_REPLY_BYTES:
+            raise ReplyRefused(TOO_LARGE)
 
-        line, _, self._received = self._received.partition(b"\n")
+        line = self._received[:end]
+        del self._received[: end + 1]
         return line
 
     def _describe_exit(self) -> str:
@@ -162,7 +178,7 @@ class ClientProgram:
 
     def _note_extra_answer(self) -> None:
         self._take_output()
-        answers = [line for line in self._received.splitlines() if _parse(line)]
+        answers = list(filter(_is_answer, self._received.splitlines()))
         expected = 0 if self._due_s is None else 1
         if len(answers) > expected and self._has_served_workload:
             self.extra_answer = self.extra_answer or _quoted(answers[-1])
@@ -180,7 +196,7 @@ class ClientProgram:
         invocation = Invocation(settings.command, settings.directory, settings.environment)
         try:
             with settings.log.open("ab") as log:
-                self._log_offset = log.tell()
+                self._log_offset = written_bytes(settings.log)
                 self._tree = invocation.start(their_input, their_output, log.fileno())
         except OSError as error:
             raise AdapterError(f"the client {settings.command[0]} cannot be started: {error}") from error
@@ -201,13 +217,19 @@ class ClientProgram:
 
 
 def _parse(line: bytearray) -> dict[str, Any] | None:
-    """Return the answer in a line, or None if it is other output."""
+    """Return the answer in a line, or None if it is other output. Raises ``ReplyRefused``."""
     try:
-        answer = json.loads(line)
-    except (ValueError, RecursionError):
+        answer = decoded(line.decode(errors="replace").removeprefix(BYTE_ORDER_MARK))
+    except ValueError:
         return None
     return answer if isinstance(answer, dict) and "type" in answer else None
 
 
+def _is_answer(line: bytearray) -> bool:
+    with suppress(ReplyRefused):
+        return _parse(line) is not None
+    return False
+
+
 def _quoted(output: bytearray) -> str:
-    return repr(output[:QUOTED_CHARS].decode(errors="replace").strip())
+    return f"'{one_line(output.decode(errors='replace'), QUOTED_COLUMNS)}'"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import math
 import re
 from collections.abc import Mapping
@@ -12,15 +11,15 @@ from typing import Any
 
 import httpx2
 
-from harness.systems.http_pool import HttpPool, Response
+from harness.message import one_line
+from harness.systems.http_pool import HttpPool
+from harness.systems.http_response import Response
 from harness.systems.service.description import HEALTHY, LEADER, HttpOperation
 from harness.systems.service.http_request import request_values
-from harness.systems.service.replies import READS, parsed
+from harness.systems.service.replies import QUOTED_COLUMNS, READS, decoded, parsed
 from harness.systems.system import NotConnected, NotDone, UnknownOutcome
-from linearizability.report.formatting import visible
 
-QUOTED_CHARS = 120
-PAGE_START_CHARS = 2000
+PAGE_START_COLUMNS = 2000
 
 _MARKUP = re.compile(r"<(script|style)\b.*?(</\1>|$)|<[a-z/!][^>]*>?", re.IGNORECASE | re.DOTALL)
 
@@ -109,15 +108,15 @@ def interpret(f: str, operation: HttpOperation, response: Response) -> Any:
 
 def _quoted(body: str) -> str:
     """Return the start of a body, as one line. An HTML page begins with markup, so only its text is quoted."""
-    start = body[:PAGE_START_CHARS]
+    start = one_line(body, PAGE_START_COLUMNS)
     if start.lower().startswith(("<!doctype html", "<html")):
         start = _MARKUP.sub(" ", start).strip() or start
-    return visible(" ".join(start.split())[:QUOTED_CHARS])
+    return one_line(start, QUOTED_COLUMNS)
 
 
 def _field(text: str, path: str) -> Any:
     try:
-        return _select(json.loads(text), path.split("."))
+        return _select(decoded(text), path.split("."))
     except (ValueError, LookupError, TypeError):
         raise UnknownOutcome(f"the response has no `{path}`: {_quoted(text)}") from None
 

@@ -9,6 +9,7 @@ import html
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
+from functools import cache
 from string import Template, punctuation
 from typing import Any, NamedTuple, NoReturn
 from urllib.parse import quote
@@ -138,7 +139,7 @@ class RequestTemplate:
             replaces_default = name.lower() in ("host", "content-type")
             headers[name.title() if replaces_default else name] = _replace(text, values, _for_url)
 
-        if self._body is None and method == "GET":
+        if self._body is None and method in ("GET", "HEAD"):
             return HttpRequest(method, path, headers, None)
         return HttpRequest(method, path, headers, self._filled_body(values).encode())
 
@@ -164,6 +165,7 @@ def _reject_constant(name: str) -> NoReturn:
     raise ValueError(f"JSON has no {name}")
 
 
+@cache
 def _template(text: str) -> Template:
     """Both ``$$`` and the escape of the file's other keys give a dollar sign."""
     return Template("$$".join(part.replace(DOLLAR, "$$") for part in text.split("$$")))

@@ -5,18 +5,31 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from harness.message import joined
+from harness.message import joined, one_line
 from harness.run.adapter_error import AdapterError
+from harness.systems.reply_limits import TOO_DEEP, ReplyRefused, recordable
 from harness.systems.service.description import HEALTHY, LEADER
 from harness.systems.service.workload_file import names_file
 
 READS = ("read", "get", "dequeue")
 
+QUOTED_COLUMNS = 120
+
+_DECODER = json.JSONDecoder(parse_constant=str, strict=False)  # a script may pass on an error with control characters
+
+
+def decoded(text: str) -> Any:
+    """Decode a service's JSON. Raises ``ValueError`` or ``ReplyRefused``."""
+    try:
+        return _DECODER.decode(text)
+    except RecursionError:
+        raise ReplyRefused(TOO_DEEP) from None
+
 
 def parsed(value: Any) -> Any:
     """Return what a text denotes in JSON. Anything else stays as it is, so that the checker sees a damaged value."""
     try:
-        return json.loads(value, parse_constant=str) if isinstance(value, str) else value
+        return decoded(value) if isinstance(value, str) else value
     except ValueError:
         return value
 
@@ -28,9 +41,8 @@ def typed_reply(model: str, f: str, reply: Any) -> Any:
     if f in ("cas", HEALTHY, LEADER):
         if not isinstance(reply, bool):
             advice = "In [http], use `false`, `reply` or `equals` to tell them apart"
-            raise AdapterError(
-                joined(f"the reply to `{f}` must be true or false, not {json.dumps(reply)[:80]}", advice)
-            )
+            quoted = one_line(json.dumps(recordable(reply)), QUOTED_COLUMNS)
+            raise AdapterError(joined(f"the reply to `{f}` must be true or false, not {quoted}", advice))
         return reply
     if f == "get":
         return "" if reply is None else reply

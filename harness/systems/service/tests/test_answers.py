@@ -9,7 +9,7 @@ from itertools import product
 import pytest
 
 from harness.run.built_in_workloads import WORKLOADS
-from harness.systems.service import client_program
+from harness.systems.reply_limits import MAX_REPLY_BYTES, TOO_DEEP, TOO_LARGE
 from harness.systems.service.tests.local_service import (
     PATIENCE_S,
     PROGRAM,
@@ -21,7 +21,7 @@ from harness.systems.service.tests.local_service import (
     http_table,
     local_service,
 )
-from harness.systems.system import NotDone
+from harness.systems.system import NotDone, UnknownOutcome
 
 pytestmark = pytest.mark.long
 
@@ -108,7 +108,6 @@ OTHER_TYPES = [
 STRAY_LINES = [
     *(b"connected", b"ok", b"7", b"null", b"true", b'"type"', b'["type"]', b"{}", b'{"value": 7}', b'{"Type": "ok"}'),
     *(b"{'type': 'ok'}", b'{"type": "ok"', b'{"type": "ok"} {"type": "ok"}', b'log: {"type": "ok"}', b"\xff\xfe\xfd"),
-    b"[" * 100_000,
 ]
 
 
@@ -173,12 +172,39 @@ async def test_late_answer_of_a_program_is_unknown_and_is_not_taken_for_the_next
         await service.expect("read", line(type="ok", value=9), 9)
 
 
-async def test_long_answer_of_a_program_is_whole_and_an_endless_one_is_refused(tmp_path, monkeypatch):
-    monkeypatch.setattr(client_program, "MAX_LINE_BYTES", 500_000)
+async def test_long_answer_of_a_program_is_whole_and_an_endless_one_fails_only_its_call(tmp_path):
     elements = list(range(40_000))
     async with local_service(tmp_path, "set", PROGRAM) as service:
+        await service.expect("read", b" " * (MAX_REPLY_BYTES + 1), FAILED)
+        assert service.system._reply_refusal == TOO_LARGE
         await service.expect("read", line(type="ok", value=elements), elements)
-        await service.expect("read", b" " * 500_001, REFUSED)
+
+
+async def test_late_answer_beyond_the_limits_is_noted_although_no_call_gets_it(tmp_path, mock_clock):
+    def time_out(_):
+        mock_clock.jump(PATIENCE_S + 1)
+        return b""
+
+    async with local_service(tmp_path, "register", PROGRAM) as service:
+        await service.expect("read", line(type="ok", value=8), 8)
+        service.nodes[1].answer = time_out
+        assert await service.ending("read") == FAILED
+        await service.nodes[1].add(b"[" * 5000 + b"\n")
+        mock_clock.rate = 1  # the client pauses before it connects again
+        await service.expect("read", line(type="ok", value=9), 9)
+        assert service.system._reply_refusal == TOO_DEEP
+
+
+async def test_no_text_of_a_program_ends_the_run_or_keeps_its_control_characters(tmp_path):
+    errors = {rb"cut \ud83d": r"cut \ud83d", b"cut \xf0\x9f": "cut \ufffd", b"\x1b[2J\tx\\ny": r"\x1b[2J x y"}
+    async with local_service(tmp_path, "register", PROGRAM) as service:
+        for sent, shown in errors.items():
+            service.nodes[1].always(b'{"type": "fail", "error": "%b"}\n' % sent)
+            done = await service.caller.call("read", {"key": "k"}, node=1, timeout_s=PATIENCE_S)
+            assert done.value["detail"] == shown
+        await service.expect(
+            "read", rb'{"type": "ok", "value": {"\ud83d": ["\udc00"]}}' + b"\n", {r"\ud83d": [r"\udc00"]}
+        )
 
 
 # --- HTTP ------------------------------------------------------------------------------------------------------------
@@ -285,6 +311,28 @@ async def test_response_that_is_cut_off_leaves_the_outcome_unknown(tmp_path, mod
             await service.expect(f, LastWords(unframed), uncertain(f) if f in (*READS, "cas") else None)
             await service.expect(f, Reset(), uncertain(f))
             assert len(service.nodes[1].requests) == 7
+
+
+@pytest.mark.parametrize(("depth", "settings"), [(101, {}), (5000, {}), (5000, {"reply": "0"})])
+async def test_body_that_is_nested_too_deeply_fails_its_call_and_is_noted(tmp_path, depth, settings):
+    async with local_service(tmp_path, "register", http_table("read", **settings)) as service:
+        await service.expect("read", http_response(200, "[" * depth + "]" * depth), FAILED)
+        assert service.system._reply_refusal == TOO_DEEP
+
+
+async def test_response_to_a_question_beyond_the_limits_is_noted(tmp_path):
+    async with local_service(tmp_path, "register", http_table()) as service:
+        service.nodes[1].always(b"HTTP/1.1 200 OK\r\nContent-Length: 50000000\r\n\r\n")
+        with pytest.raises(UnknownOutcome):
+            await service.system.leader(service.sites)
+        assert service.system._reply_refusal == TOO_LARGE
+
+
+async def test_health_check_may_use_head(tmp_path):
+    table = http_table().replace("POST /healthy", "HEAD /healthy")
+    async with local_service(tmp_path, "register", table) as service:
+        service.nodes[1].always(b"HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n")
+        assert await service.system.is_healthy(service.sites)
 
 
 async def test_request_has_each_variable_in_its_place(tmp_path):

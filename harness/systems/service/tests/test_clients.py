@@ -8,7 +8,7 @@ import trio
 import trio.testing
 
 from harness.run.adapter_error import AdapterError
-from harness.systems.http_pool import Response
+from harness.systems.http_response import Response
 from harness.systems.service.client_program import ClientProgram, ProgramSettings
 from harness.systems.service.description import HttpOperation
 from harness.systems.service.http_client import interpret
@@ -43,7 +43,7 @@ from harness.systems.system import NotDone, UnknownOutcome
     ],
 )
 def test_meaning_of_a_response(f, settings, status, body, expected):
-    response = Response(status, f"HTTP/1.0 {status} X\r\n\r\n{body}".encode(), has_length=False)
+    response = Response(status, body.encode(), has_length=False)
     try:
         found = typed_reply("register", f, interpret(f, HttpOperation(request="GET /", **settings), response))
     except (NotDone, UnknownOutcome, AdapterError) as error:
@@ -71,7 +71,7 @@ def test_meaning_of_a_response(f, settings, status, body, expected):
     ],
 )
 def test_an_error_quotes_the_text_of_its_body(body, quoted, status, settings, start):
-    response = Response(status, f"HTTP/1.0 {status} X\r\n\r\n{body}".encode(), has_length=False)
+    response = Response(status, body.encode(), has_length=False)
     with pytest.raises(UnknownOutcome) as error:
         interpret("write", HttpOperation(request="PUT /", **settings), response)
     assert str(error.value) == f"{start} {quoted}"
