@@ -2,8 +2,8 @@
 
 Theory of operation
 -------------------
-A tap on each client link sees a request as its last byte reaches the instance. The same bytes then go to the next
-running instance, on a connection of their own and past all link faults. The script never sees the copy or its response.
+A tap on each client link sees a request as its last byte reaches the instance. The same bytes then go to an
+instance, on a connection of their own and past all link faults. The script never sees the copy or its response.
 
 A *route* is a method and a path without its ids. Each route gets ``ENOUGH`` copies soon. After that, its requests are
 copied only while no other copy is open, so that a frequent route cannot crowd out a rare one. The choice is random,
@@ -12,9 +12,12 @@ since every n-th request could always be the same step of a script.
 Most races lie between two round trips to the database. While a copy is open, the links to the tiers are therefore a
 little slower. A constant delay would widen the window too, but far fewer scripts would run.
 
-Instances may keep their sessions or their data to themselves, and two of them then never race. That is likely if the
-system has no tiers, or if the others have refused all copies of a route so far. In those cases, every second copy goes
-to the instance of the original.
+Instances may keep their sessions or their data to themselves, and two of them then never race. No status shows that,
+since a redirect may follow a success or lead to a login. A lock may also protect only one instance. So the copies of a
+route go in turn to the next running instance and to that of the original.
+
+Traffic that may hold requests, and that cannot be copied, leaves the run unknown. Messages in a WebSocket, and whatever
+goes to a tier or to a port with another protocol, are no subject of this family, and are only named as not checked.
 """
 
 from __future__ import annotations
@@ -32,18 +35,13 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from harness import http1
 from harness.cluster.fault_interface import FaultableCluster
 from harness.cluster.network.direct_stream import DirectStream, connect
-from harness.cluster.network.http_streams import (
-    FIRST_ERROR,
-    MAX_REQUEST_BYTES,
-    STATUS_LINE,
-    Request,
-    RequestReader,
-)
-from harness.cluster.network.proxy import Address, Direction, Stream, delayed, tapped
+from harness.cluster.network.http_streams import FIRST_ERROR, MAX_REQUEST_BYTES, OtherProtocol, Request, RequestReader
+from harness.cluster.network.proxy import Address, Direction, Stream, Tap, delayed, tapped
 from harness.cluster.topology import FRONT, Topology
+from harness.systems.http_response import InvalidResponse, ResponseReader
+from harness.systems.reply_limits import ReplyRefused
 from linearizability.report.formatting import NS_PER_S, shortened
 
 METHODS = ("POST", "PUT", "PATCH", "DELETE")
@@ -74,9 +72,6 @@ RESPONSE_S = 10.0
 DELAY_S = 2.0
 """How long one copy may keep the tiers delayed. A long poll or a paused instance would otherwise slow down the run."""
 
-MAX_RESPONSE_BYTES = 2**20
-"""A longer response is cut off."""
-
 PATH_CHARACTERS = 100
 
 ID = re.compile(r"(?!v[0-9]+$).*[0-9].*|.{24,}")
@@ -92,7 +87,7 @@ class Route:
     requests: int = 0
     attempts: int = 0  # to copy one
     statuses: Counter[str] = field(default_factory=Counter)  # of the copies that have ended
-    is_accepted_elsewhere: bool = False
+    has_large_request: bool = False  # one that was due, but too large to copy
 
     @property
     def has_enough(self) -> bool:
@@ -110,6 +105,7 @@ class Copy(NamedTuple):
 
     @property
     def is_accepted(self) -> bool:
+        """Only a guess, which ranks the suspects of a violation."""
         return self.status.isdigit() and int(self.status) < FIRST_ERROR
 
 
@@ -150,7 +146,8 @@ class RequestCopier:
         self._open = 0
         self._delaying = 0
         self._delay = ExitStack()
-        self._other_protocols: set[str] = set()
+        self._missed: set[str] = set()  # the traffic that may hold requests
+        self._ignored: set[str] = set()
         self._has_seen_request = False
         self._problem = ""  # why the last copy that was due could not be sent
         self._nursery: trio.Nursery
@@ -160,8 +157,14 @@ class RequestCopier:
         links = self._cluster.links
         async with trio.open_nursery() as self._nursery:
             with ExitStack() as taps:
-                for node in self._addresses:
-                    taps.enter_context(tapped(links.client[node], Direction.FORWARD, partial(self._read, node)))
+                for node, link in links.from_clients():
+                    if node not in self._addresses:
+                        tap: Tap = self._note_tier_traffic
+                    elif link is links.client[node]:
+                        tap = partial(self._read, node)
+                    else:
+                        tap = self._read_other_port
+                    taps.enter_context(tapped(link, Direction.FORWARD, tap))
                 await trio.sleep_forever()
 
     def begin(self, holder: Hashable, rng: random.Random, delay_s: float) -> None:
@@ -187,14 +190,30 @@ class RequestCopier:
         has_second_call_ended = self._calls() > 1
         return [route for route in self.routes.values() if route.requests > 1 or not has_second_call_ended]
 
+    @property
+    def missed_traffic(self) -> list[str]:
+        """What may have had a race, and could not be copied."""
+        return [*sorted(self._missed), *self._large_requests(has_copies=False)]
+
+    @property
+    def ignored_traffic(self) -> list[str]:
+        """What else was never copied."""
+        return [*sorted(self._ignored), *self._large_requests(has_copies=True)]
+
+    def _large_requests(self, *, has_copies: bool) -> list[str]:
+        routes = self.routes.items()
+        names = [name for name, route in routes if route.has_large_request and bool(route.statuses) == has_copies]
+        return [f"{name} with more than {MAX_REQUEST_BYTES // 2**20} MiB" for name in names]
+
     def obstacle(self) -> str:
         if self._problem:
             return self._problem
-        if self._other_protocols:
-            protocols = " and ".join(sorted(self._other_protocols))
-            return f"`load` uses {protocols}, and only plain HTTP/1 can be copied"
+        if missed := self.missed_traffic:
+            return f"`load` uses {' and '.join(missed)}, and only plain HTTP/1 to `port` can be copied"
         if self.routes:
             return "no request that changes something came while the fault lasted"
+        if ignored := self.ignored_traffic:
+            return f"`load` sent no request that changes something to `port`, but {' and '.join(ignored)}"
         if self._has_seen_request:
             return f"`load` sent no request with the method {', '.join(METHODS[:-1])} or {METHODS[-1]}"
         return "`load` sent no complete request to `port`"
@@ -202,13 +221,31 @@ class RequestCopier:
     # --- choosing ---
 
     def _read(self, node: int, stream: Stream, data: bytes) -> None:
-        reader = self._readers.get(stream) or self._readers.setdefault(stream, RequestReader())
+        reader = self._reader_of(stream)
         for request in reader.add(data):
             self._has_seen_request = True
             if request.method in METHODS:
                 self._consider(request, node)
-        if reader.other_protocol:
-            self._other_protocols.add(reader.other_protocol)
+
+        if reader.other_protocol is OtherProtocol.WEBSOCKET:
+            self._ignored.add("WebSocket messages")
+        elif reader.other_protocol and not stream.follows_gap:  # after a gap, any bytes may be a part of a body
+            self._missed.add(reader.other_protocol.value)
+
+    def _read_other_port(self, stream: Stream, data: bytes) -> None:
+        reader = self._reader_of(stream)
+        methods = {request.method for request in reader.add(data)}
+        self._missed.update(f"{method} at another port" for method in methods.intersection(METHODS))
+        if reader.other_protocol in (OtherProtocol.TLS, OtherProtocol.HTTP2) and not stream.follows_gap:
+            self._missed.add(f"{reader.other_protocol} at another port")
+        elif reader.other_protocol:
+            self._ignored.add("traffic to another port")
+
+    def _note_tier_traffic(self, stream: Stream, data: bytes) -> None:
+        self._ignored.add("traffic to a tier")
+
+    def _reader_of(self, stream: Stream) -> RequestReader:
+        return self._readers.get(stream) or self._readers.setdefault(stream, RequestReader())
 
     def _consider(self, request: Request, node: int) -> None:
         route = self._route_of(request)
@@ -218,11 +255,10 @@ class RequestCopier:
             return
         if not request.data:
             self._problem = f"requests of more than {MAX_REQUEST_BYTES // 2**20} MiB cannot be copied"
+            route.has_large_request = True
             return
 
-        is_refused_elsewhere = bool(route.statuses) and not route.is_accepted_elsewhere
-        may_share_nothing = is_refused_elsewhere or not self._to_tiers
-        stays = may_share_nothing and route.attempts % 2 == 1
+        stays = route.attempts % 2 == 1
         receiver = node if stays else self._next_running(node)
         route.attempts += 1
         self._open += 1
@@ -251,7 +287,7 @@ class RequestCopier:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._delay_tiers, delay_s)
-                status = await self._send(request.data, receiver)
+                status = await self._send(request, receiver)
                 nursery.cancel_scope.cancel()
         finally:
             self._open -= 1
@@ -262,28 +298,24 @@ class RequestCopier:
         copy = Copy(request.method, shortened(request.path, PATH_CHARACTERS), status, began_ns, self._now_ns())
         self.copies.append(copy)
         route.statuses[status] += 1
-        route.is_accepted_elsewhere |= copy.is_accepted and receiver != node
         text = f"{copy.method} {copy.path} for node {node} also went to node {receiver}: {status}"
         log.warning("at %.3f s, %s", began_ns / NS_PER_S, text)
 
-    async def _send(self, request: bytes, receiver: int) -> str:
+    async def _send(self, request: Request, receiver: int) -> str:
         """Return the status of the response, or "" if the request could not be sent."""
         status = ""
-        response = bytearray()
+        reader = ResponseReader(request.method)
         with trio.move_on_after(RESPONSE_S), suppress(OSError, trio.BrokenResourceError):
             stream = await connect(self._addresses[receiver])
             with closing(stream):
-                await stream.send_all(request)
+                await stream.send_all(request.without_upgrade)
                 status = NO_RESPONSE
                 self.sent += 1
-                await _receive(stream, response)
+                await _receive(stream, reader)
 
         if not status:
             self._problem = f"node {receiver} did not take the copy"
-        with suppress(ValueError):
-            if line := STATUS_LINE.match(http1.skip_interim(bytes(response))):
-                return line[1].decode()
-        return status
+        return str(reader.status or status)
 
     async def _delay_tiers(self, delay_s: float) -> None:
         with self._delayed_tiers(delay_s):
@@ -303,10 +335,11 @@ class RequestCopier:
                 self._delay.close()
 
 
-async def _receive(stream: DirectStream, response: bytearray) -> None:
-    """Read a whole response, since a client that hangs up may abort the handler, and that would be another fault."""
-    while len(response) < MAX_RESPONSE_BYTES and (data := await stream.receive_some()):
-        response += data
-        with suppress(ValueError):  # it has no length, and so ends with its connection
-            if http1.message_length(http1.skip_interim(bytes(response))):
-                return
+async def _receive(stream: DirectStream, reader: ResponseReader) -> None:
+    """Read a whole response, since a client that hangs up may abort the handler, and that would be another fault.
+
+    No check looks at the response, so one beyond the limits only ends early.
+    """
+    with suppress(InvalidResponse, ReplyRefused):
+        while not reader.add(await stream.receive_some()):
+            pass

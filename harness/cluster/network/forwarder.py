@@ -68,6 +68,7 @@ class _Flow:
     """One direction of a TCP connection."""
 
     lane: _Lane
+    has_opening: bool = True  # false for the rest of a connection that was forgotten
     last_segment: bytes = b""
     last_data: bytes = b""  # the last segment with a payload
     last_data_number: int = 0  # its place among those of all flows
@@ -229,8 +230,8 @@ class Forwarder(Links):
                 lane.valve.has_blocked = True
             return
 
-        flow = _Flow(lane)
-        if _is_opening(packet):
+        flow = _Flow(lane, has_opening=_is_opening(packet))
+        if flow.has_opening:
             lane.link.counts.connections_accepted += 1
             self._flows[packet[ENDPOINTS]] = flow
             self._flows[packets.reply_endpoints(packet)] = _Flow(lane.reverse)
@@ -355,7 +356,7 @@ def _show_new_bytes(tap: Tap, flow: _Flow, segment: bytes, size: int) -> None:
     first = packets.sequence_of(segment)
     seen = packets.distance(first, flow.tapped_until)
     if flow.stream is None or seen < 0:
-        flow.stream = Stream()
+        flow.stream = Stream(follows_gap=flow.stream is not None or not flow.has_opening)
         seen = 0
     if seen < size:
         flow.tapped_until = first + size

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator
+from enum import StrEnum
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -20,7 +21,14 @@ HEAD_END = b"\r\n\r\n"
 
 NOT_ASCII = re.compile(rb"[\x80-\xff]")
 
-HTTP2_PREFACE = b"PRI * HTTP/2"
+HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+
+FRAME_HEAD_BYTES = 9
+
+UPKEEP_FRAMES = (2, 3, 4, 6, 7, 8)
+"""The types of HTTP/2 frames that carry no request: PRIORITY, RST_STREAM, SETTINGS, PING, GOAWAY and WINDOW_UPDATE."""
+
+UPGRADE_HEADER = re.compile(rb"\r\nupgrade:[^\r]*", re.IGNORECASE)
 
 STATUS_LINE = re.compile(rb"HTTP/1\.[01] ([0-9]{3})")
 STATUS_BYTES = len(b"HTTP/1.1 200")
@@ -31,34 +39,63 @@ INTERIM = (100, 102, 103)
 FIRST_ERROR = 400
 
 
+class OtherProtocol(StrEnum):
+    TLS = "TLS"
+    HTTP2 = "HTTP/2"
+    WEBSOCKET = "WebSocket"
+    UNKNOWN = "another protocol"
+
+
 class Request(NamedTuple):
     method: str
     path: str  # without the query string, which may hold a token
     data: bytes  # as it was sent; empty if that was more than ``MAX_REQUEST_BYTES``
+
+    @property
+    def without_upgrade(self) -> bytes:
+        """The data without the offer of another protocol, so that the response comes in HTTP/1."""
+        head, end, body = self.data.partition(HEAD_END)
+        return UPGRADE_HEADER.sub(b"", head) + end + body
 
 
 class RequestReader:
     """Finds the requests in what a client sends on one connection."""
 
     def __init__(self) -> None:
-        self.other_protocol = ""
+        self.other_protocol: OtherProtocol | None = None
         """What the stream has turned out to carry instead. The rest of it is ignored."""
         self._data = bytearray()  # of the current request
         self._current: tuple[Head, Body] | None = None
         self._is_too_large = False
+        self._offers_websocket = False  # in its last request
+        self._frames: _Http2Frames | None = None
 
     def add(self, data: bytes) -> Iterator[Request]:
         """Yield the requests that these bytes complete."""
         while data and not self.other_protocol:
+            if self._frames:
+                self.other_protocol = OtherProtocol.HTTP2 if self._frames.has_request(data) else None
+                return
             try:
                 data = self._add_to_body(data if self._current else self._add_to_head(data))
             except Malformed:
-                self.other_protocol = _protocol_of(bytes(self._data))
+                data = bytes(self._data)
                 self._data.clear()
-                return
+                self._leave_http1(data)
+                continue
 
             if self._current and self._current[1].is_complete:
                 yield self._take(self._current[0])
+
+    def _leave_http1(self, beginning: bytes) -> None:
+        if beginning.startswith(HTTP2_PREFACE.partition(HEAD_END)[0]):
+            self._frames = _Http2Frames()
+        elif self._offers_websocket:
+            self.other_protocol = OtherProtocol.WEBSOCKET
+        elif beginning.startswith(TLS_HANDSHAKE):
+            self.other_protocol = OtherProtocol.TLS
+        else:
+            self.other_protocol = OtherProtocol.UNKNOWN
 
     def _add_to_head(self, data: bytes) -> bytes:
         """Return what follows the head."""
@@ -101,13 +138,28 @@ class RequestReader:
         self._data.clear()
         self._current = None
         self._is_too_large = False
+        self._offers_websocket = head.value_of("upgrade").lower() == "websocket"
         return request
 
 
-def _protocol_of(beginning: bytes) -> str:
-    if beginning.startswith(TLS_HANDSHAKE):
-        return "TLS"
-    return "HTTP/2" if beginning.startswith(HTTP2_PREFACE) else "another protocol"
+class _Http2Frames:
+    """Follows a client's frames. After an upgrade, it may only wait for the response to its request in HTTP/1."""
+
+    def __init__(self) -> None:
+        self._data = bytearray()
+        self._next_frame = len(HTTP2_PREFACE)  # its offset in that data
+
+    def has_request(self, data: bytes) -> bool:
+        self._data += data
+        while len(head := self._data[self._next_frame : self._next_frame + FRAME_HEAD_BYTES]) == FRAME_HEAD_BYTES:
+            if head[3] not in UPKEEP_FRAMES:
+                return True
+            self._next_frame += FRAME_HEAD_BYTES + int.from_bytes(head[:3])
+
+        passed = min(self._next_frame, len(self._data))
+        del self._data[:passed]
+        self._next_frame -= passed
+        return False
 
 
 class ErrorResponses:

@@ -95,6 +95,10 @@ Exemption: TypeAlias = Callable[[Hashable, bool], bool]
 class Stream:
     """Stands for one direction of a connection, or for one datagram. It lives only as long as that does."""
 
+    def __init__(self, *, follows_gap: bool = False) -> None:
+        self.follows_gap = follows_gap
+        """Whether the connection has had earlier bytes, so that this may begin in the middle of a message."""
+
 
 Tap: TypeAlias = Callable[[Stream, bytes], None]
 """Gets the next bytes of a stream, once they have been delivered."""

@@ -11,8 +11,9 @@ import trio
 import typer
 
 from harness.chat.params import ChatParams
-from harness.cluster.network.http_streams import MAX_REQUEST_BYTES
-from harness.cluster.network.proxy import Direction, Stream
+from harness.cluster.network.http_streams import HTTP2_PREFACE, MAX_REQUEST_BYTES
+from harness.cluster.network.links import CLIENTS
+from harness.cluster.network.proxy import Direction, Link, Stream
 from harness.cluster.topology import Topology
 from harness.faults.double_request import DoubleRequest
 from harness.faults.nemesis import Nemesis
@@ -22,12 +23,13 @@ from harness.faults.tests.support import plan, system, target
 from harness.run.options import check_faults, parse_faults
 from harness.run.recorder import Recorder
 from harness.systems import request_copier
+from harness.systems.http_response import ResponseReader
+from harness.systems.reply_limits import MAX_REPLY_BYTES
 from harness.systems.request_copier import (
     DELAY_S,
     ENOUGH,
     EXTENSION_CALLS,
     MAX_OPEN,
-    MAX_RESPONSE_BYTES,
     MAX_ROUTES,
     RESPONSE_S,
     RequestCopier,
@@ -50,6 +52,7 @@ class Application:
         self.calls = 0
         self.here = target(4, leader=None)
         self.links = self.here.cluster.links
+        self.links.routes[CLIENTS, 1, "other"] = Link("other", ("127.0.0.1", 1))
         addresses = {node: (node, 80) for node in (1, 2, 3)}
         self.copier = RequestCopier(self.here.cluster, Topology(3, {"db": 1}), addresses, lambda: 0, lambda: self.calls)
 
@@ -112,7 +115,7 @@ async def test_only_updates_during_a_fault_are_copied_and_to_the_next_running_in
     app.here.cluster.nodes[2].state = "paused"
     app.begin()
     await app.repeat(request(method="GET"), request(body=b"x"))
-    assert set(app.received) == {(3, request(body=b"x"))}
+    assert set(app.received) == {(3, request(body=b"x")), (1, request(body=b"x"))}
     assert ENOUGH < len(app.received) < 40
 
     app.copier.end("fault")
@@ -128,25 +131,55 @@ async def test_copy_goes_to_the_same_instance_if_no_other_runs(autojump_clock, a
     assert {node for node, _ in app.received} == {1}
 
 
-async def test_every_second_copy_stays_if_the_other_instance_refuses_all(autojump_clock, app):
-    app.answer = lambda node: 200 if node == 1 else 401
+@pytest.mark.parametrize("status", [200, 302, 401])
+async def test_every_second_copy_stays_whatever_the_other_instance_answers(autojump_clock, app, status):
+    app.answer = lambda node: status
     app.begin()
     await app.repeat(request())
     assert [node for node, _ in app.received[:6]] == [2, 1, 2, 1, 2, 1]
 
 
-async def test_every_second_copy_stays_without_tiers_since_each_instance_may_have_its_own_data(autojump_clock, app):
-    app.copier._to_tiers.clear()
+async def test_copy_offers_no_upgrade(autojump_clock, app):
     app.begin()
-    await app.repeat(request())
-    assert [node for node, _ in app.received[:6]] == [2, 1, 2, 1, 2, 1]
+    await app.repeat(request().replace(b"Host: h", b"Host: h\r\nUpgrade: h2c"), times=1)
+    assert app.received == [(2, request())]
 
 
-async def test_copy_does_not_stay_only_because_the_first_is_still_open(autojump_clock, app):
-    app.response_s = 5
+HTTP2 = HTTP2_PREFACE + b"\0\0\1\1\5\0\0\0\3\x83"
+WEBSOCKET = b"GET / HTTP/1.1\r\nHost: h\r\nUpgrade: websocket\r\n\r\n\x81\x80\0\0\0\0"
+
+
+@pytest.mark.parametrize(
+    ("node", "port", "data", "missed", "ignored"),
+    [
+        (1, "client", request() + HTTP2, ["HTTP/2"], []),
+        (1, "client", b"\x16\x03\x01", ["TLS"], []),
+        (1, "client", b"\0", ["another protocol"], []),
+        (1, "client", WEBSOCKET, [], ["WebSocket messages"]),
+        (1, "client", request("/b", body=bytes(MAX_REQUEST_BYTES)), ["POST /b with more than 1 MiB"], []),
+        (1, "other", request(), ["POST at another port"], []),
+        (1, "other", HTTP2, ["HTTP/2 at another port"], []),
+        (1, "other", request(method="GET"), [], []),
+        (1, "other", WEBSOCKET, [], ["traffic to another port"]),
+        (4, "client", request(), [], ["traffic to a tier"]),
+    ],
+    ids=itertools.count(),
+)
+async def test_traffic_that_cannot_be_copied_is_named(autojump_clock, app, node, port, data, missed, ignored):
     app.begin()
-    await app.repeat(request())
-    assert {node for node, _ in app.received} == {2}
+    app.links.routes[CLIENTS, node, port].taps[Direction.FORWARD](Stream(), data)
+    assert (app.copier.missed_traffic, app.copier.ignored_traffic) == (missed, ignored)
+
+
+async def test_large_requests_of_a_route_that_has_copies_are_only_named(autojump_clock, app):
+    app.begin()
+    await app.repeat(request(body=bytes(MAX_REQUEST_BYTES)), request(), times=1)
+    assert (app.copier.missed_traffic, app.copier.ignored_traffic) == ([], ["POST /a with more than 1 MiB"])
+
+
+async def test_rest_of_a_body_after_a_gap_is_no_other_protocol(autojump_clock, app):
+    app.links.client[1].taps[Direction.FORWARD](Stream(follows_gap=True), b"\0")
+    assert app.copier.missed_traffic == []
 
 
 async def test_frequent_route_does_not_crowd_out_a_rare_one(autojump_clock, app):
@@ -234,8 +267,9 @@ async def test_endless_response_is_cut_off(autojump_clock, app):
         await trio.sleep(0.01)
         return pieces[-1]
 
-    await request_copier._receive(SimpleNamespace(receive_some=receive_some), bytearray())
-    assert len(pieces) == MAX_RESPONSE_BYTES // 2**18
+    reader = ResponseReader("POST")
+    await request_copier._receive(SimpleNamespace(receive_some=receive_some), reader)
+    assert (reader.status, len(pieces)) == (200, MAX_REPLY_BYTES // 2**18)
 
 
 def refuse(node):

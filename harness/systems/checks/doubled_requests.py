@@ -54,12 +54,15 @@ class DoubledRequests(ServiceCheck):
         has_tried = any(family.requires == "load" for family in started)
         if copier and has_tried and not copier.sent:
             yield doubts.NothingDoubled(detail=copier.obstacle())
+        elif copier and has_tried and copier.missed_traffic:
+            yield doubts.RequestsNotCopied(traffic=copier.missed_traffic)
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
         copier = self.context.copier
         if copier is None or not copier.copies:
             return
 
+        findings.not_checked += [f"copies of {traffic}" for traffic in copier.ignored_traffic]
         check = keys.check
         if check and check.verdict == "invalid":
             earlier = [copy for copy in copier.copies if copy.began_ns <= (check.failed_ns or 0)]

@@ -246,3 +246,11 @@ async def test_tap_sees_each_byte_once_and_what_follows_a_gap_as_another_stream(
     sent = [(-3, b"ab"), (-3, b"ab"), (-2, b"bcd"), (1, b"e"), (-3, b"ab"), (3, b"g"), (2, b"f"), (4, b"h")]
     await hosts.after(segment(CLIENTS, 1, TO_PEER_PORT, SYN), *(numbered(*one) for one in sent))
     assert list(streams.values()) == [b"abcde", b"gh"]
+    assert [stream.follows_gap for stream in streams] == [False, True]
+
+
+async def test_tap_is_told_if_it_has_not_seen_the_connection_open(autojump_clock, hosts):
+    streams = []
+    hosts.links.routes[CLIENTS, 1, "peer"].taps[Direction.FORWARD] = lambda stream, data: streams.append(stream)
+    await hosts.after(segment(CLIENTS, 1, TO_PEER_PORT, ACK | PSH, b"rest"))
+    assert [stream.follows_gap for stream in streams] == [True]

@@ -2,7 +2,13 @@
 
 import pytest
 
-from harness.cluster.network.http_streams import MAX_HEAD_BYTES, MAX_REQUEST_BYTES, ErrorResponses, RequestReader
+from harness.cluster.network.http_streams import (
+    HTTP2_PREFACE,
+    MAX_HEAD_BYTES,
+    MAX_REQUEST_BYTES,
+    ErrorResponses,
+    RequestReader,
+)
 from harness.cluster.network.proxy import Stream
 
 GET = b"GET /a?token=1 HTTP/1.1\r\nHost: h\r\n\r\n"
@@ -28,7 +34,7 @@ def read(data, size):
 def test_each_request_is_kept_as_it_was_sent(size):
     sent = [GET, post(DELETE), CHUNKED, DELETE, EXPECTING, post(b""), "PUT /a?name=Zoë HTTP/1.0\r\n\r\n".encode()]
     requests, other = read(b"".join(sent), size)
-    assert ([request.data for request in requests], other) == (sent, "")
+    assert ([request.data for request in requests], other) == (sent, None)
     assert requests[0][:2] == ("GET", "/a")
 
 
@@ -56,6 +62,31 @@ def test_large_request_loses_only_its_own_data():
 )
 def test_nothing_is_read_after_another_protocol(data, protocol):
     assert read(data + DELETE, len(data)) == ([], protocol)
+
+
+def frame(kind, payload=b""):
+    return len(payload).to_bytes(3) + bytes([kind, 0, 0, 0, 0, 0]) + payload
+
+
+@pytest.mark.parametrize("size", [1, 7, 9999])
+def test_upgrade_to_http2_counts_only_once_a_request_follows(size):
+    waiting = EXPECTING + HTTP2_PREFACE + frame(4, b"\1" * 18) + frame(8, b"\1" * 4) + frame(4)
+    requests, other = read(waiting, size)
+    assert (len(requests), other) == (1, None)
+    assert read(waiting + frame(1, b"\x83"), size)[1] == "HTTP/2"
+
+
+@pytest.mark.parametrize("size", [1, 9999])
+def test_only_what_directly_follows_its_handshake_is_a_websocket(size):
+    handshake = b"GET /live HTTP/1.1\r\nHost: h\r\nUpgrade: WebSocket\r\n\r\n"
+    assert read(handshake + b"\x81\x80\0\0\0\0", size)[1] == "WebSocket"
+    assert read(handshake + GET + b"\x81\x80\0\0\0\0", size)[1] == "another protocol"
+
+
+def test_request_without_its_upgrade_keeps_its_body():
+    body = b"\r\nUpgrade: h2c"
+    [request], _ = read(post(body).replace(b"Host: h", b"Host: h\r\nupgrade: h2c"), 9999)
+    assert request.without_upgrade == post(body)
 
 
 def response(status):

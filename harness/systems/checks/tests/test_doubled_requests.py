@@ -9,7 +9,7 @@ from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import CheckOutcome, SystemKeys
 from harness.run.verdict import Findings
 from harness.systems.checks.doubled_requests import DoubledRequests
-from harness.systems.checks.tests.support import VALID, check_of, outcome, service
+from harness.systems.checks.tests.support import VALID, check_of, merged, outcome, service
 from harness.systems.request_copier import Copy, Route
 
 
@@ -17,6 +17,8 @@ def check_with(tmp_path, *copies):
     check = check_of(DoubledRequests, system=service(tmp_path))
     routes = {"POST /signup": Route(), "POST /cards/*": Route(statuses=Counter(copy.status for copy in copies))}
     check.context.copier = SimpleNamespace(copies=copies, sent=len(copies), routes=routes, obstacle=lambda: "TLS")
+    check.context.copier.missed_traffic = []
+    check.context.copier.ignored_traffic = []
     return check
 
 
@@ -37,6 +39,18 @@ def test_run_that_copied_nothing_is_unknown_once_it_has_tried(tmp_path, copies, 
     assert outcome(check, VALID) == "valid"
     check.run.recorder.ledger.start("double-request", "")
     assert outcome(check, VALID) == expected
+
+
+def test_missed_traffic_is_a_doubt_and_ignored_traffic_is_only_named(tmp_path):
+    check = check_with(tmp_path, copy(1))
+    check.run.recorder.ledger.start("double-request", "")
+    check.context.copier.ignored_traffic = ["WebSocket messages"]
+    assert outcome(check, VALID) == "valid"
+    assert merged(check, VALID).not_checked == ["copies of WebSocket messages"]
+
+    check.context.copier.missed_traffic = ["HTTP/2"]
+    assert outcome(check, VALID) == "unknown requests-not-copied"
+    assert "HTTP/2" in merged(check, VALID).problems[0]
 
 
 def test_valid_run_counts_the_copies_of_each_route(tmp_path):
