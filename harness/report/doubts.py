@@ -194,6 +194,14 @@ class ExtraAnswer(Doubt, code="extra-answer"):
     answer: str
 
 
+class ReplyBeyondLimit(Doubt, code="reply-beyond-limit"):
+    """A reply was too large or nested too deeply to be examined, and its call counts as failed."""
+
+    template = "a call could not be examined, because {detail}"
+    remedy = "Find out why the service sent it. If it is correct, make the request return less"
+    detail: Detail
+
+
 class ValueWrapped(Doubt, code="value-wrapped"):
     """The reads return the written values only inside something else, such as ``value``, which is in JSON."""
 
@@ -285,6 +293,18 @@ class NothingDoubled(Doubt, code="nothing-doubled"):
 
     template = "double-request copied nothing: {detail}"
     detail: Detail
+
+
+class RequestsNotCopied(Doubt, code="requests-not-copied"):
+    """``double-request`` copied some requests, but could not copy those in ``traffic``, such as HTTP/2."""
+
+    traffic: list[str]
+
+    def message(self, command: Command) -> Message:
+        return joined(
+            f"double-request could not copy some of what `load` sent: {'; '.join(self.traffic)}",
+            "Send those requests to `port` in plain HTTP/1.1, with up to 1 MiB each, or leave them out of this run",
+        )
 
 
 class NoProgress(Doubt, code="no-progress"):

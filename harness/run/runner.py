@@ -55,7 +55,7 @@ from harness.report import doubts
 from harness.report.remarks import HARNESS_RUN, Command, Doubt, DoubtText
 from harness.report.result import Result
 from harness.run import disk_findings
-from harness.run.adapter_error import describe_mistake
+from harness.run.adapter_error import describe_mistake, summarize
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
 from harness.run.failed_restarts import RestartCheck
@@ -393,9 +393,8 @@ class Run(ABC, Generic[C]):
         if mistake := describe_mistake(error):
             self.add_doubt(doubts.AdapterMistake(detail=mistake))
         else:
-            message = f"{type(error).__name__}: {error}".splitlines()[0]
-            self.add_doubt(doubts.HarnessFailed(error=message, file=self.folder.error.name))
-        with self.folder.error.open("a") as file:
+            self.add_doubt(doubts.HarnessFailed(error=summarize(error), file=self.folder.error.name))
+        with self.folder.error.open("a", errors="backslashreplace") as file:
             file.writelines(traceback.format_exception(error))
 
     async def check(self) -> HistoryCheck:

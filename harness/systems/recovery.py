@@ -103,7 +103,7 @@ def signature(symptom: Symptom) -> str:
 
 def is_refusal(failure: Value) -> bool:
     """Return whether an unsuccessful call has reached the node, and got an error that does not ask to wait."""
-    has_answer = failure.get("method") == "ask" and not failure["timed_out"]
+    has_answer = failure.get("method") == "ask" and not failure["timed_out"] and "is_beyond_limit" not in failure
     return has_answer and not _asks_to_wait(str(failure["detail"]))
 
 

@@ -20,6 +20,7 @@ UNSETTLED = ("lost-write", "undercount", "impossible-sum")
 """The anomalies that a correct, eventually consistent system shows until it has settled."""
 
 RANKS: Sequence[type[Doubt]] = (
+    doubts.ReplyBeyondLimit,
     doubts.ExtraAnswer,
     doubts.ErrorTakenForNull,
     doubts.ValueWrapped,
@@ -42,6 +43,7 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.FilesUnwatched,
     doubts.NeverSucceeded,
     doubts.NothingDoubled,
+    doubts.RequestsNotCopied,
     doubts.CheckUndecided,
     doubts.StepsUndecided,
     doubts.ImagesUndecided,

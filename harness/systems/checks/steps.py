@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from harness.cluster.log_timestamps import Growth
-from harness.cluster.step_log import FILE, Gap, StepLog
+from harness.cluster.step_log import FILE, MAX_BYTES, Gap, StepLog
 from harness.message import joined
 from harness.report import doubts, warnings
 from harness.report.result_keys import ProtocolOutcome, ShownStep, SystemKeys
@@ -67,6 +67,9 @@ async def check_steps(
     request = StepRequest(bytes(model), bytes(log.path), bytes(history), log.lines, log.gaps, labels, identities)
     arguments = ["harness.systems.step_checker_process"]
     check = await run_checker(arguments, StepCheck, deadline_s, move_on_after, msgspec.json.encode(request))
+    if log.is_cut and check.verdict != "invalid":
+        cause = f"{FILE} grew beyond {MAX_BYTES // 2**20} MiB, and lost its later steps"
+        return StepCheck("unknown", f"{cause}. Log fewer steps, or use a shorter run", steps=check.steps, summary=cause)
     if not log.seems_buffered:
         return check
     if check.verdict == "invalid":

@@ -202,6 +202,19 @@ async def test_log_that_was_not_only_appended_to_is_unknown(tmp_path, script, da
     assert damage in check.reason
 
 
+@pytest.mark.parametrize(("found", "verdict"), [("valid", "unknown"), ("invalid", "invalid")])
+async def test_log_that_was_cut_is_never_valid(tmp_path, monkeypatch, found, verdict):
+    async def run_checker(*arguments):
+        return step_check.StepCheck(found, "why")
+
+    monkeypatch.setattr(step_check, "run_checker", run_checker)
+    monkeypatch.setattr("harness.cluster.step_log.MAX_BYTES", 5)
+    with closing(StepLog(tmp_path / "steps.jsonl", {}, int)) as log:
+        append(log, "Write")
+        check = await step_check.check_steps(tmp_path, log, SimpleNamespace(nodes={}), tmp_path, 60, trio.move_on_after)
+    assert check.verdict == verdict
+
+
 def finished(result):
     check = check_of(step_check.Steps)
     check._log = "a log"
