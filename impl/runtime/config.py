@@ -55,6 +55,12 @@ SERVICE_LINK = re.compile(r"tcp://|udp://|sctp://")
 """Starts the value of ``NAME_PORT``, which Kubernetes sets for each service ``name`` in a pod's namespace."""
 
 MAX_FILE_BYTES = 1024 * 1024
+MAX_TOML_DEPTH = 64
+
+TOML_TEXT = re.compile(
+    r'''"""(?:\\.|[^\\])*?(?:"{3,5}|\\?\Z)|"(?:\\.|[^"\\])*"?|'{3}.*?(?:'{3,5}|\Z)|'[^']*'?|#[^\n]*''', re.DOTALL
+)
+"""A string or a comment, whose dots belong to no key. One that does not end matches too, which keeps this linear."""
 
 WILDCARD_HOSTS = ("0.0.0.0", "::")
 """Wildcard hosts. A node can listen on them, but a node that dials one reaches itself."""
@@ -442,12 +448,32 @@ def read_toml_text(path: Path, flag: str) -> tuple[str, dict[str, Any]]:
         raise ConfigError(f"{path}: larger than {MAX_FILE_BYTES:,} bytes: pass a TOML file with {flag}")
     try:
         text = decode_text(content)
-        return text, tomllib.loads(text)
+        return text, _parse_toml(text)
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
         raise ConfigError(f"{path}: line {line} is not valid {error.encoding}: save the file as UTF-8") from error
     except tomllib.TOMLDecodeError as error:
         raise ConfigError(f"{path}: not a TOML file: {error}{_offending_line(text, error)}") from error
+    except RecursionError as error:
+        raise ConfigError(f"{path}: keys, tables or arrays are nested more than {MAX_TOML_DEPTH} deep") from error
+    except ValueError as error:  # an integer with thousands of digits
+        raise ConfigError(f"{path}: not a TOML file: a number has too many digits") from error
+
+
+def _parse_toml(text: str) -> dict[str, Any]:
+    """Raises ``RecursionError`` beyond ``MAX_TOML_DEPTH``. The parser needs quadratic memory for the dots of a key."""
+    keys_and_values = re.split(r"[=,\n]", TOML_TEXT.sub("", text))
+    if any(part.count(".") > MAX_TOML_DEPTH for part in keys_and_values):
+        raise RecursionError
+
+    content = tomllib.loads(text)
+    level: list[Any] = [content]
+    for _ in range(MAX_TOML_DEPTH + 1):
+        children = (child for each in level for child in (each.values() if isinstance(each, dict) else each))
+        level = [child for child in children if isinstance(child, dict | list)]
+    if level:
+        raise RecursionError
+    return content
 
 
 def _offending_line(text: str, error: tomllib.TOMLDecodeError) -> str:

@@ -4,7 +4,7 @@ import pytest
 
 from impl.cli.dev_cluster_layout import node_config
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
-from impl.runtime.config import MAX_FILE_BYTES, ConfigError, is_configured_by_environment, load_config
+from impl.runtime.config import MAX_FILE_BYTES, ConfigError, is_configured_by_environment, load_config, read_toml
 
 GOOD = """
 cluster = "tea"
@@ -294,11 +294,31 @@ def test_a_file_may_have_a_byte_order_mark(tmp_path, encoding, newline):
         ('cluster =\xa0"tea"'.encode(), r"=\xa0"),
         (b"```toml\n", "'```toml'"),
         (b"#" * (MAX_FILE_BYTES + 1), "larger than"),
+        (b"a = " + b"[" * 5000 + b"]" * 5000, "nested more than 64 deep"),
+        (b"a = " + b"{a.a = " * 33 + b"1" + b"}" * 33, "nested more than 64 deep"),
+        (b"b = '#'\n" + b'a . "=".' * 15_000 + b"a = 1", "nested more than 64 deep"),
+        (b"a = " + b"1" * 5000, "too many digits"),
     ],
-    ids=["legacy encoding", "typographic quotes", "no-break space", "code fence", "too large"],
+    ids=[
+        "legacy encoding",
+        "typographic quotes",
+        "no-break space",
+        "code fence",
+        "too large",
+        "arrays",
+        "tables",
+        "dots",
+        "digits",
+    ],
 )
 def test_the_cause_of_an_unreadable_file_is_named(tmp_path, content, words):
     (path := tmp_path / "node.toml").write_bytes(content)
     with pytest.raises(ConfigError) as caught:
         load_config(path)
     assert words in str(caught.value)
+
+
+@pytest.mark.parametrize("form", ['"\\"{}"', "'{}'", '"""\n"{}\n""""', "'''\n'{}\n'''", "1 # {}"])
+def test_dots_in_a_text_are_no_nesting(tmp_path, form):
+    (path := tmp_path / "any.toml").write_text(f"a = {form.format('a.' * 99)}\nb = [{'1.5, ' * 99}]")
+    assert read_toml(path, "--config").keys() == {"a", "b"}
