@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from contextlib import redirect_stdout
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, TextIO, cast
 
 import msgspec
 import typer
@@ -48,7 +48,7 @@ from harness.run.params import (
 from harness.shape import Shape, part_name
 from impl.cli.help import Application, PlainCommand, PlainGroup
 from impl.cli.options import JsonOption
-from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, print_error
+from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error
 from linearizability.display.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 from model_checks.ci_options import Junit, Markdown
@@ -815,7 +815,8 @@ def execute_run(
     options = {option for parameter in context.command.params for option in parameter.opts}
     command = Command(options, has_schedule=params.schedule is not None)
     console = Console(stderr=True)
-    display = LiveDisplay(console) if console.is_terminal and not console.is_dumb_terminal else PlainLines(console)
+    log = Console(file=cast("TextIO", ERROR))  # it drops what a full disk does not take
+    display = LiveDisplay(console) if console.is_terminal and not console.is_dumb_terminal else PlainLines(log)
     try:
         enter_network(params)
         outcome = trio.run(
@@ -840,6 +841,7 @@ def execute_run(
     for message in errors:
         print_error(message)
 
+    status_without_output = outcome.exit_code if result.verdict == "invalid" else EXIT_USAGE
     try:
         with writing_to(sys.stdout):
             if json:
@@ -848,8 +850,8 @@ def execute_run(
                 show(result, command, Console(), replayed)
     except OutputLost as lost:
         problem = f"the verdict cannot be written to standard output ({lost})"
-        return print_error(f"{problem}: it is in {outcome.folder.verdict}")
-    return EXIT_USAGE if errors else outcome.exit_code
+        return print_error(f"{problem}: it is in {outcome.folder.verdict}", status_without_output)
+    return status_without_output if errors else outcome.exit_code
 
 
 def choose_seed(seed: int | None) -> int:

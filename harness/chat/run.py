@@ -44,7 +44,7 @@ from harness.run.node_status import NodeView, StatusObserver
 from harness.run.params import Params
 from harness.run.recorded_calls import PINNED_WRITERS
 from harness.run.recorder import Recorder
-from harness.run.run_folder import RunFolder
+from harness.run.run_folder import RunFolder, saving_evidence
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow, success_row
 from impl.chat.secrets import CLAIM_REQUEST_FILE
@@ -367,9 +367,10 @@ class ChatRun(Run[Cluster]):
         """Hook for extra checks after all faults have healed and all chats have been read."""
 
     async def check(self) -> HistoryCheck:
-        self.users.subscribers.write(self.folder.path / "listeners.jsonl")
-        if self.params.sessions:
-            self.users.sessions.write(self.folder.path / "sessions.jsonl")
+        with saving_evidence(self.folder.path):
+            self.users.subscribers.write(self.folder.path / "listeners.jsonl")
+            if self.params.sessions:
+                self.users.sessions.write(self.folder.path / "sessions.jsonl")
         return await super().check()
 
     def findings(self, history_check: HistoryCheck) -> Findings:

@@ -31,6 +31,7 @@ import os
 import platform
 import shlex
 import shutil
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from importlib import metadata
 from pathlib import Path
@@ -44,6 +45,7 @@ from harness.report.configuration import ADAPTER_COPY
 from harness.run.params import KINDS, Params
 from harness.run.user_code import save_code
 from impl.cli.portable_paths import portable
+from impl.runtime.output import print_error
 from linearizability.saved_runs.folders import LOAD_MODEL
 
 CAMPAIGN_FILE = "campaign.txt"
@@ -74,8 +76,28 @@ class RunFolder:
     def write_json(self, path: Path, value: Any) -> None:
         """Atomically write an indented JSON file."""
         unfinished = path.with_name(path.name + ".unfinished")
-        unfinished.write_bytes(msgspec.json.format(msgspec.json.encode(value, enc_hook=_plain_text), indent=2) + b"\n")
-        unfinished.replace(path)
+        content = msgspec.json.format(msgspec.json.encode(value, enc_hook=_plain_text), indent=2)
+        try:
+            unfinished.write_bytes(content + b"\n")
+            unfinished.replace(path)
+        finally:
+            unfinished.unlink(missing_ok=True)
+
+    def save_verdict(self, value: Any) -> bool:
+        """Write verdict.json as evidence, and return whether that worked."""
+        with saving_evidence(self.verdict):
+            self.write_json(self.verdict, value)
+            return True
+        return False
+
+
+@contextlib.contextmanager
+def saving_evidence(path: Path) -> Iterator[None]:
+    """If the block cannot write this file or folder, print why and go on. A full disk must not hide a verdict."""
+    try:
+        yield
+    except OSError as error:
+        print_error(f"{path} cannot be written: {error.strerror or error}")
 
 
 def _plain_text(value: object) -> str:
@@ -202,7 +224,7 @@ def load_params(path: Path) -> Params:
         else:
             problem = "does not exist"
         raise NotARunFolder(f"{path} {problem}: expected a run folder, for example runs/latest") from None
-    except (OSError, ValueError) as error:
+    except (OSError, ValueError, RecursionError) as error:
         raise NotARunFolder(f"{file} cannot be read: {error}") from None
 
 
@@ -216,7 +238,7 @@ def load_schedule(path: Path, params: Params) -> Schedule:
         recorded = msgspec.json.decode(file.read_bytes(), type=Schedule)
     except FileNotFoundError:
         return draw_schedule(params)
-    except (OSError, ValueError) as error:
+    except (OSError, ValueError, RecursionError) as error:
         raise NotARunFolder(f"{file} cannot be read: {error}") from None
     topology = params.topology
     families = (*params.faults, "kill") if params.image_faults else params.faults  # those have episodes

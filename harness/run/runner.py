@@ -14,6 +14,7 @@
 If every node exits during the work, the faults stop and the nodes restart, since they may reveal lost data. In any
 other phase that ends the run. After a failure, SIGINT, SIGTERM or SIGHUP, the nodes are stopped and the verdict names
 the cause; a second signal kills them at once. A signal while the report is written loses only the report.
+A full disk ends the run in the same way. The history so far is checked, and the verdict is shown, saved or not.
 
 Subclasses supply the workload and any further checks. ``harness.systems.system_run`` has the generic ones, and a system
 may bring its own (``Capabilities.runs``).
@@ -21,6 +22,7 @@ may bring its own (``Capabilities.runs``).
 
 from __future__ import annotations
 
+import errno
 import math
 import os
 import shlex
@@ -59,13 +61,14 @@ from harness.run.adapter_error import describe_mistake
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
 from harness.run.failed_restarts import RestartCheck
+from harness.run.history_file import HistoryFile
 from harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
 from harness.run.node_status import StatusObserver
 from harness.run.params import Params
 from harness.run.rate_monitor import RateMonitor
 from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import Recorder
-from harness.run.run_folder import RunFolder, create, replay_command, save_schedule
+from harness.run.run_folder import RunFolder, create, replay_command, save_schedule, saving_evidence
 from harness.run.summary import headline
 from harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, PowerLoss, result_of
 from harness.run.words import ADAPTER, Words
@@ -104,6 +107,8 @@ EXPECTED_FAILURES: dict[type[Exception], Callable[..., Doubt]] = {
     SetUpFailed: doubts.SetUpIncomplete,
 }
 """The errors that end a run without a traceback, and the doubt that each raises."""
+
+NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 C = TypeVar("C", bound=SupervisedCluster[Any])
 
@@ -145,10 +150,11 @@ async def run(
     event_loop.install()  # for the proxies and the clients
     schedule = schedule or draw_schedule(params)
     folder = create(out, params, schedule)
-    with folder.history.open("wb") as stream:
+    with HistoryFile(folder.history) as stream:
         recorder = Recorder(stream, lanes=params.clients)
         running = kind(params, schedule, folder, recorder, display)
         running.deadline = deadline
+        stream.on_failure = running.stop_recording
         with running.resources:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(running.refresh_display)
@@ -159,6 +165,8 @@ async def run(
                 history_check = await running.check()
                 nursery.cancel_scope.cancel()
             result = _conclude(running, history_check, command, report=report)
+            with saving_evidence(folder.path):  # closing a log writes its end
+                running.resources.close()
     display.close()
     return result
 
@@ -178,13 +186,15 @@ def _conclude(running: Run[Any], history_check: HistoryCheck, command: Command, 
     result.code_warnings(findings.warnings)
     result.command_lines = running.command_lines()
     result.headline = headline(result, command)
-    folder.write_json(folder.verdict, result.record())
+    interrupted = findings.interrupted
+    if not folder.save_verdict(result.record()):
+        result.report_error = f"{folder.verdict.name} could not be written"
+        return RunResult(folder, result, interrupted)
 
     # The report reads the verdict's file, and adds its own outcome to the result, so the file is written twice.
-    interrupted = findings.interrupted
     if report:
         interrupted |= not write_report(folder, result, running.enter)
-        folder.write_json(folder.verdict, result.record())
+        folder.save_verdict(result.record())
     return RunResult(folder, result, interrupted)
 
 
@@ -249,6 +259,13 @@ class Run(ABC, Generic[C]):
     def add_doubt(self, doubt: Doubt) -> None:
         """Make the run unknown, unless it finds a violation."""
         self.problems.append(DoubtText.of(doubt))
+
+    def stop_recording(self, error: OSError) -> None:
+        """End the phases, because the run folder takes no more data."""
+        doubt = DoubtText.of(doubts.NotRecorded(error=error.strerror or str(error)))
+        if doubt not in self.problems:
+            self.problems.append(doubt)
+        self._scope.cancel()
 
     # --- hooks for subclasses ---
 
@@ -370,13 +387,17 @@ class Run(ABC, Generic[C]):
                 self.add_doubt(doubt(detail=as_message(error)))
                 return
 
+        if isinstance(error, OSError) and error.errno in NO_ROOM:
+            self.stop_recording(error)
+            return
+
         # A bug in the harness or the adapter makes the verdict unknown, but the history is still checked.
         if mistake := describe_mistake(error):
             self.add_doubt(doubts.AdapterMistake(detail=mistake))
         else:
             message = f"{type(error).__name__}: {error}".splitlines()[0]
             self.add_doubt(doubts.HarnessFailed(error=message, file=self.folder.error.name))
-        with self.folder.error.open("a") as file:
+        with saving_evidence(self.folder.error), self.folder.error.open("a") as file:
             file.writelines(traceback.format_exception(error))
 
     async def check(self) -> HistoryCheck:
