@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import re
 from dataclasses import dataclass
-from functools import cached_property
 
 from harness.faults.nemesis import RECOVERY_S, Nemesis
 from harness.systems.service.commands import QUOTED_CHARS, Call
@@ -33,62 +32,6 @@ BROKEN_CONNECTION = re.compile(
 QUIET_NETWORK_STATUSES = (4, 7, 8, 22, 28, 52, 56)
 """With these, ``curl -sf`` and ``wget -q`` report a broken connection or an error page, and print nothing."""
 
-TOOL_MESSAGE = re.compile(
-    r"""
-    ( [ef]?grep | sed | [gm]?awk | jq | curl | cat | cut | sort | uniq | comm | diff | cmp | xargs | expr | wc | tr
-    | \S*sh:\ (line\ )?\d+
-    ):\ (?!.*\b(warning|no\ version\ information)\b)
-    """,
-    re.IGNORECASE | re.VERBOSE,
-)
-"""Shells and the usual programs of a pipeline put their name before an error, in whatever words."""
-
-ERROR = re.compile(
-    r"""
-      error\b | exception\b | \b[1-9]\d*\ errors\b | ^fail\b
-    | \b(fatal|panic|panicked|traceback|failed|failure|usage:\ \S+\ [-\[<])
-    | ^(\(error\)|ERR|NOAUTH|WRONGTYPE)\b | curl:\ \(\d+\)
-    | \b(cannot|can't|could\ not|couldn't|unable\ to|no\ such|does\ not\ exist|doesn't\ exist|is\ not\ defined)\b
-    | \b(not\ found|denied|refused|unauthorized|forbidden|timed\ out|segmentation\ fault|core\ dumped)\b
-    | \b(unknown|unrecognized|invalid|illegal|bad|missing|unbound)\ (option|flag|command|argument|operand|number
-        |substitution|variable|column|table|database|host|syntax)\b
-    | \b(operator|expression)\ expected\b | \bunexpected\ (operator|token|end)\b | ^killed$
-    """,
-    re.IGNORECASE | re.VERBOSE,
-)
-
-NOTICE = re.compile(
-    r"""
-      ^((?!error|fatal).)*?(warn(ing)?|(^|[\s\["=])(notice|note|info|debug|hint|deprecation|SLF4J))([\s\]":(]|$)
-    | ^\s                                  # the rest of a message, or a line of source
-    | could\ not\ change\ directory        # psql below sudo, before it runs the query
-    | ^sudo:\ unable\ to\ resolve\ host | inappropriate\ ioctl\ for\ device | ^picked\ up\ \w*java\w*:
-    | ^\++\                                # a command, as ``set -x`` shows it
-    | ^ok\b | \.\.\.\ ?ok$                 # the name of a test that has passed
-    | \bignored\W*$
-    """,
-    re.IGNORECASE | re.VERBOSE,
-)
-"""A line that is no error, whatever else it says."""
-
-NO_ERROR = re.compile(
-    r"""
-      \b(0|no|none|without)\ (\w+\ |of\ \w+\ |\w+\ ha(s|ve)\ )?(error|exception|fail|invalid|missing|bad)\w*
-    | \b(error\w*(\ count)?|exception\w*|fail\w*(\ \w+s)?)["']?\s*[:=]\s*(0|null|none|false)
-      (?=\s*([,;)}\]]|\.?$)|\ \w+[:=])     # unlike before "null value in column"
-    | \b(checking|verifying|looking|searching)\ (for|that|whether)\ .*?(?=:|\.\.\.|\ failed\W*$|$)
-    | \w_error\b | [-/\w]error\.\w+        # a setting such as ON_ERROR_STOP, or a file
-    """,
-    re.IGNORECASE | re.VERBOSE,
-)
-"""Words that only mention an error, as in "0 failed"."""
-
-
-def _reports_error(line: str) -> bool:
-    if TOOL_MESSAGE.match(line):
-        return True
-    return bool(ERROR.search(NO_ERROR.sub("", line))) and not NOTICE.search(line)
-
 
 @dataclass(kw_only=True)
 class CheckCall(Call):
@@ -99,12 +42,13 @@ class CheckCall(Call):
 
     @property
     def is_silent(self) -> bool:
-        """Whether it exited with 0, and printed at most white space."""
+        """Whether it exited with 0, and printed at most white space to stdout."""
         return self.status == 0 and not self.stdout
 
     @property
     def has_passed(self) -> bool:
-        return self.is_silent and not self.has_empty_rows and not self.error
+        """A pipeline exits with 0 if only its last program does, so stderr may be the only sign of a failure."""
+        return self.is_silent and not self.has_empty_rows and not self.stderr.has_own_text
 
     @property
     def has_rows(self) -> bool:
@@ -114,15 +58,6 @@ class CheckCall(Call):
     def has_empty_rows(self) -> bool:
         """Database clients print a row of NULL as an empty line. Some also end each result with one."""
         return self.is_silent and self.stdout.line_count > self.usual_empty_lines
-
-    @cached_property
-    def error(self) -> str:
-        """The line of stderr that reports an error, or "". A pipeline exits with 0 if only its last program does."""
-        if uncaught := self.stderr.uncaught_error():
-            return uncaught
-
-        lines = list(filter(_reports_error, self.stderr.kept_lines()))
-        return next((line for line in lines if not line.startswith("Traceback")), next(iter(lines), ""))
 
     @property
     def has_answered(self) -> bool:
@@ -145,7 +80,7 @@ class CheckCall(Call):
             lines = plural(self.stdout.line_count, "empty line")
             return f"printed {lines}, and {self.usual_empty_lines:g} before the workload"
         if self.is_silent:
-            return f"exited with status 0, but reported an error: {shortened(self.error, QUOTED_CHARS)}"
+            return f"exited with status 0 and wrote to stderr: {self.stderr.ending()}"
         if not self.stdout:
             return self.describe_failure()
         printed = f"printed: {shortened('; '.join(self.stdout.first_lines()), QUOTED_CHARS)}"
@@ -159,7 +94,7 @@ class CheckCall(Call):
         if self.has_empty_rows:
             return "Rows of NULL look like that. Select a column that is never NULL, or print no empty lines"
         if self.is_silent:
-            return "So it may have checked nothing. Correct the command, or keep a harmless message out of stderr"
+            return "Print a violation to stdout, correct an error, and silence a harmless notice"
         return (
             "If that is a violation, let the command print it to stdout and exit with 0. If the command may fail "
             "under load, let it try again"

@@ -120,6 +120,6 @@ class OwnNetwork:
         if program.logs_steps:
             shared = [*shared, steps_file(site)]
         root = NodeRoot(site.directory, scratch, image=image, volumes=volumes, user=program.keys.user, shared=shared)
-        for path, text in program.keys.files.items():
-            root.write_file(program.expand(path, site), program.expand(text, site))
+        for path in program.keys.files:
+            root.write_file(program.expand(path, site), program.file_content(path, site))
         return root

@@ -4,7 +4,7 @@ Before the workload, a failure is a mistake in the set-up. After the faults, the
 of ``patience_s``, on nodes that have recovered. With ``check_always``, any output of a successful call is a violation.
 
 Some calls may show a violation, but may also have an innocent cause, and so make the run unknown: one that prints only
-new empty lines, one that reports an error and exits with 0, and one that fails under load without a fault.
+new empty lines, one that writes to stderr and exits with 0, and one that fails under load without a fault.
 
 The command reaches all nodes at their direct addresses. No link fault affects it there, and its traffic cannot pass for
 that of the load, or for the application's use of a tier.
@@ -22,7 +22,7 @@ from typing import NamedTuple
 import trio
 
 from harness.message import joined
-from harness.report import doubts, warnings
+from harness.report import doubts
 from harness.report.result_keys import CheckOutcome, SystemKeys, VerdictName
 from harness.report.violations import FAILED_CHECK, FailedCheck
 from harness.run.backlog import has_recent_gain
@@ -84,7 +84,6 @@ class CheckCommand(ServiceCheck):
         self._complaint: Complaint | None = None
         self._last_pass: CheckCall | None = None
         self._usual_empty_lines = math.inf
-        self._first_errors: set[str] = set()  # of the calls before the workload that exited with 0
         self._excuses = FaultExcuses(self.system.patience_s, self.run.time_scale)
         self._unexplained: CheckCall | None = None
         self._pass_before_unexplained: CheckCall | None = None
@@ -125,35 +124,25 @@ class CheckCommand(ServiceCheck):
         return call
 
     def _is_suspicious(self, call: CheckCall) -> bool:
-        if call.has_empty_rows and not call.error:  # after an error, a script may print a result that it never got
+        # After an error, a script may print a result that it never got.
+        if call.has_empty_rows and not call.stderr.has_own_text:
             return True
-        if call.has_rows or not call.has_answered or self._is_like_empty_service(call):
+        if call.has_rows or not call.has_answered:
             return False
         return not self._excuses.explain(call)
 
-    def _is_like_empty_service(self, call: CheckCall) -> bool:
-        """An application may create its tables only at the first request, and a query fails until then."""
-        return call.is_silent and not call.has_empty_rows and call.error in self._first_errors
-
     async def wait_for_pass(self, node: int, limit_s: float) -> CheckCall | Complaint:
-        """Repeat the command through a node until it passes, or finds the service as it was before the workload."""
-        return await self._repeat(
-            partial(self._call, node), limit_s, lambda call: call.has_passed or self._is_like_empty_service(call)
-        )
+        """Repeat the command through a node until it passes."""
+        return await self._repeat(partial(self._call, node), limit_s)
 
     async def _repeat(
-        self,
-        make_call: Callable[[], Awaitable[CheckCall]],
-        limit_s: float,
-        is_good: Callable[[CheckCall], bool],
-        *,
-        is_strict: bool = False,
+        self, make_call: Callable[[], Awaitable[CheckCall]], limit_s: float, *, is_strict: bool = False
     ) -> CheckCall | Complaint:
         """With ``is_strict``, the first call that prints rows and exits with 0 decides."""
         first = last = await make_call()
         began_s = called_s = trio.current_time()
         changes_s: list[float] = []
-        while not is_good(last):
+        while not last.has_passed:
             if is_strict and last.has_rows:
                 return Complaint(last, last, is_steady=True)
             if last.status is None or called_s - began_s >= limit_s:
@@ -167,14 +156,12 @@ class CheckCommand(ServiceCheck):
                 changes_s.append(called_s)
         return last
 
-    async def _ask_all_nodes(
-        self, limit_s: float, is_good: Callable[[CheckCall], bool], *, is_strict: bool = False
-    ) -> list[CheckCall]:
-        """Return the good calls, up to a complaint. Each instance may have data of its own, so each is a HOST."""
+    async def _ask_all_nodes(self, limit_s: float, *, is_strict: bool = False) -> list[CheckCall]:
+        """Return the calls that pass, up to a complaint. Each instance may have data of its own, so each is a HOST."""
         make_call = self._call_under_load if is_strict else self._call
         passed: list[CheckCall] = []
         for node in self.cluster.sites:
-            result = await self._repeat(partial(make_call, node), limit_s, is_good, is_strict=is_strict)
+            result = await self._repeat(partial(make_call, node), limit_s, is_strict=is_strict)
             if isinstance(result, Complaint):
                 self._complaint = result
                 return passed
@@ -189,13 +176,13 @@ class CheckCommand(ServiceCheck):
             return
         self.run.enter("running `check` before the workload")
         limit_s = min(SET_UP_S, self.system.patience_s) * self.run.time_scale
-        calls = await self._ask_all_nodes(limit_s, lambda call: call.is_silent)
+        calls = await self._ask_all_nodes(limit_s)
         if self._complaint:
             rule = "`check` must exit with 0 and print nothing before the workload"
-            self._reason = f"{rule}, but it {self._complaint.last.complaint}"
+            last = self._complaint.last
+            self._reason = joined(f"{rule}, but it {last.complaint}", last.advice if last.is_silent else "")
             raise SetUpFailed(self._reason)
         self._usual_empty_lines = max(call.stdout.line_count for call in calls)
-        self._first_errors = {call.error for call in calls if call.error}
 
     async def before_faults(self) -> None:
         self._is_under_load.set()
@@ -245,7 +232,7 @@ class CheckCommand(ServiceCheck):
         patience_s = self.system.patience_s
         self.run.enter(f"running `check` until it passes, for up to {patience_s:g} s")
         self.run.display.expect_delay(patience_s)
-        await self._ask_all_nodes(patience_s, lambda call: call.has_passed, is_strict=description.check_always)
+        await self._ask_all_nodes(patience_s, is_strict=description.check_always)
         if self._complaint:
             await self._judge_complaint(self._complaint)
         elif self._unexplained:
@@ -298,8 +285,6 @@ class CheckCommand(ServiceCheck):
         text = "`check` passed before and after the workload"
         if self._passes_under_load:
             text += f", and {plural(self._passes_under_load, 'time')} during it"
-        if self._last_pass and self._last_pass.stderr:
-            text += ", but wrote to stderr"
         if self._failures_under_load:
             text += f"; {plural(self._failures_under_load, 'call')} failed harmlessly, and client.log has the output"
         return f"{text} (not checked: {'; '.join(self._gaps)})" if self._gaps else text
@@ -318,8 +303,6 @@ class CheckCommand(ServiceCheck):
     def judge(self, history: HistoryCheck) -> Found:
         if self._doubt:
             yield self._doubt
-        if self.verdict == "valid" and self._last_pass and (errors := self._last_pass.stderr.last_lines()):
-            yield warnings.CheckWroteErrors(line=errors[0])
         if self.verdict == "invalid":
             yield self._violation()
 

@@ -103,7 +103,9 @@ class LoadCommand(ServiceCheck):
     def judge(self, history: HistoryCheck) -> Found:
         has_run = self.params.has_load and self.run.recorder.counted_successes
         if has_run and (unused := sorted(self.cluster.sites.keys() - self.cluster.links.nodes_with_clients())):
-            yield warnings.NodesNotAsked(nodes=unused)
+            # Replicas serve a load that calls only the primary. Instances of an application would be idle.
+            are_replicas = self.cluster.links.peer_bytes(self.cluster.sites)
+            yield warnings.NodesNotAsked(nodes=unused) if are_replicas else doubts.HostIgnored(nodes=unused)
         if has_run and self._errors.are_all:
             statuses = {str(status): times for status, times in self._errors.statuses.most_common()}
             yield doubts.OnlyErrorResponses(statuses=statuses)

@@ -149,11 +149,12 @@ class DescribedService(System):
                 return problem if name == FRONT else f"tier {name}: {problem}"
         if self.protocol and not any(program.logs_steps for program in self.programs.values()):
             return "the file has a `protocol`, but no node gets $steps. Use it in `command`, [environment] or [files]"
-        for key, words in ((LOAD, self.description.load), ("check", self.description.check)):
-            if words and (problem := self.programs[FRONT].missing_executable(words[0])):
-                return f"`{key}`: {problem}"
-        client = self.description.client
-        return self.programs[FRONT].missing_executable(client[0]) if client else ""
+        front = self.programs[FRONT]
+        for key in (LOAD, "check", "client"):
+            words = getattr(self.description, key)
+            if words and (problem := front.missing_executable(words[0]) or front.unsafe_folder(words, {})):
+                return problem if key == "client" else f"`{key}`: {problem}"
+        return ""
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         return [self.program_of(site).command(site)]
@@ -261,10 +262,8 @@ class DescribedService(System):
         client: Client
         if description.client:
             variables = self._address_variables(site, host)
-            front = self.programs[FRONT]
-            program, *arguments = (front.expand(word, site) for word in description.client)
             settings = ProgramSettings(
-                [front.local(program), *arguments],
+                self.programs[FRONT].client_command(description.client, site, {}),
                 self.folder,
                 os.environ | variables | {"PYTHONUNBUFFERED": "1"},
                 site.directory.parents[1] / "client.log",

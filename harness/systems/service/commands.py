@@ -24,7 +24,7 @@ from impl.runtime.supervisor import Process
 from linearizability.report.formatting import shortened, visible
 
 KEPT_BYTES = 16 * 1024
-"""Of the beginning and of the end of each stream."""
+"""Of the beginning and of the end of each stream. The manual states it."""
 
 SHOWN_LINES = 20
 SHOWN_COLUMNS = 300
@@ -99,10 +99,10 @@ class Output:
         """The number of lines, including empty ones."""
         return self._all_newlines + (1 if self._ends_within_line else 0)
 
-    def kept_lines(self) -> list[str]:
-        """Return the lines of the beginning and of the end, which may overlap."""
-        tail = self.tail.removesuffix(DAEMON_NOTE)
-        return _lines(tail) if len(self.head) < KEPT_BYTES else [*_lines(self.head), *_lines(tail)]
+    @property
+    def has_own_text(self) -> bool:
+        """Whether it has more than white space and the reaper's note."""
+        return bool(self.head.removesuffix(DAEMON_NOTE))
 
     def first_lines(self) -> list[str]:
         lines = _lines(self.head)
@@ -119,17 +119,14 @@ class Output:
         """The end, without a first line that is cut. A part of a frame would pass for the error of the others."""
         return _text(self.tail if len(self.tail) < KEPT_BYTES else self.tail.partition(b"\n")[2])
 
-    def uncaught_error(self) -> str:
-        """Return the error of which the program has died, or "". A long stack trace leaves it in the beginning."""
-        return uncaught_error(self._tail_text) or uncaught_error(_text(self.head))
-
     def ending(self) -> str:
         """Return the last words on one line, where test runners and Python put the error.
 
         Other runtimes end with the stack trace, so their error is returned instead.
         """
-        if error := buried_error(self._tail_text) or self.uncaught_error():
-            return error
+        tail = self._tail_text  # a long stack trace leaves the error in the head
+        if error := buried_error(tail) or uncaught_error(tail) or uncaught_error(_text(self.head)):
+            return shortened(visible(error), SHOWN_COLUMNS)
 
         text = " ".join(RULER.sub(" ", " ".join(self.last_lines())).split())
         return text if len(text) <= QUOTED_CHARS else f"...{text[-QUOTED_CHARS:]}"

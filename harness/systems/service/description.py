@@ -24,8 +24,7 @@ from harness.run.params import MAX_NODES, MAX_OPERATION_TIMEOUT_S
 from harness.run.workload import Workload
 from harness.systems.service.http_request import RequestTemplate, body_text
 from harness.systems.service.protocol_file import protocol_path, why_unusable
-from harness.systems.service.second_command import second_command
-from harness.systems.service.shell_syntax import ASSIGNMENT, scripts_with_crlf, shell_words
+from harness.systems.service.shell_syntax import ASSIGNMENT, scripts_with_crlf, shell_words, unquoted_operator
 from harness.systems.service.variables import (
     DOLLAR,
     LISTED,
@@ -39,6 +38,7 @@ from harness.systems.service.variables import (
 from harness.systems.service.workload_file import WorkloadUnusable, load_workload, names_file
 from harness.systems.system import System
 from impl.runtime.config import ConfigError, read_toml_text
+from linearizability.report.formatting import visible
 
 HEALTHY = "healthy"
 LEADER = "leader"
@@ -72,7 +72,12 @@ REQUEST_VARIABLES = {f: kind.variables for f, kind in REQUESTS.items()}
 
 HTTP_OPERATIONS = sorted(REQUEST_VARIABLES)
 
-COMMAND_KEYS = (LOAD, "check", "check_always")
+SHELL_FORMS = {
+    "|": "bash -o pipefail -c 'first | second'",
+    "\n": "sh -c 'first && second'",
+    ";": "sh -c 'first && second'",
+}
+"""What to write instead of an operator, if a plain ``sh -c`` would lose the failure of the first command."""
 
 TIER_NAME = re.compile(r"[a-z][a-z0-9_-]{0,31}")
 
@@ -256,9 +261,9 @@ class Description(NodeKeys):
     needs a ``check``."""
 
     check: Words = []
-    """A command that passes if it exits with 0, prints nothing to stdout, and reports no error on stderr. It runs in
-    the folder of the TOML file, before the workload and after the faults, and may then print no more empty lines than
-    at first. Like ``load``, it is refused if it has a second command, since no shell runs it."""
+    """A command that passes if it exits with 0, and prints nothing to stdout or stderr. It runs in the folder of the
+    TOML file, before the workload and after the faults, and may then print no more empty lines than at first. The
+    first and the last 16 KiB of each stream are kept."""
 
     check_always: bool = False
     """Whether ``check`` also runs during the workload. Any output with the status 0 is then a violation. Another
@@ -312,11 +317,14 @@ def read_description(path: Path) -> tuple[Description, list[str]]:
             mistake = _wrong_value(invalid)
         else:
             folder = path.resolve().parent
-            mistake = next(chain(_contradictions(description), _second_commands(content, folder)), None)
+            mistakes = chain(
+                _contradictions(description),
+                _text_mistakes(description, content),
+                _broken_scripts(description, folder),
+            )
+            mistake = next(mistakes, None)
             if mistake is None:
-                suspicions = [*_suspicions(description, content), *_request_suspicions(description)]
-                suspicions += _script_suspicions(description, folder)
-                return description, [_located(f"in {path.name}", text, *one) for one in suspicions]
+                return description, [_located(f"in {path.name}", text, *one) for one in _warnings(description)]
 
     raise ConfigError(_located(str(path), text, *mistake))
 
@@ -356,7 +364,6 @@ def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     misplaced = Description.model_fields.keys() - content.keys()
     outer_keys: dict[tuple[str, ...], set[str]] = {("http",): misplaced}
     free_names = {"protocol"} if tiers else {"protocol", "tier", "restart"}  # older files may use them
-    free_names |= {*COMMAND_KEYS}
     for name in ("environment", "files"):
         outer_keys[name,] = misplaced - free_names
         for tier in tiers:
@@ -413,22 +420,10 @@ def _load_and_check_mistakes(service: Description) -> Iterator[tuple[Location, s
     for key, words in ((LOAD, service.load), ("check", service.check)):
         if key in service.model_fields_set and not words:
             yield [key], f"`{key}` is empty; give a command, or remove the key"
-    if service.load and "check" in service.environment and not service.check:
-        yield ["environment", "check"], "`check` must come before [environment], or it belongs to that table"
     if service.load and not service.check:
         yield [LOAD], "`load` needs a `check` before the first table, since its own failures are normal under faults"
     if service.check_always and not service.check:
         yield ["check_always"], "`check_always` needs a `check`"
-
-
-def _second_commands(content: dict[str, Any], folder: Path) -> Iterator[tuple[Location, str]]:
-    """A server that gets a second command as arguments usually fails. A script ignores them, and the run is valid."""
-    for key in (LOAD, "check"):
-        text = content.get(key)
-        if isinstance(text, str) and (second := second_command(text, folder)):
-            message = f"no shell runs `{key}`, so its second command, `{second.first_word}`, would never run"
-            advice = f"Use {second.with_shell}, or a script. If it is all one command, write it as a list"
-            yield [key], f"{message}. {advice}"
 
 
 def _or_load(service: Description) -> str:
@@ -483,34 +478,44 @@ def _tier_mistakes(tiers: dict[str, Tier]) -> Iterator[tuple[Location, str]]:
             yield ["tier", name], f"give the tier {name} a `command` or an `image`"
 
 
-def _suspicions(service: Description, content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
-    """Yield what is probably a mistake, but may be meant. ``content`` still has the quotes of the commands."""
-    clients = {"client": service.client, LOAD: service.load, "check": service.check}
-    yield from _command_suspicions(service, clients, content, service.variables)
-    for name, tier in service.tier.items():
-        for location, message in _command_suspicions(tier, {}, content["tier"][name], service.variables):
-            yield ["tier", name, *location], message
-
-    if service.load and "model" in content:
+def _warnings(service: Description) -> Iterator[tuple[Location, str]]:
+    if service.load and "model" in service.model_fields_set:
         yield ["model"], f"`load` replaces the workload of `model`, which is checked only with --model {service.model}"
 
-    owners: dict[tuple[str, ...], NodeKeys] = {(): service, **{("tier", n): t for n, t in service.tier.items()}}
-    for owner, keys in owners.items():
-        for table, entries in (("environment", keys.environment), ("files", keys.files)):
-            for key in COMMAND_KEYS:
-                if key in entries and key not in content:
-                    message = f"`{key}` belongs to [{table}] here"
-                    yield [*owner, table, key], f"{message}. If it is for the harness, put it before the first table"
+
+def _text_mistakes(service: Description, content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
+    """Yield what would not do what it seems to do. ``content`` still has the quotes of the commands."""
+    yield from _ignored_operators(content)
+    clients = {"client": service.client, LOAD: service.load, "check": service.check}
+    yield from _command_mistakes(service, clients, content, service.variables)
+    for name, tier in service.tier.items():
+        for location, message in _command_mistakes(tier, {}, content["tier"][name], service.variables):
+            yield ["tier", name, *location], message
+    yield from _constants_in_requests(service)
 
     if service.protocol is None and uses_steps(str(content)):
+        owners: dict[tuple[str, ...], NodeKeys] = {(): service, **{("tier", n): t for n, t in service.tier.items()}}
         for owner, keys in owners.items():
             for table, entries in (("environment", keys.environment), ("files", keys.files)):
                 if entries.get("protocol", "").endswith(".py"):
-                    message = f"`protocol` belongs to [{table}] here, so no steps are checked"
-                    yield [*owner, table, "protocol"], f"{message}. To check them, put it before the first table"
+                    message = f"`protocol` belongs to [{table}] here, so no steps would be checked"
+                    yield [*owner, table, "protocol"], f"{message}. Put it before the first table"
 
 
-def _script_suspicions(service: Description, folder: Path) -> Iterator[tuple[Location, str]]:
+def _ignored_operators(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
+    for key in (LOAD, "check"):
+        text = content.get(key)
+        if isinstance(text, str) and (operator := unquoted_operator(text)):
+            form = SHELL_FORMS.get(operator, "sh -c '...'")
+            if operator == "\n":
+                message = f"no shell runs `{key}`, so its second line would be only arguments of the first"
+                yield [key], f"{message}. For two commands, use {form}. To continue one, end the line with \\"
+            else:
+                message = f"no shell runs `{key}`, so the program would get `{operator}` as plain text"
+                yield [key], f"{message}. Use {form} for shell syntax, or quote what is meant as an argument"
+
+
+def _broken_scripts(service: Description, folder: Path) -> Iterator[tuple[Location, str]]:
     commands: dict[tuple[str, ...], list[str]] = {(key,): getattr(service, key) for key in ("command", "client")}
     commands |= {(LOAD,): service.load, ("check",): service.check}
     commands |= {("tier", name, "command"): tier.command for name, tier in service.tier.items()}
@@ -519,15 +524,15 @@ def _script_suspicions(service: Description, folder: Path) -> Iterator[tuple[Loc
             yield location, f"{script} has Windows line endings (CRLF), which break a script. Save it with LF"
 
 
-def _command_suspicions(
+def _command_mistakes(
     service: NodeKeys, clients: dict[str, list[str]], content: dict[str, Any], variables: Sequence[str]
 ) -> Iterator[tuple[Location, str]]:
     for key, own in {"entrypoint": (), "command": (), "client": (), LOAD: OF_LOAD, "check": OF_CHECK}.items():
         if words := shell_words(content.get(key, ()), (*variables, *own)):
-            message = f"no shell runs `{key}`, so the program gets {_some(words)} as plain text"
-            advice = "Use sh -c '...' for shell syntax, or quote what is meant as an argument"
+            message = f"no shell runs `{key}`, so the program would get {_some(words)} as plain text"
+            advice = "Use sh -c '...' for shell syntax, or write a string and quote what is meant as an argument"
             if any(map(uses_steps, words)) and STEPS not in variables:
-                advice = "`$steps` names the log of steps only in a file with the key `protocol`"
+                advice = "`$steps` names the log of steps only with the key `protocol`, before the first table"
             yield [key], f"{message}. {advice}"
 
     node_key = "entrypoint" if service.entrypoint else "command"
@@ -535,14 +540,15 @@ def _command_suspicions(
         assignment = ASSIGNMENT.match(words[0]) if words else None
         may_be_argument = key == "command" and service.image and service.entrypoint is None  # of the image's program
         if assignment and (assignment[0].isupper() or not may_be_argument):
-            yield [key], f"no shell runs `{key}`, so `{assignment[0]}...` sets no variable. Put `env` before it"
+            advice = "Use [environment], or name the `entrypoint`" if may_be_argument else "Put `env` before it"
+            yield [key], f"no shell runs `{key}`, so `{assignment[0]}...` sets no variable. {advice}"
 
     for key in ("volumes", "scratch_files", "files"):
         if unknown := [each for path in getattr(service, key) for each in unknown_variables(path, variables)]:
             yield [key], f"a path in `{key}` has {_some(unknown)}, which is not replaced. The variables are {LISTED}"
 
 
-def _request_suspicions(service: Description) -> Iterator[tuple[Location, str]]:
+def _constants_in_requests(service: Description) -> Iterator[tuple[Location, str]]:
     for name, operation in service.http.items():
         if unknown := operation.template.unreplaced_in_headers():
             message = f"a header of `{name}` has {_some(unknown)}, which is not replaced"
@@ -564,7 +570,7 @@ def _repeats_idempotency_key(model: str, f: str, operation: HttpOperation) -> bo
 
 
 def _some(words: list[str]) -> str:
-    return ", ".join(f"`{word}`" for word in islice(dict.fromkeys(words), WORDS_SHOWN))
+    return ", ".join(f"`{visible(word)}`" for word in islice(dict.fromkeys(words), WORDS_SHOWN))
 
 
 def _keys(content: Any, table: Location) -> list[str]:

@@ -14,6 +14,7 @@ from harness.cluster import step_log
 from harness.cluster.machines.image import ImageConfig, ImageError, read_config
 from harness.systems.service.commands import Invocation
 from harness.systems.service.description import NodeKeys
+from harness.systems.service.paths_in_commands import UnsafePath, substitute_file, substitute_word
 from harness.systems.service.shell_syntax import sets_variable
 from harness.systems.service.variables import (
     LISTED,
@@ -85,9 +86,23 @@ class NodeProgram:
         except ImageError as error:
             return str(error)
 
+        if problem := self.unsafe_folder([*self._image_command(), *self._written_command], self.keys.files):
+            return problem
         if self.image is not None:
             return ""
         return self.missing_executable(self._written_command[0], self.keys.environment.get("PATH", ""))
+
+    def unsafe_folder(self, words: Sequence[str], files: Mapping[str, str]) -> str:
+        """Return why the path of the file's folder cannot be put into this command or these files, or ""."""
+        values = {"here": str(self.folder)}
+        try:
+            for position, word in enumerate(words):
+                substitute_word(word, values, words[:position])
+            for name, content in files.items():
+                substitute_file(name, content, values)
+        except UnsafePath as error:
+            return str(error)
+        return ""
 
     def missing_executable(self, written: str, path: str = "") -> str:
         """Return why a program cannot be run on this machine, or ""."""
@@ -100,18 +115,18 @@ class NodeProgram:
 
     def command(self, site: Site) -> list[str]:
         values = self._variables(site)
-        line = []
+        line: list[str] = []
         for word in self._image_command():
-            line += self._arguments(word, self._without_image_variables(values, word))
+            line += self._arguments(word, self._without_image_variables(values, word), line)
         for word in self._written_command:
-            line += self._arguments(word, values)
+            line += self._arguments(word, values, line)
         if self.image is None:
             line[0] = self.local(line[0])
         return line
 
-    def _arguments(self, word: str, values: Mapping[str, str]) -> list[str]:
+    def _arguments(self, word: str, values: Mapping[str, str], before: Sequence[str]) -> list[str]:
         is_list = word in ("$peers", "${peers}") and self.keys.peer_separator.isspace()
-        return substitute(word, values).split() if is_list else [substitute(word, values)]
+        return substitute(word, values).split() if is_list else [substitute_word(word, values, before)]
 
     def _without_image_variables(self, values: Mapping[str, str], word: str) -> dict[str, str]:
         """Leave out the names to which the image gives a value, in its environment or in the script ``word``."""
@@ -123,14 +138,22 @@ class NodeProgram:
         """Replace the variables of a node."""
         return substitute(text, self._variables(site))
 
-    def invocation(self, words: Sequence[str], site: Site, own: Mapping[str, str]) -> Invocation:
-        """Prepare ``load`` or ``check``. A script in a word keeps the variables that it sets, as in ``id=$(...)``."""
+    def file_content(self, name: str, site: Site) -> str:
+        """Return the content of one of ``files``, which has this name in the TOML file."""
+        return substitute_file(name, self.keys.files[name], self._variables(site))
+
+    def client_command(self, words: Sequence[str], site: Site, own: Mapping[str, str]) -> list[str]:
+        """Return a command that is no node. A script in a word keeps the variables that it sets, as in ``id=7``."""
         values = {**self._variables(site), **own}
-        program, *arguments = (
-            substitute(word, {name: value for name, value in values.items() if not sets_variable(word, name)})
-            for word in words
-        )
-        return Invocation([self.local(program), *arguments], self.folder, {**os.environ, **own})
+        line: list[str] = []
+        for word in words:
+            unset = {name: value for name, value in values.items() if not sets_variable(word, name)}
+            line.append(substitute_word(word, unset, line))
+        return [self.local(line[0]), *line[1:]]
+
+    def invocation(self, words: Sequence[str], site: Site, own: Mapping[str, str]) -> Invocation:
+        """Prepare ``load`` or ``check``."""
+        return Invocation(self.client_command(words, site, own), self.folder, {**os.environ, **own})
 
     def expand_pattern(self, pattern: str, site: Site) -> str:
         """Replace the variables of a node in a pattern for paths. Their values match only themselves."""

@@ -19,8 +19,11 @@ WORD = re.compile(rf"(?:{QUOTED.pattern}|[^ \t\r\n])+", re.DOTALL)
 SYNTAX = re.compile(r"^[#|;&]|^\d?[<>]|^~/|[|;&]$|&&|\|\||>[>/&]|\$\(|`")
 """In the unquoted parts of a word. Within a word, one separator is usually data, as in ``--peers=a;b``."""
 
+IGNORED_SYNTAX = re.compile(r"&&|\|\||[|&;<>()`*\n]")
+"""Anywhere outside the quotes of ``load`` or ``check``. A script ignores further arguments, and seems to succeed."""
+
 OPERATOR = re.compile(r"#|;|&&?|\|[|&]?|[\d&]?(?:<|>>?)(?:&\d|/\S*)?")
-"""A whole word of a list. A list has no quotes that would tell syntax from data, so less is suspected."""
+"""A whole word of a list. A list has no quotes that would tell syntax from data, so less is refused."""
 
 VALUE_START = re.compile(r"(?:^|[=:/])(\$[A-Za-z_]\w*|\$\{\w+\})")
 """A variable where a value begins. Elsewhere, a dollar sign may be part of a name, as in Java's ``Outer$Inner``."""
@@ -55,10 +58,17 @@ def sets_variable(script: str, name: str) -> bool:
     return bool(re.search(rf"{COMMAND_START}(?:{assignment}|for\s+{name}\s|read\s[-\w ]*\b{name}\b)", script))
 
 
+def unquoted_operator(command: str) -> str:
+    """Return the first operator, ``*`` or line break that is neither quoted nor escaped, or ""."""
+    found = IGNORED_SYNTAX.search(QUOTED.sub("'", command).strip())
+    return found[0] if found else ""
+
+
 def shell_words(command: str | Sequence[object], variables: Collection[str] = NAMES) -> list[str]:
     """Return the words that only a shell would understand. A text must have balanced quotes."""
     if not isinstance(command, str):
-        return [word for word in map(str, command) if OPERATOR.fullmatch(word)]
+        followed = command[:-1]  # a last word, such as the ";" of find, hides no other
+        return [word for word in map(str, followed) if OPERATOR.fullmatch(word)]
     return [shlex.split(word)[0] for word in WORD.findall(command.replace("\\\n", "")) if _is_syntax(word, variables)]
 
 

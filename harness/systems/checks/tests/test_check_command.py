@@ -9,13 +9,12 @@ import trio
 from harness.cluster.restart_policy import RestartPolicy
 from harness.cluster.tests.test_log_errors import UNCAUGHT
 from harness.report.check_section import check_section
-from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import SystemKeys
 from harness.run.backlog import Shortfall
 from harness.run.recorded_calls import Completion, SetUpFailed
 from harness.systems.check_calls import CheckCall, FaultExcuses
 from harness.systems.checks.check_command import CheckCommand, Complaint
-from harness.systems.checks.load_command import Balancer, TrafficWatcher
+from harness.systems.checks.load_command import Balancer, LoadCommand, TrafficWatcher
 from harness.systems.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
 from harness.systems.service.tests.test_commands import BOTH, adapter
 from harness.systems.system import NotDone
@@ -65,7 +64,7 @@ def prepared(tmp_path):
     return prepared
 
 
-@pytest.mark.parametrize("answer", [ROWS, REFUSED, HANG])
+@pytest.mark.parametrize("answer", [ROWS, REFUSED, HANG, NO_TABLE])
 async def test_failure_before_the_workload_is_a_mistake(prepared, autojump_clock, answer):
     with pytest.raises(SetUpFailed, match="before the workload"):
         await prepared(before=answer)
@@ -75,7 +74,8 @@ async def test_failure_before_the_workload_is_a_mistake(prepared, autojump_clock
     ("answer", "expected"),
     [
         (PASS, "valid"),
-        ((0, "", "NOTICE: all is well"), "valid check-wrote-errors"),
+        ((0, "", "NOTICE: all is well"), UNDECIDED),
+        ((0, "", " \n"), "valid"),
         ((0, "", "ERROR: no such table"), UNDECIDED),
         (lambda at_s, node: (0, "", "ERROR: shutting down") if at_s < 5 else PASS, "valid"),
         ((0, "\n\n", ""), UNDECIDED),
@@ -237,15 +237,6 @@ async def test_event_within_a_call_excuses_it(prepared, autojump_clock, event):
     assert "1 call failed harmlessly" in check._reason
 
 
-async def test_notice_and_harmless_failure_are_told_apart(prepared, autojump_clock):
-    check = await prepared("check_always = true")
-    notice = (0, "", "NOTICE: all is well.")
-    await run_under_load(check, lambda at_s, node: RESET if 4.2 < at_s < 5 else PASS, (4.2, 5), afterwards=notice)
-    assert "during it, but wrote to stderr; " in check._reason
-    (warning,) = check.judge(VALID)
-    assert "all is well. If" in warning.sentence(HARNESS_RUN)
-
-
 async def test_usual_empty_line_may_come_from_one_node(prepared, autojump_clock):
     def answer(at_s, node):
         return (0, "\n", "") if node == 3 else PASS
@@ -284,8 +275,6 @@ async def test_failed_calls_are_logged_and_the_first_is_shown(prepared, autojump
     [
         ((0, "\n", ""), (0, "\n", ""), "valid"),
         ((0, "\n", ""), (0, " \n\n", ""), UNDECIDED),
-        (NO_TABLE, PASS, "valid"),
-        (NO_TABLE, NO_TABLE, UNDECIDED),
     ],
 )
 @pytest.mark.parametrize("more", ["", "check_always = true"])
@@ -295,80 +284,11 @@ async def test_output_before_the_workload_is_compared(prepared, autojump_clock, 
     assert outcome(check, VALID) == expected
 
 
-@pytest.mark.parametrize(
-    ("answer", "passes"), [(NO_TABLE, True), ((0, "", "Error: malformed"), False), ((0, "row", NO_TABLE[2]), False)]
-)
-async def test_crash_image_may_be_as_empty_as_the_service_began(prepared, autojump_clock, answer, passes):
-    check = await prepared(before=NO_TABLE)
+@pytest.mark.parametrize(("answer", "passes"), [(PASS, True), (NO_TABLE, False), (ROWS, False)])
+async def test_crash_image_must_pass(prepared, autojump_clock, answer, passes):
+    check = await prepared()
     answering(check, answer)
     assert isinstance(await check.wait_for_pass(1, 1), Complaint) != passes
-
-
-ERRORS = [
-    'psql:a.sql:1: ERROR:  column "note" does not exist',
-    "ERROR 1054 (42S22) at line 1: Unknown column 'info'",
-    "Parse error near line 1: no such table: orders",
-    "curl: (52) Empty reply from server",
-    "jq: error (at <stdin>:1): Cannot iterate over null (null)",
-    "a.sh: 3: jq: not found",
-    "a.sh: line 2: [: -ne: unary operator expected",
-    "grep: notes/info.txt: No such file or directory",
-    "KeyError: 'total'",
-    "panic: runtime error: index out of range",
-    'Exception in thread "main" java.sql.SQLException',
-    "2 checks failed",
-    'ERROR:  null value in column "id" violates not-null constraint',
-    "Error: false !== true",
-    "Error: 0 rows were expected",
-    "Found 3 errors",
-    "FAIL: total",
-    "grep: data: Is a directory",
-    "cat: debug: No such file or directory",
-    "sed: -e expression #1, char 3: unterminated `s' command",
-    "xargs: psql: exited with status 255; aborting",
-    "./a.sh: 3: PGPORT: parameter not set",
-    "a.sh: line 3: [: too many arguments",
-    "Checking for orphans failed",
-    "Checking for orphans... failed",
-    "Checking that totals agree: connection refused",
-]
-
-NOTICES = [
-    "mysql: [Warning] Using a password on the command line interface can be insecure.",
-    'psql:a.sql:1: NOTICE:  table "seen" does not exist, skipping',
-    "perl: warning: Setting locale failed.",
-    'could not change directory to "/home/ann": Permission denied',
-    "a.py:3: DeprecationWarning: this will be an error",
-    '  warnings.warn("this will be an error")',
-    "ERROR: ld.so: object 'a.so' from LD_PRELOAD cannot be preloaded: ignored.",
-    "checked 30 orders: 0 failed, no errors",
-    "{'rows': 3, 'error': null}",
-    "running psql -v ON_ERROR_STOP=1",
-    "++ psql -c SELECT id FROM jobs WHERE state = 'failed'",
-    "Checking for failed payments...",
-    "12:00:01 verifying that a balance cannot be negative",
-    "failed jobs: 0",
-    "errors=0 rows=3",
-    "no job has failed",
-    "30 orders, 0 of them failed",
-    "ok 3 - a refused payment is not booked",
-    "A retry after a failure is harmless ... ok",
-    "Picked up JAVA_TOOL_OPTIONS: -XX:+ExitOnOutOfMemoryError",
-    "sudo: unable to resolve host box: Name or service not known",
-    "mesg: ttyname failed: Inappropriate ioctl for device",
-    "grep: warning: stray \\ before -",
-    "a.sh: line 2: warning: setlocale: LC_ALL: cannot change locale",
-    "curl: /lib/libcurl.so.4: no version information available (required by curl)",
-    "100    17  100    17    0     0   8500      0 --:--:--",
-]
-
-
-@pytest.mark.parametrize("line", ERRORS + NOTICES)
-def test_error_is_told_from_a_notice(line):
-    call = CheckCall(node=1, began_ns=0, status=0)
-    notices = b"NOTICE: done\n" * 30
-    call.stderr.add(notices + f"{line}\n".encode() + notices)
-    assert call.error == (line if line in ERRORS else "")
 
 
 async def test_output_during_a_power_loss_of_its_node_does_not_count(prepared, autojump_clock):
@@ -409,6 +329,17 @@ async def test_load_succeeds_only_with_traffic_to_the_front(node, sent, expected
     caller = SimpleNamespace(call=AsyncMock(return_value=Completion("ok", {"node": 1})))
     watcher = TrafficWatcher(caller, SimpleNamespace(from_clients=lambda: [(node, link)]), nodes=(1, 2, 3))
     assert (await watcher.call("load", 1, node=None, timeout_s=1)).outcome == expected
+
+
+@pytest.mark.parametrize(
+    ("reached", "peer_bytes", "expected"),
+    [({1, 2, 3}, 0, "valid"), ({1}, 0, "unknown host-ignored"), ({1}, 9, "valid nodes-not-asked")],
+)
+def test_load_must_reach_each_instance_that_is_no_replica(tmp_path, reached, peer_bytes, expected):
+    cluster = cluster_of(nodes_with_clients=lambda: reached, peer_bytes=lambda nodes: peer_bytes)
+    check = check_of(LoadCommand, cluster, adapter(tmp_path, BOTH)(), model="load", adapter="app.toml")
+    record(check, tmp_path, [("load", None, 1, None)])
+    assert outcome(check, VALID) == expected
 
 
 @pytest.mark.parametrize("status", [0, 1])

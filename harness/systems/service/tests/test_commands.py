@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shlex
+from contextlib import nullcontext
 
 import pytest
 import trio
@@ -13,7 +14,7 @@ from harness.run.adapter_error import AdapterError
 from harness.run.params import DEFAULT_RATE
 from harness.systems.params import params_for
 from harness.systems.service.adapter import adapter_for
-from harness.systems.service.commands import KEPT_BYTES, Call, Invocation, Output
+from harness.systems.service.commands import KEPT_BYTES, SHOWN_COLUMNS, Call, Invocation, Output
 from harness.systems.service.load_client import LoadClient
 from harness.systems.service.tests.local_service import Ending, http_response, http_table, local_service
 from harness.systems.system import Site, UnknownOutcome
@@ -44,6 +45,8 @@ def output(*chunks):
         ('client = "cat"\ncheck_always = true', "needs a `check`"),
         (f"{BOTH}has_leader = true", "needs leader"),
         (f'{BOTH}[tier.db]\ncommand = "true"\ncheck_always = true', "must come before"),
+        (f"{BOTH}[environment]\ncheck_always = true", "must come before"),
+        ('client = "cat"\n[files]\ncheck = "true"', "must come before"),
     ],
 )
 def test_incomplete_file_is_refused(tmp_path, text, error):
@@ -51,171 +54,83 @@ def test_incomplete_file_is_refused(tmp_path, text, error):
         adapter(tmp_path, text)
 
 
-@pytest.mark.parametrize(
-    ("text", "warning"),
-    [
-        (f'{BOTH}model = "set"', "replaces the workload"),
-        (f"{BOTH}[environment]\ncheck_always = true", "belongs to [environment]"),
-        ('load = "curl http://$HOST:$PORT/$UNIQUE"\ncheck = "a > b"', "no shell runs `check`"),
-    ],
-)
-def test_probable_mistake_gets_one_warning(tmp_path, text, warning):
-    (only,) = adapter(tmp_path, text).warnings
-    assert warning in only
+def test_model_beside_load_gets_a_warning(tmp_path):
+    (only,) = adapter(tmp_path, f'{BOTH}model = "set"').warnings
+    assert "replaces the workload" in only
+    assert not adapter(tmp_path, BOTH).warnings
 
 
 @pytest.mark.parametrize(
     ("command", "is_broken"), [("sh a.sh", True), ("sh $here/a.sh", True), ("./a.py", True), ("python a.py", False)]
 )
 @pytest.mark.parametrize("ending", [b"\n", b"\r\n"])
-def test_script_with_crlf_gets_a_warning(tmp_path, command, is_broken, ending):
+def test_script_with_crlf_is_refused(tmp_path, command, is_broken, ending):
     for name in ("a.sh", "a.py"):
         (tmp_path / name).write_bytes(b"#!/bin/program" + ending)
     for text in (f'load = "{command}"\ncheck = "true"', f'{BOTH}[tier.db]\ncommand = "{command}"'):
-        warnings = adapter(tmp_path, text).warnings
-        assert any("CRLF" in warning for warning in warnings) == (is_broken and ending == b"\r\n")
+        is_refused = is_broken and ending == b"\r\n"
+        with pytest.raises(ConfigError, match="CRLF") if is_refused else nullcontext():
+            adapter(tmp_path, text)
 
 
-FILES = {
-    "a.sh": 'psql -c "$1"',
-    "b.sh": "true",
-    "none.sh": "#!/bin/sh\n# $1 is unused\npsql -At | awk '{print $1}'",
-    "with-env.sh": 'export A=1\nexec "$@"',
-    "check.py": "#!/bin/python",
-    "rows.sql": "SELECT",
-}
-
-
-def with_scripts(folder, key, command):
-    for name, content in FILES.items():
-        (folder / name).write_text(content)
-        (folder / name).chmod(0o755)
+def with_command(folder, key, command):
     commands = {"load": "true", "check": "true", key: command}
     return adapter(folder, "\n".join(f"{name} = {json.dumps(value)}" for name, value in commands.items()))
 
 
 @pytest.mark.parametrize(
-    ("command", "second"),
+    ("command", "message"),
     [
-        ("sh a.sh && sh b.sh", "sh"),
-        ("sh a.sh &&\n  mytool", "mytool"),
-        ("sh a.sh&&./b.sh", "./b.sh"),
-        ("sh a.sh || exit 1", "exit"),
-        ("sh a.sh; sh b.sh", "sh"),
-        ("psql -At | grep x", "grep"),
-        ("sh a.sh & wait", "wait"),
-        ("sh a.sh\nsh b.sh", "sh"),
-        ("sh a.sh\r\n\r\n# orders\r\nsh b.sh", "sh"),
-        ("sh a.sh\n    python3 check.py", "python3"),
-        ("  ./a.sh\n  ./b.sh\n", "./b.sh"),
-        ("./a.sh --all\n  $here/b.sh", "$here/b.sh"),
-        ("sh a.sh\n./b.sh", "./b.sh"),
-        ("true\nsh b.sh", "sh"),
-        ("pytest -q\npsql -Atf rows.sql", "psql"),
-        ("mytool users\nmytool orders", "mytool"),
-        ("env A=1 python check.py\npytest", "pytest"),
-        ("uv run check.py\ncurl -f $HOST", "curl"),
-        ("sh a.sh\ncmp one other", "cmp"),
-        ("sh a.sh\nPGPASSWORD=x PGUSER=ann psql -At", "PGPASSWORD=x"),
-        ("sh a.sh\n  /usr/bin/python3 check.py", "/usr/bin/python3"),
-        ("sh a.sh\n  docker exec db psql", "docker"),
-        ("sh a.sh\nexport A=1", "export"),
-        ("sudo -E psql -f a\npsql -f b", "psql"),
-        ("uv run pytest\npsql -At", "psql"),
-        ("sh a.sh # orders\nsh b.sh", "sh"),
-        ("true\ngit-receive-pack", "git-receive-pack"),
-        ("sh -c 'true\ntrue'\nsh b.sh", "sh"),
-        ("sh none.sh\nFOO=1 sh rows.sh", "FOO=1"),
-        ("sh none.sh\n./noexec.sh", "./noexec.sh"),
-        ("sh none.sh\nb.sh", "b.sh"),
-        ("sh none.sh\n  diff a b", "diff"),
-        ("sh none.sh\n! grep x log", "!"),
-        ("sh none.sh\n(cd x; make)", "(cd"),
-        ("./none.sh\nexit 1", "exit"),
-        ("timeout 5 bash -e $here/none.sh\nnot-installed", "not-installed"),
-        ("sh none.sh --all\nsqlite3 app.db", "sqlite3"),
-        ("sh a.sh --all\nsh b.sh", "sh"),
-        ("mytool --all\npython check.py", "python"),
-        ("sh a.sh\n! grep x log", "!"),
-        ("sh a.sh &&A=1 mytool", "A=1"),
-        ("sh a.sh&&A=1 mytool", "A=1"),
-        ("sh with-env.sh sh none.sh\nmytool", "mytool"),
-        ("sh with-env.sh psql -At\n  sqlite3 app.db", "sqlite3"),
-        ("sh with-env.sh mytool\nsh with-env.sh other", "sh"),
-        ("pytest\ngrep x log", "grep"),
+        ("sh a.sh&&./b.sh", "`&&` as plain text. Use sh -c '...'"),
+        ("sh a.sh || exit 1", "`||`"),
+        ("sh a.sh;b", "`;` as plain text. Use sh -c 'first && second'"),
+        ("psql -At|sort", "Use bash -o pipefail -c 'first | second'"),
+        ("curl http://$HOST/?a=1&b=2", "`&`"),
+        ("sort<rows", "`<`"),
+        ("sort 'rows'>log", "`>`"),
+        ("grep -s bad $NODE_DIR/*.log", "`*`"),
+        ("test -z $(cat rows)", "`(`"),
+        ("test -z `cat rows`", "```"),
+        ("sh a.sh --all\n  cat rows", "second line"),
+        ("sh a.sh \\\\\ncat rows", "end the line with \\"),
+        ("sh -c 'true\ntrue'\r\nsh b.sh", "second line"),
+        ("sh a.sh # orders", "`#`"),
+        ("grep -rs bad ~/data $DATA", "`~/data`, `$DATA`"),
+        ("A=1 psql", "Put `env` before it"),
+        (["sh", "a.sh", "&&", "sh", "b.sh"], "`&&`"),
     ],
 )
-def test_second_command_is_refused(tmp_path, command, second):
+def test_shell_syntax_without_a_shell_is_refused(tmp_path, command, message):
     for key, line in (("load", 3), ("check", 4)):
-        with pytest.raises(ConfigError, match=f"line {line}: .*`{key}`.*`{re.escape(second)}`, would never run"):
-            with_scripts(tmp_path, key, command)
+        with pytest.raises(ConfigError, match=f"line {line}: no shell runs `{key}`.*{re.escape(message)}"):
+            with_command(tmp_path, key, command)
 
 
 @pytest.mark.parametrize(
     "command",
     [
-        ["sh", "a.sh", "&&", "sh", "b.sh"],
         "sh -c 'sh a.sh && sh b.sh\nsh b.sh'",
-        "sh a.sh '&&' sh \\; sh",
-        "sh a.sh \\\nsh b.sh",
-        "curl http://$HOST/?a=1&id=2;sort&&x",
-        "jq .[]|sort data.json",
-        "psql -F | shop 2>&1",
-        "find . -exec cat {} ; -print",
-        "psql -h db\n-Atf\n./rows.sql",
-        "psql -At\n./rows.sql",
-        "psql -U ann\ntest\n-Atf rows.sql",
-        "mysql -u root\nmysql",
-        "python -S\n$here/check.py",
-        "python -m\npytest -q",
-        "sh\n./a.sh",
-        "sh a.sh\nusers",
-        "sh a.sh\n  ./b.sh",
-        "go\ntest ./...",
-        "env A=1\ntimeout 5\nsh a.sh",
-        "uv run\npytest -q",
-        "docker exec db\npsql -At",
-        "docker exec mysql\n  mysql -e 'SELECT 1'",
-        "sudo -u mysql\nmysql -e 'SELECT 1'",
-        "conda run -n test --live-stream\npython check.py",
-        "uv run --with pytest\n  pytest -q",
-        "python -X dev -m\n  pytest -q",
-        "./a.sh db:5432 --\n  psql -At",
-        "pnpm exec\n  tsx check.ts",
-        "python manage.py\n  export --all",
-        "make check\n  TOOL=psql VERBOSE=1",
-        "mytool --interpreter\n  /usr/bin/python3 --all",
-        "sh a.sh # orders && users; cat food too",
-        "sqlite3 app.db\n'SELECT 1'",
-        "sh with-env.sh\n  sqlite3 $NODE_DIR/app.db 'select 1 where 0'",
-        "env A=1 ./with-env.sh\npsql -At",
-        "sh with-env.sh\nsh b.sh",
-        "sh none.sh\n  --table\n  users\n  $HOST\n  'a b'\n  5",
-        "git\ngrep -n x",
-        "python check.py --driver\nsqlite3 app.db",
-        "curl -sSf http://$HOST/?a=1&cat",
+        'sh a.sh \'&&\' sh \\; \\* "a\\"|b"',
+        "\n  sh a.sh \\\n  --all\n",
+        "curl 'http://$HOST/?a=1&b=2' http://$HOST:$PORT/?a=[1]",
+        'sqlite3 $NODE_DIR/app.db "SELECT count(*)\nFROM a WHERE b < 0;"',
+        ["sqlite3", "app.db", "SELECT *\nFROM a;", "*"],
+        ["find", ".", "-exec", "cat", "{}", ";"],
     ],
 )
-def test_one_command_may_be_wrapped_or_have_operators_as_data(tmp_path, command):
-    words = with_scripts(tmp_path, "check", command).description.check
+def test_quoted_syntax_is_an_argument(tmp_path, command):
+    words = with_command(tmp_path, "check", command).description.check
     assert words == (command if isinstance(command, list) else shlex.split(command.replace("\\\n", "")))
 
 
 @pytest.mark.parametrize(
-    "code", ["echo ${1:-a}", 'psql "$@"', "for table; do :; done", ". ./lib.sh", "psql <<END\nSELECT '$1'\nEND"]
+    "text", ["\x1b]0;title\x07\x1b[2J", "Traceback (most recent call last):\n  File\nKeyError: \x1b[2J" + "x" * 9999]
 )
-def test_script_that_may_read_its_arguments_gets_the_next_line(tmp_path, code):
-    (tmp_path / "own.sh").write_text(code)
-    assert with_scripts(tmp_path, "check", "sh own.sh\norders").description.check == ["sh", "own.sh", "orders"]
-
-
-@pytest.mark.parametrize(
-    ("between", "advice"),
-    [("|", "bash -o pipefail -c 'first | second'"), ("||", "'first || second'"), ("\n", "'first && second'")],
-)
-def test_advice_fits_the_operator(tmp_path, between, advice):
-    with pytest.raises(ConfigError, match=re.escape(advice)):
-        with_scripts(tmp_path, "check", f"sh a.sh {between} grep x")
+def test_output_never_controls_the_terminal(text):
+    written = output(text.encode())
+    for line in (written.ending(), *written.first_lines(), *written.last_lines()):
+        assert line.isprintable()
+        assert len(line) < 2 * SHOWN_COLUMNS
 
 
 async def test_failed_load_names_what_it_ended_with(tmp_path):
@@ -255,6 +170,7 @@ async def test_daemon_ends_with_its_command(tmp_path, rest, status):
     assert call.status == status
     assert not await trio.Path(f"/proc/{int(call.stdout.head)}").exists()
     assert "telegraft" not in call.stderr.ending()
+    assert status is None or not call.stderr.has_own_text
 
 
 async def test_missing_program_is_a_mistake(tmp_path):

@@ -103,7 +103,7 @@ def test_example_applications_are_well_formed_and_their_tutorial_quotes_one():
 
 def test_advice_explains_what_the_log_names(adapter, tmp_path):
     (tmp_path / "server.py").touch()
-    service = adapter('command = "python server.py $adress"\nport = 1\nclient = "cat"')()
+    service = adapter('command = "python server.py node$adress"\nport = 1\nclient = "cat"')()
     assert "$adress was not replaced" in service.programs["node"].advice("cannot bind $adress")
     assert "$here/server.py" in service.programs["node"].advice("cannot open nodes/1/server.py")
     assert service.programs["node"].advice("out of memory") == ""
@@ -195,14 +195,14 @@ def test_own_command_of_an_image_keeps_the_variables_that_the_image_sets(adapter
         ("server --dir=$HOME/a ~/b $(hostname)", "`--dir=$HOME/a`, `~/b`, `$(hostname)`"),
         ("sh -c 'server' > \"a log\"", "`>`"),
         ("MODE=fast server", "`MODE=...`"),
-        (["server", ">", "log", "2>&1"], "`>`, `2>&1`"),
+        (["server", ">", "log", "2>&1", "&"], "`>`, `2>&1`"),
     ],
 )
-def test_shell_syntax_causes_a_warning(adapter, key, command, named):
+def test_shell_syntax_is_refused(adapter, key, command, named):
     keys = {"command": "server", "client": "cat", "port": 1} | {key: command}
-    (warning,) = adapter("\n".join(f"{name} = {json.dumps(value)}" for name, value in keys.items())).warnings
-    assert warning.startswith(f"in store.toml, line {list(keys).index(key) + 1}: no shell runs `{key}`")
-    assert f" {named} " in warning
+    with pytest.raises(SystemUnusable, match=f"line {list(keys).index(key) + 1}: no shell runs `{key}`") as refusal:
+        adapter("\n".join(f"{name} = {json.dumps(value)}" for name, value in keys.items()))
+    assert f" {named} " in str(refusal.value)
 
 
 @pytest.mark.parametrize(
@@ -216,7 +216,7 @@ def test_shell_syntax_causes_a_warning(adapter, key, command, named):
         ["server", "#general", "<config/>", 1],
     ],
 )
-def test_quoted_syntax_and_ordinary_arguments_cause_no_warning(adapter, command):
+def test_quoted_syntax_and_ordinary_arguments_are_accepted(adapter, command):
     assert adapter(f"command = {json.dumps(command)}{REST}").warnings == ()
 
 
@@ -226,7 +226,7 @@ def test_assignment_may_be_an_argument_of_the_entry_point(adapter, start):
 
 
 @pytest.mark.parametrize("line", ['volumes = ["/$ID"]', 'scratch_files = ["/$ID/*"]', 'files."/$ID" = "$HOME"'])
-def test_unknown_variable_in_a_path_causes_a_warning(adapter, line):
-    (warning,) = adapter(f'command = "server"\n{line}{REST}').warnings
-    assert "has `$ID`, which is not replaced" in warning
+def test_unknown_variable_in_a_path_is_refused(adapter, line):
+    with pytest.raises(SystemUnusable, match=r"has `\$ID`, which is not replaced"):
+        adapter(f'command = "server"\n{line}{REST}')
     assert adapter(f'command = "server"\n{line.replace("$ID", "$id")}{REST}').warnings == ()

@@ -85,6 +85,8 @@ async def test_headers_replace_the_defaults_in_any_case(tmp_path):
         ("headers = { 'a b' = '$value' }", "line 7: .* not the name of a header"),
         ("headers = { a = '$value', A = '' }", "line 7: .* twice"),
         ('headers = { a = "$value\\n" }', "line 7: .* one line of ASCII"),
+        ("headers = { a = '$value', b = '$TOKEN' }", "line 7: a header of `write` has `.TOKEN`"),
+        ("""body = '{"$set": $value, "id": "$uuid"}'""", "the body of `write` has `.uuid`, which"),
     ],
 )
 def test_a_mistake_names_its_line(tmp_path, line, message):
@@ -92,20 +94,11 @@ def test_a_mistake_names_its_line(tmp_path, line, message):
         described(tmp_path, f"{FILE}write.{line}")
 
 
-def test_an_unknown_variable_in_a_header_gives_a_warning(tmp_path):
-    _, [warning] = described(tmp_path, FILE + "write.headers = { a = '$value', b = '$TOKEN' }")
-    assert "line 7: a header of `write` has `$TOKEN`" in warning
-
-
-def test_an_unknown_variable_in_a_body_gives_a_warning_unless_it_is_a_key(tmp_path):
-    _, [warning] = described(tmp_path, FILE + """write.body = '{"$set": $value, "id": "$uuid"}'""")
-    assert "the body of `write` has `$uuid`, which" in warning
-
-
-@pytest.mark.parametrize(("key", "repeats"), [("$key", True), ("$key-$value", False)])
-def test_an_idempotency_key_that_repeats_gives_a_warning(tmp_path, key, repeats):
-    _, warnings = described(tmp_path, FILE + f"write.headers = {{ a = '$value', Idempotency-Key = '{key}' }}")
-    assert bool(warnings) == repeats
+def test_an_idempotency_key_must_not_repeat(tmp_path):
+    text = FILE + "write.headers = { a = '$value', Idempotency-Key = '$key-$value' }"
+    described(tmp_path, text)
+    with pytest.raises(ConfigError, match="the same idempotency key"):
+        described(tmp_path, text.replace("$key-$value", "$key"))
 
 
 def test_the_read_of_a_bank_serves_no_other_model(tmp_path):

@@ -47,8 +47,9 @@ def load(folder, text, model=MODEL, client="cat"):
 def test_steps_is_a_variable_only_with_a_protocol(tmp_path, capsys):
     site = Site(1, tmp_path / "nodes/1", {}, {}, {})
     command = 'command = "true $steps ${}steps"\n'
-    assert load(tmp_path, command).commands(site) == [["true", "$steps", "${}steps"]]
-    assert "only in a file with the key `protocol`" in load(tmp_path, command).warnings[0]
+    assert load(tmp_path, 'command = ["true", "$steps"]\n').commands(site) == [["true", "$steps"]]
+    with pytest.raises(ConfigError, match="only with the key `protocol`"):
+        load(tmp_path, command)
 
     system = load(tmp_path, PROTOCOL + command)
     assert system.commands(site) == [["true", f"{tmp_path}/steps.jsonl", "$steps"]]
@@ -60,7 +61,8 @@ def test_steps_is_a_variable_only_with_a_protocol(tmp_path, capsys):
 def test_protocol_stays_a_free_name_in_tables(tmp_path, table):
     text = f'command = ["true", "$steps"]\n[tier.db]\ncommand = "true"\n[{table}]\n'
     assert not load(tmp_path, text + 'protocol = "tcp"').warnings
-    assert "no steps are checked" in load(tmp_path, text + PROTOCOL).warnings[0]
+    with pytest.raises(ConfigError, match="no steps would be checked"):
+        load(tmp_path, text + PROTOCOL)
 
 
 @pytest.mark.parametrize(

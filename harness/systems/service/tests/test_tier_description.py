@@ -76,9 +76,9 @@ def test_mistake_in_a_tier_is_named(saved, old, new, message):
         params_for(system(), saved(GOOD.replace(old, new)), "", [])
 
 
-def test_shell_syntax_in_a_tier_is_a_warning(saved):
-    [warning] = load(saved(GOOD.replace('"true"', '"true > log"'))).warnings
-    assert "line 8: no shell runs `command`" in warning
+def test_shell_syntax_in_a_tier_is_refused(saved):
+    with pytest.raises(SystemUnusable, match="line 8: no shell runs `command`"):
+        load(saved(GOOD.replace('"true"', '"true > log"')))
 
 
 def test_variables_may_have_the_names_of_the_new_keys(saved):
