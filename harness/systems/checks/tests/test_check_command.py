@@ -8,13 +8,13 @@ import trio
 
 from harness.cluster.restart_policy import RestartPolicy
 from harness.cluster.tests.test_log_errors import UNCAUGHT
+from harness.faults.nemesis import RECOVERY_S
 from harness.report.check_section import check_section
 from harness.report.result_keys import SystemKeys
 from harness.run.backlog import Shortfall
-from harness.run.recorded_calls import Completion, SetUpFailed
+from harness.run.recorded_calls import SetUpFailed
 from harness.systems.check_calls import CheckCall, FaultExcuses
-from harness.systems.checks.check_command import CheckCommand, Complaint
-from harness.systems.checks.load_command import Balancer, LoadCommand, TrafficWatcher
+from harness.systems.checks.check_command import CALM_S, CheckCommand, Complaint
 from harness.systems.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
 from harness.systems.service.tests.test_commands import BOTH, adapter
 from harness.systems.system import NotDone
@@ -216,6 +216,14 @@ def test_recovery_may_take_longer_on_a_busy_machine(time_scale, is_excused):
     assert excuses.explain(CheckCall(node=1, began_ns=30 * 10**9, status=1)) == is_excused
 
 
+@pytest.mark.parametrize(("passed_s", "is_excused"), [(100.1, True), (100 + RECOVERY_S, False)])
+def test_pass_right_after_a_fault_does_not_end_its_recovery(passed_s, is_excused):
+    excuses = FaultExcuses(20, 1)
+    excuses.note_faults(SimpleNamespace(started=["kill"], active={}), 100 * 10**9)
+    excuses.note_pass(CheckCall(node=1, began_ns=round(passed_s * 10**9), status=0))
+    assert excuses.explain(CheckCall(node=1, began_ns=115 * 10**9, status=1)) == is_excused
+
+
 @pytest.mark.parametrize("event", ["fault", "exit", "restart"])
 async def test_event_within_a_call_excuses_it(prepared, autojump_clock, event):
     check = await prepared("check_always = true")
@@ -250,6 +258,30 @@ async def test_faults_wait_for_some_calls_that_they_cannot_excuse(prepared, auto
     check = await prepared("check_always = true")
     await run_under_load(check, lambda at_s, node: FAILS if at_s > 2 else PASS, fault_s=(0, 5))
     assert outcome(check, VALID) == UNDECIDED
+
+
+@pytest.mark.parametrize(
+    ("faults", "nodes", "waits"),
+    [(("kill",), 1, True), (("kill", "crash-images"), 3, True), (("crash-images",), 1, False), ((), 3, False)],
+)
+async def test_only_real_faults_wait_for_those_calls(prepared, autojump_clock, faults, nodes, waits):
+    check = await prepared("check_always = true")
+    check.params = check.params.model_copy(update={"faults": faults, "nodes": nodes})
+    began_s = trio.current_time()
+    await check.before_faults()
+    assert trio.current_time() - began_s == (CALM_S if waits else 0)
+
+
+async def test_call_that_times_out_is_not_repeated(prepared, autojump_clock):
+    check = await prepared()
+    answering(check, lambda at_s, node: HANG if at_s < 1 else ROWS)
+    await check.after_final_reads()
+    assert outcome(check, VALID) == UNDECIDED
+
+
+async def test_notice_before_the_workload_gets_advice(prepared, autojump_clock):
+    with pytest.raises(SetUpFailed, match=r"wrote to stderr: hello\. .*silence"):
+        await prepared(before=(0, "", "hello"))
 
 
 async def test_first_failure_after_the_workload_counts_too(prepared, autojump_clock):
@@ -310,36 +342,9 @@ async def test_violation_has_both_streams_and_its_faults(prepared, autojump_cloc
     found = merged(check, VALID).workload_violations["failed-check"].violation
     assert found.evidence == ["`check` exited with status 1", "stdout: row", "stderr: why"]
     assert found.faults == ["pause node 1"]
-
-
-async def test_load_returns_to_a_restarted_node():
-    cluster = cluster_of()
-    caller = AsyncMock()
-    balancer = Balancer(caller, cluster, iter(range(6)))
-    for state in ["down"] * 3 + ["up"] * 3:
-        cluster.nodes[1].state = state
-        await balancer.call("load", 1, node=None, timeout_s=1)
-    assert [call.kwargs["node"] for call in caller.call.call_args_list] == [2, 3, 2, 1, 2, 3]
-
-
-@pytest.mark.parametrize(("node", "sent", "expected"), [(1, 5, "fail"), (1, 6, "ok"), (4, 6, "fail")])
-async def test_load_succeeds_only_with_traffic_to_the_front(node, sent, expected):
-    link = Mock()
-    link.statistics.side_effect = [SimpleNamespace(forward_bytes=total) for total in (5, sent)]
-    caller = SimpleNamespace(call=AsyncMock(return_value=Completion("ok", {"node": 1})))
-    watcher = TrafficWatcher(caller, SimpleNamespace(from_clients=lambda: [(node, link)]), nodes=(1, 2, 3))
-    assert (await watcher.call("load", 1, node=None, timeout_s=1)).outcome == expected
-
-
-@pytest.mark.parametrize(
-    ("reached", "peer_bytes", "expected"),
-    [({1, 2, 3}, 0, "valid"), ({1}, 0, "unknown host-ignored"), ({1}, 9, "valid nodes-not-asked")],
-)
-def test_load_must_reach_each_instance_that_is_no_replica(tmp_path, reached, peer_bytes, expected):
-    cluster = cluster_of(nodes_with_clients=lambda: reached, peer_bytes=lambda nodes: peer_bytes)
-    check = check_of(LoadCommand, cluster, adapter(tmp_path, BOTH)(), model="load", adapter="app.toml")
-    record(check, tmp_path, [("load", None, 1, None)])
-    assert outcome(check, VALID) == expected
+    keys = SystemKeys()
+    check.describe(merged(check, VALID), keys)
+    assert keys.check.verdict == "invalid"
 
 
 @pytest.mark.parametrize("status", [0, 1])
