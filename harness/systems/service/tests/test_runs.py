@@ -119,12 +119,13 @@ def test_volumes_scratch_files_and_files_have_variables(flags, tmp_path):
     assert json.dumps(record).count("a scratch file") == 2
 
 
-def test_warning_about_the_command_comes_first_and_stays_in_the_verdict_of_a_failed_start(flags):
-    arguments = flags('command = "false > log"\nport = 1\nclient = "cat"', "--faults=none", "--json")
+def test_warning_about_the_file_comes_first_and_stays_in_the_verdict_of_a_failed_start(flags):
+    text = 'model = "set"\ncommand = "false"\nport = 1\nload = "true"\ncheck = "true"'
+    arguments = flags(text, "--faults=none", "--json")
     done = subprocess.run([*COMMAND, *arguments], capture_output=True, text=True, check=False)
     record = json.loads(done.stdout)
     assert record["verdict"] == "unknown"
-    assert done.stderr.startswith("warning: in store.toml, line 1: no shell runs `command`")
+    assert done.stderr.startswith("warning: in store.toml, line 1: `load` replaces")
     assert record["warnings"] == [done.stderr.splitlines()[0].removeprefix("warning: ")]
 
 
