@@ -24,7 +24,7 @@ from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error
 from linearizability.display.ci_report import CheckResult, write_ci_reports
 from linearizability.display.closing_lines import closing_lines
 from linearizability.report.formatting import plural
-from linearizability.verdict import EXIT_CODES
+from linearizability.verdict import EXIT_CODES, Verdict
 from model_checks.cli.common import ERASE_LINE, status_line
 
 SEED_LIMIT = 1 << 32
@@ -175,4 +175,5 @@ def conclude(
         ERROR.write_line(text)
         text = msgspec.json.encode(summary).decode()
     status = EXIT_INTERRUPTED if summary.interrupted else EXIT_CODES[summary.verdict]
-    return print_result(text, EXIT_USAGE if errors else status)
+    printed = print_result(text, EXIT_USAGE if errors else status)
+    return status if summary.verdict is Verdict.INVALID else printed

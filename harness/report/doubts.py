@@ -19,6 +19,14 @@ class Interrupted(Doubt, code="interrupted"):
         return as_message(f"the run was interrupted{waiting}")
 
 
+class NotRecorded(Doubt, code="not-recorded"):
+    """The history or another file of the run could not be written whole, for example because the disk was full."""
+
+    template = "the run ended early, because its files could not be written: {error}"
+    remedy = "Make room, or choose another folder with --out"
+    error: str
+
+
 class ServerNotReached(Doubt, code="server-not-reached"):
     """Kills and pauses miss the server, because the node's commands did not start it."""
 
@@ -241,7 +249,7 @@ class ErrorTakenForNull(Doubt, code="error-taken-for-null"):
 
 
 class HostIgnored(Doubt, code="host-ignored"):
-    """The client program sent nothing to any of the ``nodes``."""
+    """The client program sent nothing to any of the ``nodes``, or ``load`` left them idle."""
 
     nodes: list[int]
 
@@ -352,7 +360,7 @@ class ViolationNotConfirmed(Doubt, code="violation-not-confirmed"):
 
 
 class CheckUndecided(Doubt, code="check-undecided"):
-    """``check`` failed in a way that may have an innocent cause. For example, it timed out, reported an error, kept
+    """``check`` failed in a way that may have an innocent cause. For example, it timed out, wrote to stderr, kept
     changing its output, printed only empty lines, or exited with another status than 0 under load."""
 
     template = "`check` has no verdict: {detail}"

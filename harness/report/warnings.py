@@ -16,7 +16,7 @@ class StartupNamesKept(Suspicion, code="startup-names-kept"):
 
 
 class AboutFile(Suspicion, code="about-file"):
-    """Something in the service's TOML file is probably a mistake."""
+    """The run does not use a key of the service's TOML file, such as ``model`` beside ``load``."""
 
     detail: str
 
@@ -123,19 +123,6 @@ class AboutHistory(Suspicion, code="about-history"):
     """A warning that ``telegraft check`` gives for the history or its model."""
 
     detail: str
-
-
-class CheckWroteErrors(Suspicion, code="check-wrote-errors"):
-    """``check`` passed, but wrote this ``line`` to stderr, which was taken for a notice."""
-
-    line: str
-
-    def sentence(self, command: Command) -> str:
-        period = "" if self.line.endswith((".", "!", "?")) else "."
-        return (
-            f"`check` passed, but wrote to stderr: {self.line}{period} If that is an error, nothing may have been "
-            "checked. Make it exit with another status then, as psql does with -v ON_ERROR_STOP=1"
-        )
 
 
 class AboutSteps(Suspicion, code="about-steps"):

@@ -65,7 +65,15 @@ from harness.report.scope import Scope, add_crash_images, faults_left_out, has_h
 from harness.report.violations import CrashImage
 from harness.run.options import schedule_command
 from harness.run.params import Params
-from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, load_schedule, update_symlink
+from harness.run.run_folder import (
+    COUNTEREXAMPLE,
+    NotARunFolder,
+    RunFolder,
+    load_params,
+    load_schedule,
+    saving_evidence,
+    update_symlink,
+)
 from impl.cli.portable_paths import portable
 from linearizability.report.formatting import plural
 from linearizability.report.html_document import sentence
@@ -251,7 +259,7 @@ class CampaignRun:
             command = Command(None, has_schedule=params.schedule is not None)
             summary.reason += f". {FaultsNotTried(families=summary.faults_not_tried).sentence(command)}"
         summary.replay = campaign.command(range(campaign.seeds[0], max(self._last_seed, campaign.seeds[0]) + 1))
-        self.folder.write_json(self.folder.verdict, summary)
+        self.folder.save_verdict(summary)
 
         if self._first:
             explain = self._shrink if self._can_shrink else self._explain_unscheduled
@@ -346,7 +354,8 @@ class CampaignRun:
             for plan, result in results:
                 if isinstance(result, RunOutcome):
                     self.pace.add(plan, result)
-                    result = result.unpack()
+                    with saving_evidence(result.folder):
+                        result = result.unpack()
                     if plan.out != self.folder.path:
                         _prune(result.folder, keep_files=bool(result.violations))
                 yield plan, result

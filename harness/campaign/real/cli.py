@@ -26,7 +26,15 @@ from harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
 from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.real.suspects import read_timeline
 from harness.report.result import Result
-from harness.run.run_folder import CAMPAIGN_FILE, RunFolder, load_params, load_schedule, mark_latest, new_folder
+from harness.run.run_folder import (
+    CAMPAIGN_FILE,
+    RunFolder,
+    load_params,
+    load_schedule,
+    mark_latest,
+    new_folder,
+    saving_evidence,
+)
 from harness.run.user_code import CodeFinder
 from harness.systems.run_setup import with_local_code
 from impl.cli.portable_paths import portable
@@ -74,12 +82,12 @@ def execute_campaign(
         if campaign.report and (example := summary.counterexample):
             with suppress(run_report.ReportError):
                 example.report = str(run_report.write_report(Path(example.folder)))
-        folder.write_json(folder.verdict, summary)
-        if campaign.report:
-            write_report(folder.path)
+        if folder.save_verdict(summary) and campaign.report:
+            with saving_evidence(folder.report):
+                write_report(folder.path)
     except OSError as error:
         return print_error(f"the campaign cannot be run or recorded: {error}. Check --out and --jobs")
-    details = "\n".join(detail_lines(summary, report=campaign.report))
+    details = "\n".join(detail_lines(summary, report=folder.report.exists()))
     return conclude("run", summary, running.notes(), details, json=json, junit=junit, markdown=markdown)
 
 

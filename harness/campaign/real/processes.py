@@ -137,7 +137,10 @@ def _execute(plan: RunPlan, display: Display) -> RunOutcome | NoResult:
     started = time.monotonic()
     enter_network(plan.params)
     kind = run_class(plan.params)
-    done = trio.run(partial(run, plan.params, plan.out, display, kind, report=plan.report, deadline=plan.deadline))
+    try:
+        done = trio.run(partial(run, plan.params, plan.out, display, kind, report=plan.report, deadline=plan.deadline))
+    except OSError as error:
+        return NoResult(f"the run cannot be recorded: {error.strerror or error}")
     if done.interrupted and done.result.verdict != "invalid":
         for doubt in done.result.coded_doubts:
             if isinstance(doubt, NeverSucceeded) and doubt.calls >= FAILURES_SHOWN_AFTER:

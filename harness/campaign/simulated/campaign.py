@@ -29,7 +29,7 @@ from harness.campaign.simulated.corpus import Corpus
 from harness.campaign.simulated.counterexample import Counterexample
 from harness.campaign.versions import versions
 from harness.message import beginning_with, joined
-from harness.run.run_folder import RunFolder
+from harness.run.run_folder import RunFolder, saving_evidence
 from harness.run.user_code import save_code
 from harness.simulation.checks import repairs
 from harness.simulation.checks.coverage import required_events
@@ -234,7 +234,8 @@ def run_campaign(
         summary.code = coverage_of(corpus.hits.keys())
     if campaign.guided:
         summary.kept_plans = len(corpus.kept)
-        _save_corpus(corpus, folder)
+        with saving_evidence(folder.path):
+            _save_corpus(corpus, folder)
 
     summary.digest = digest.hexdigest()
     if campaign.plan:
@@ -244,8 +245,9 @@ def run_campaign(
     if summary.verdict is Verdict.VALID:
         summary.decide(*_check_coverage(summary, campaign))
 
-    folder.write_json(folder.verdict, summary)
-    _save_provenance(summary.digest, program_of(campaign), folder, folder.path)
+    with saving_evidence(folder.path):
+        folder.write_json(folder.verdict, summary)
+        _save_provenance(summary.digest, program_of(campaign), folder, folder.path)
     return summary
 
 
@@ -322,8 +324,9 @@ def _save_provenance(digest: str, program: str, folder: RunFolder, path: Path) -
 def _save(plan: Plan, outcome: Outcome | None, folder: RunFolder) -> Path:
     """Write the plan into a folder of its own, and return that folder."""
     path = folder.path / _file_stem(plan)
-    path.mkdir()
-    save_plan(plan, outcome, folder, path)
+    with saving_evidence(path):
+        path.mkdir()
+        save_plan(plan, outcome, folder, path)
     return path
 
 

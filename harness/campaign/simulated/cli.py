@@ -24,7 +24,7 @@ from harness.campaign.simulated.counterexample import as_text
 from harness.campaign.simulated.processes import run_plans
 from harness.campaign.simulated.report import write_report
 from harness.report.scope import Scope
-from harness.run.run_folder import NotARunFolder, RunFolder, mark_latest, new_folder
+from harness.run.run_folder import NotARunFolder, RunFolder, mark_latest, new_folder, saving_evidence
 from harness.run.user_code import CodeFinder, CodeNotFound
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
@@ -70,8 +70,9 @@ def simulate(
         seeds = describe_seeds(campaign.seeds, campaign.budget_s, jobs, scheduler)
         ERROR.write_line(f"simulating {'a saved plan' if campaign.plan else seeds}")
         summary = _run_and_explain(campaign, runner, folder, jobs, shrink_s)
-        if report:
-            write_report(folder.path)
+        if folder.save_verdict(summary) and report:
+            with saving_evidence(folder.report):
+                write_report(folder.path)
     except ServiceUnusable as error:
         return print_error(str(error))
     except OSError as error:
@@ -118,8 +119,8 @@ def _run_and_explain(
         summary = run_campaign(campaign, runner, folder, lambda so_far: show(progress(so_far, _coverage(so_far))))
         if not summary.interrupted and (campaign.plan or summary.failures):
             plan = campaign.plan or replay.first_failing_plan(campaign, summary)
-            summary.counterexample = replay.explain(plan, folder, jobs, shrink_s, show)
-            folder.write_json(folder.verdict, summary)
+            with saving_evidence(folder.path):
+                summary.counterexample = replay.explain(plan, folder, jobs, shrink_s, show)
     return summary
 
 

@@ -54,9 +54,9 @@ def _as_in_run(system: System, site: Site, node: SupervisedNode) -> tuple[Launch
     if isinstance(system, DescribedService):
         program = system.program_of(site)
         launch.container_image = program.image
-        for name, text in program.keys.files.items():
+        for name in program.keys.files:
             path = machine.root.working_directory / program.expand(name, site)
-            texts.append(program.expand(text, site))
+            texts.append(program.file_content(name, site))
             if not any(map(path.is_relative_to, (site.directory, *launch.volumes))):
                 launch.files[path] = texts[-1]
     return launch, texts
