@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from harness.cluster.log_entries import ANSI_COLOR, format_line
 from harness.cluster.log_errors import MAX_COLUMNS, NUMBER
-from harness.run.machine_load import process_cpu_s
+from harness.run.machine_load import CpuTimes, cpu_times_of
 from linearizability.report.formatting import shortened, visible
 
 MAX_REMEMBERED = 200_000
@@ -51,26 +51,36 @@ MEMORY_STEP_BYTES = 1 << 20
 
 BUSY_SHARE = 0.2
 BUSY_SPAN_S = 2.0
-"""A member computes if it uses ``BUSY_SHARE`` of a CPU for this long."""
+"""A member computes if it uses ``BUSY_SHARE`` of a CPU for this long. Its time in the run queue is left out."""
+
+CPU_FIELDS = slice(11, 15)
+"""``utime``, ``stime``, ``cutime`` and ``cstime``, among the fields after the name in ``/proc/PID/stat``."""
 
 TIMESTAMP = re.compile(
     r"""
-      \d{4}[-/]\d\d[-/]\d\d | \d\d?:\d\d:\d\d([.,]\d+)?
+      (\d{4}[-/]\d\d[-/]\d\d[T\ ])?\d\d?:\d\d:\d\d([.,]\d+)?
     | (?<![\d.])[12]\d{9}(\d{3}){0,3}(\.\d+)?(?!\d)  # Unix time
-    | ^\W*\d+\.\d+                                   # the time since a start
+    | ^\W*\d+\.\d{3,}(?![\d%/]|\ %)                  # the time since a start
     """,
     re.VERBOSE,
 )
 
+AFTER_WORD = re.compile(r"[a-z]{2}:? $")
+"""A time in a sentence, as in "replayed up to 12:00:03", is not that of the line."""
+
 INCIDENTAL = re.compile(
     r"""
       \d+(\.\d+){3}(:\d+|',\ \d+)?                          # an address, with a port that each connection draws
-    | \b\d+(\.\d+)?\ ?([nuµm]?s|secs?|seconds?)\b           # a duration
+    | \b\d+(\.\d+)?\ ?[nuµm]s\b                             # how long a step took
+    | \b(after|took)\W{0,3}\d+(\.\d+)?\ ?(s|secs?|seconds?)\b
     | \b(attempts?|retry|retries|try|tries)\W{0,3}\d+ | \b\d+\ (attempts|retries|tries|times)\b
     """,
     re.VERBOSE | re.IGNORECASE,
 )
 """Numbers that change in a loop too."""
+
+DISTANCE = re.compile(r"\b(eta|remain\w*|left|behind|lag\w*)\b", re.IGNORECASE)
+"""In a line that says how far the member has to go, a time may be that distance."""
 
 HTTP_DATE = re.compile(rb"\r\ndate: [^\r]*", re.IGNORECASE)
 
@@ -81,9 +91,6 @@ ERROR = re.compile(
     re.IGNORECASE,
 )
 WARNING = re.compile(r"\b(warn\w*|wrn|retry\w*|reject\w*|mismatch\w*|already|missing|giving up)\b", re.IGNORECASE)
-
-POSITION = re.compile(r"appl[iy]|replay|behind|\blag|index|entr[iy]|offset|remain|\bleft\b|\d ?(%|/ ?\d|of \d)", re.I)
-"""Even a complaint may say how far the member has come."""
 
 LOST_CLIENT = re.compile(r"broken ?pipe|connection ?reset|processing of request", re.IGNORECASE)
 """What a server logs when a client has given up, as those of the harness do."""
@@ -115,18 +122,19 @@ class Messages:
         """An error before a warning before any other line, then one that recurs, and then the latest."""
 
     def is_new(self, line: str) -> bool:
-        text = INCIDENTAL.sub("", TIMESTAMP.sub("", line))
-        if _is_complaint(text) and not POSITION.search(text):
-            text = NUMBER.sub("", text)
-        return self._seen.add(text)
+        """Any number may say how far the member has come, even in a complaint, unless it is known to be incidental."""
+        timestamp = TIMESTAMP.search(line)
+        if timestamp and not _is_content(line[: timestamp.start()]):
+            line = line[: timestamp.start()] + line[timestamp.end() :]
+        return self._seen.add(line if DISTANCE.search(line) else INCIDENTAL.sub("", line))
 
     def read(self, lines: Iterable[str]) -> bool:
         """Take note of the lines of a log, and return whether any is new."""
         has_news = False
         for line in lines:
-            text = format_line(ANSI_COLOR.sub("", line))[:HEAD_BYTES]
+            text = format_line(ANSI_COLOR.sub("", line))
             has_news |= self.is_new(text)
-            self._rank(text)
+            self._rank(text[:HEAD_BYTES])
         return has_news
 
     def _rank(self, line: str) -> None:
@@ -141,14 +149,14 @@ class Messages:
             self.most_telling = visible(shortened(line.strip(), MAX_COLUMNS))
 
 
-def _is_complaint(line: str) -> bool:
-    return bool(ERROR.search(line) or WARNING.search(line))
+def _is_content(before_time: str) -> bool:
+    return bool(AFTER_WORD.search(before_time) or DISTANCE.search(before_time))
 
 
 def _is_message(line: str) -> bool:
     """A store may keep its data in lines of text too, and two equal ones are then two updates."""
     has_only_words = bool(line) and not NUMBER.search(line)
-    return has_only_words or _is_complaint(line) or bool(PROSE.search(line) or TIMESTAMP.search(line))
+    return has_only_words or any(pattern.search(line) for pattern in (ERROR, WARNING, PROSE, TIMESTAMP))
 
 
 class Output:
@@ -157,24 +165,34 @@ class Output:
     def __init__(self, path: Path, messages: Messages) -> None:
         self._path = path
         self._messages = messages
-        self._offset = path.stat().st_size if path.exists() else 0
+        self._size = path.stat().st_size if path.exists() else 0
+        self._offset = self._size  # of the first line that has not been read
 
     def has_news(self) -> bool:
         with suppress(OSError):
+            size = self._path.stat().st_size
+            added_bytes = size - self._size
+            self._size = size
+            if added_bytes < 0:  # it has been cut
+                self._offset = 0
+
             lines, self._offset = _lines_after(self._path, self._offset)
-            return self._messages.read(lines)
+            is_line_growing = added_bytes > 0 and not lines  # such as a row of dots
+            has_unread_part = added_bytes > READ_BYTES
+            return self._messages.read(lines) or is_line_growing or has_unread_part
         return False
 
 
 def _lines_after(path: Path, offset: int) -> tuple[list[str], int]:
-    """Return the last complete lines after an offset, and the offset of their end."""
+    """Return the last complete lines after an offset, and the offset of their end. A carriage return ends a line."""
     with path.open("rb") as file:
         start = max(offset, file.seek(0, os.SEEK_END) - READ_BYTES)
         file.seek(start)
-        text, newline, _ = file.read(READ_BYTES).rpartition(b"\n")
-    lines = text.decode(errors="replace").splitlines()
+        text = file.read(READ_BYTES)
+    end = max(text.rfind(b"\n"), text.rfind(b"\r")) + 1
+    lines = text[:end].decode(errors="replace").splitlines()
     is_first_cut = start > offset
-    return lines[1:] if is_first_cut else lines, start + len(text) + len(newline)
+    return lines[1:] if is_first_cut else lines, start + end
 
 
 class _Version(NamedTuple):
@@ -185,13 +203,18 @@ class _Version(NamedTuple):
 
 
 class Files:
-    """The files in a member's directory. A change is progress if its content is new and lasts for another sample."""
+    """The files in a member's directory.
+
+    A change is progress if the member has not written the same before, and if it lasts for another sample or is
+    followed by more. So is the removal of a file that was there at first, which no loop can repeat.
+    """
 
     def __init__(self, directory: Path, messages: Messages) -> None:
         self._directory = directory
         self._messages = messages
         self._seen = _Seen()
-        self._longest: dict[int, int] = {}  # the size, by the hash of the head
+        self._sizes: dict[tuple[Path, int], range] = {}  # those that were written, by the file and the hash of its head
+        self._originals: set[Path] = set()  # the files of the first sample that are still there
         self._versions: dict[Path, _Version] = {}
         self._line_ends: dict[Path, int] = {}  # of the text logs
         self._unconfirmed: dict[Path, int] = {}  # the digests that were new at the last sample
@@ -203,26 +226,42 @@ class Files:
         if len(versions) > MAX_FILES:
             return "."
 
-        digests = {version.digest for version in versions.values()}  # a file may have been renamed
-        lasting = [path for path, digest in self._unconfirmed.items() if path in versions or digest in digests]
+        if not self._has_sample:
+            self._has_sample = True
+            self._versions = versions
+            self._originals = set(versions)
+            return ""
+
         changes = {path: version for path, version in versions.items() if version != self._versions.get(path)}
         news = {path: version.digest for path, version in changes.items() if self._is_new(path, version)}
-        self._unconfirmed = news if self._has_sample else {}
-        self._has_sample = True
+        digests = {version.digest for version in versions.values()}  # a file may have been renamed
+        lasting = [path for path, digest in self._unconfirmed.items() if news or path in versions or digest in digests]
+        removed = self._originals - versions.keys()
+
+        self._originals -= removed
+        self._unconfirmed = news
         self._versions = versions
         self._line_ends = {path: end for path, end in self._line_ends.items() if path in versions}
-        return str(min(lasting).relative_to(self._directory)) if lasting else ""
+        signs = lasting or removed
+        return str(min(signs).relative_to(self._directory)) if signs else ""
 
     def _is_new(self, path: Path, version: _Version) -> bool:
-        if self._has_sample and (lines := self._appended_messages(path, version)) is not None:
+        if (lines := self._appended_messages(path, version)) is not None:
             return self._messages.read(lines)
+        if not version.size:  # a marker says all with its name
+            return self._seen.add(path)
 
-        # A sample may catch a file at any point while the member writes it once more.
-        head = hash(version.head)
-        is_partial_copy = version.size < self._longest.get(head, 0)
-        if not is_partial_copy and len(self._longest) < MAX_REMEMBERED:
-            self._longest[head] = version.size
-        return self._seen.add(version.digest) and not is_partial_copy
+        is_written_again = self._is_written_again(path, version)
+        return self._seen.add(version.digest) and not is_written_again
+
+    def _is_written_again(self, path: Path, version: _Version) -> bool:
+        """A sample may catch a file at any point while the member writes it once more."""
+        key = (path, hash(version.head))
+        sizes = self._sizes.get(key, range(version.size, version.size))
+        if len(self._sizes) < MAX_REMEMBERED:
+            self._sizes[key] = range(min(sizes.start, version.size), max(sizes.stop, version.size))
+        is_in_place = path in self._versions and self._versions[path].size == version.size
+        return sizes.start < version.size < sizes.stop and not is_in_place
 
     def _appended_messages(self, path: Path, version: _Version) -> list[str] | None:
         """Return the lines that were appended to a text log, or None if this is another change."""
@@ -300,6 +339,7 @@ class Usage:
     def __init__(self) -> None:
         self._peak_bytes = 0
         self._cpu_s: dict[int, float] = {}
+        self._threads: dict[Path, CpuTimes] = {}
         self._measured_s = time.monotonic()
 
     def has_grown(self, pids: Iterable[int]) -> bool:
@@ -313,11 +353,32 @@ class Usage:
         span_s = time.monotonic() - self._measured_s
         if span_s < BUSY_SPAN_S:
             return False
-        cpu_s = {pid: process_cpu_s(pid) or 0.0 for pid in pids}
-        used_s = sum(total_s - self._cpu_s.get(pid, 0.0) for pid, total_s in cpu_s.items())
+        cpu_s = {pid: _cpu_s(pid) for pid in pids}
+        threads = {thread: times for pid in cpu_s for thread, times in _thread_times(pid)}
+        used_s = sum(max(total_s - self._cpu_s.get(pid, 0.0), 0.0) for pid, total_s in cpu_s.items())
+        living = sum((times - self._threads.get(thread, CpuTimes()) for thread, times in threads.items()), CpuTimes())
         self._cpu_s = cpu_s
+        self._threads = threads
         self._measured_s += span_s
-        return used_s >= BUSY_SHARE * span_s
+
+        # Threads and children that have ended are taken to have waited in the same proportion as the others.
+        waited_s = living.waited_s * max(used_s / living.ran_s, 1) if living.ran_s > 0 else 0.0
+        return used_s >= BUSY_SHARE * (span_s - waited_s)
+
+
+def _cpu_s(pid: int) -> float:
+    """Return the CPU time of a process, with that of the children which it has waited for."""
+    with suppress(OSError, ValueError):
+        after_name = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2]
+        return sum(map(int, after_name.split()[CPU_FIELDS])) / os.sysconf("SC_CLK_TCK")
+    return 0.0
+
+
+def _thread_times(pid: int) -> Iterator[tuple[Path, CpuTimes]]:
+    with suppress(OSError):
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            if times := cpu_times_of(thread.name, thread.parent):
+                yield thread, times
 
 
 def _resident_bytes(pid: int) -> int:

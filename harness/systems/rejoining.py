@@ -187,7 +187,7 @@ class _Wait:
     def _sample(self, pids: list[int]) -> list[str]:
         signs = []
         if name := self._files.changed():
-            signs.append(f"it writes new data to {name}")
+            signs.append(f"it changes its file {name}")
         if self._output.has_news():
             signs.append("it logs new messages")
         if self._usage.has_grown(pids):

@@ -1,13 +1,16 @@
 """What is new counts as progress, and what a loop repeats does not."""
 
 import os
+import subprocess
+import sys
 
 import pytest
 
 from harness.cluster.network.links import CLIENTS, Links
 from harness.cluster.network.proxy import Direction
+from harness.run.machine_load import CpuTimes
 from harness.systems import progress_signs
-from harness.systems.progress_signs import Files, Messages, Traffic, Usage
+from harness.systems.progress_signs import Files, Messages, Output, Traffic, Usage
 
 STEPS = 12
 
@@ -46,7 +49,24 @@ def rename_when_complete(path, step):
         path.write_bytes(b"\0%d" % step)
 
 
+def replace_by_another_name(path, step):
+    path.with_name(f"state-{step}").write_bytes(b"\0%d" % step)
+    path.with_name(f"state-{step - 1}").unlink(missing_ok=True)
+
+
+def copy_own_download(path, step):
+    if step:
+        path.with_suffix(".new").write_bytes(SNAPSHOT[: 5000 + 100 * step])
+    else:
+        path.write_bytes(SNAPSHOT)
+
+
 FILE_CHANGES = {
+    "copies what it has downloaded": (copy_own_download, True),
+    "cuts its undo log": (lambda path, n: path.write_bytes(SNAPSHOT[: 9000 - 100 * n]), True),
+    "names its state after its position": (replace_by_another_name, True),
+    "leaves markers": (lambda path, n: path.with_name(f"done-{n}").touch(), True),
+    "logs a progress bar": (lambda path, n: append(path, f"\rreplaying the log: {n}%"), True),
     "appends entries as text": (lambda path, n: append(path, f"{n} /a/{n}\n"), True),
     "appends equal entries": (lambda path, n: append(path, "add 1\n"), True),
     "downloads a snapshot": (lambda path, n: path.write_bytes(SNAPSHOT[: 1000 * n]), True),
@@ -58,7 +78,7 @@ FILE_CHANGES = {
     "leaks copies": (lambda path, n: path.with_name(f"copy-{n}").write_bytes(SNAPSHOT), False),
     "is caught while it copies": (lambda path, n: path.write_bytes(SNAPSHOT[: 5000 + 100 * n if n else None]), False),
     "deletes its temporary file": (write_briefly, False),
-    "logs an error": (lambda path, n: append(path, f"12:00:{n:02} cannot install snapshot {n}\n"), False),
+    "logs an error": (lambda path, n: append(path, f"12:00:{n:02} cannot install snapshot 7\n"), False),
     "logs a word": (lambda path, n: append(path, "waiting\n"), False),
 }
 
@@ -76,6 +96,57 @@ def test_files_show_progress_only_with_new_content_that_lasts(name, tmp_path):
 
 
 @pytest.mark.parametrize(
+    "change",
+    [
+        lambda home, n: (home / "new").write_bytes(SNAPSHOT[: 5000 + 100 * n]),
+        lambda home, n: (home / "0").write_bytes(SNAPSHOT[: 5000 + 100 * n]),
+        lambda home, n: (home / f"copy-{n}").write_bytes((home / str(n)).read_bytes()),
+        lambda home, n: (home / str(n)).unlink(),
+    ],
+    ids=["copies a file", "writes a leftover anew", "copies one file after another", "removes them"],
+)
+def test_first_use_of_the_files_that_were_there_is_progress(change, tmp_path):
+    for number in range(STEPS):
+        (tmp_path / str(number)).write_bytes(SNAPSHOT + b"%d" % number)
+    files = Files(tmp_path, Messages())
+    files.changed()
+    signs = []
+    for step in range(STEPS):
+        change(tmp_path, step)
+        signs.append(files.changed())
+    assert all(signs[1:])
+
+
+@pytest.mark.parametrize(
+    ("text", "is_progress"),
+    [
+        ("replaying {n} of 99\r", True),
+        ("\rreplaying {n} of 99", True),
+        ("\b\b{n:2}", True),
+        (".", True),
+        ("{long} {n}\n", True),
+        ("waiting for the leader\r", False),
+        ("the leader\nwaiting for ", False),  # from a buffer that ends within a line
+        ("", False),
+    ],
+)
+def test_output_shows_progress_however_its_lines_end(text, is_progress, tmp_path):
+    output = Output(tmp_path / "log", Messages())
+    signs = []
+    for step in range(STEPS):
+        append(tmp_path / "log", text.format(n=step, long="x" * 2 * progress_signs.HEAD_BYTES))
+        signs.append(output.has_news())
+    assert set(signs[STEPS // 2 :]) == {is_progress}
+
+
+def test_output_that_has_been_cut_is_read_again(tmp_path):
+    append(tmp_path / "log", "a long line from before\n")
+    output = Output(tmp_path / "log", Messages())
+    (tmp_path / "log").write_text("entry 1\n")
+    assert output.has_news()
+
+
+@pytest.mark.parametrize(
     ("line", "is_progress"),
     [
         ("replayed {n} entries", True),
@@ -85,7 +156,16 @@ def test_files_show_progress_only_with_new_content_that_lasts(name, tmp_path):
         ("180000000{n}.25 waiting for the leader", False),
         ('{{"ts": {n}, "msg": "waiting"}}', False),
         ("fetched 40 entries from 10.0.0.1:4000{n} in {n} ms, attempt {n}", False),
-        ("request {n} failed", False),
+        ("[   1{n}.123456] waiting for the leader", False),
+        ("INFO 2026-08-01 12:00:0{n},123 waiting for the leader", False),
+        ("WARN repairing corrupt block {n}", True),
+        ("1{n}.5% done", True),
+        ("replayed up to 2026-08-01 12:00:0{n}", True),
+        ("12:00:00 checkpoint=2026-08-01T11:00:0{n}", True),
+        ("at offset 123456789{n}", True),
+        ("ETA 00:01:0{n}", True),
+        ("ready in {n} s", True),
+        ("lag: {n} ms", True),
     ],
 )
 def test_a_message_is_new_unless_only_incidental_numbers_differ(line, is_progress):
@@ -124,13 +204,37 @@ def test_only_what_peers_send_to_the_member_is_tapped():
     assert not any(link.taps for link in links.routes.values())
 
 
-def test_memory_counts_above_its_peak_and_cpu_time_above_a_share(monkeypatch):
+def test_memory_counts_above_its_peak(monkeypatch):
     sizes = iter([50, 20, 50, 52])
-    clock = iter([0, 10, 20])
-    cpu_s = iter([0.5, 5.5])
     monkeypatch.setattr(progress_signs, "_resident_bytes", lambda pid: next(sizes) << 20)
-    monkeypatch.setattr(progress_signs, "process_cpu_s", lambda pid: next(cpu_s))
-    monkeypatch.setattr(progress_signs, "time", type("Clock", (), {"monotonic": lambda: next(clock)}))
     usage = Usage()
     assert [usage.has_grown([1]) for _ in range(4)] == [True, False, False, True]
-    assert [usage.is_busy([1]) for _ in range(2)] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("cpu_s", "living", "is_busy"),
+    [
+        (0.5, CpuTimes(0.5, 0), False),
+        (5, CpuTimes(5, 0), True),
+        (1, CpuTimes(1, 9), True),  # it never sleeps
+        (0.1, CpuTimes(0.1, 5), False),  # it polls on a busy machine
+        (1, CpuTimes(0.1, 0.9), True),  # its children do most of the work
+    ],
+)
+def test_cpu_time_counts_above_a_share_of_the_time_outside_the_run_queue(cpu_s, living, is_busy, monkeypatch):
+    clock = iter([0, 10, 20])
+    monkeypatch.setattr(progress_signs, "_cpu_s", lambda pid: cpu_s)
+    monkeypatch.setattr(progress_signs, "_thread_times", lambda pid: [(pid, living)])
+    monkeypatch.setattr(progress_signs, "time", type("Clock", (), {"monotonic": lambda: next(clock)}))
+    usage = Usage()
+    assert [usage.is_busy([1]) for _ in range(2)] == [is_busy, False]
+
+
+@pytest.mark.long
+def test_cpu_time_of_a_process_includes_its_ended_children():
+    command = ["sh", "-c", '"$0" -S -c "$1"; echo; read line', sys.executable]
+    work = "import time\nwhile time.process_time() < 0.1: pass"
+    with subprocess.Popen([*command, work], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as shell:
+        shell.stdout.readline()
+        assert progress_signs._cpu_s(shell.pid) > 0.05
+        assert [thread.name for thread, _ in progress_signs._thread_times(shell.pid)] == [str(shell.pid)]

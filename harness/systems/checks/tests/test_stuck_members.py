@@ -220,12 +220,12 @@ async def test_all_peers_are_the_control_if_an_empty_member_is_refused(joins_onc
     assert await blamed(await crashed(delay)) == ([] if joins_once else [3])
 
 
-@pytest.mark.parametrize("sign", ["writes new data to state", "logs new messages", "receives new data"])
+@pytest.mark.parametrize("sign", ["changes its file state", "logs new messages", "receives new data"])
 async def test_a_member_that_catches_up_is_neither_blamed_nor_restarted(sign, crashed, tmp_path, autojump_clock):
     async def catch_up():
         for step in range(100):
             await trio.sleep(0.6 * PATIENCE_S)
-            if "writes" in sign:
+            if "file" in sign:
                 (tmp_path / "3/state").write_bytes(bytes([0, step]))
             elif "logs" in sign:
                 with node.log_path.open("a") as log:
