@@ -58,6 +58,7 @@ class Nats(System):
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "sync-always": "valid", "direct-reads": "invalid"}
     fault_s = (6.0, 10.0)
     max_value_bytes = 65_536
+    keeps_startup_names = True  # it does not sync the name of its data directory
     _nodes = 0  # known after set_up
 
     @property

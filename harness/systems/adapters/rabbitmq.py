@@ -109,6 +109,7 @@ class RabbitMQ(System):
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "auto-ack": "invalid"}
     fault_s = (8.0, 12.0)
     patience_s = 240.0
+    keeps_startup_names = True  # it does not sync the names of its directories
 
     def __init__(self, model: str = "", chosen: Mapping[str, str] | None = None) -> None:
         super().__init__(model, chosen)

@@ -34,6 +34,7 @@ class ZooKeeper(System):
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "plain-reads": "invalid"}
     fault_s = (4.0, 7.0)
     max_value_bytes = 65_536
+    keeps_startup_names = True  # it does not sync the name of its directory version-2
     uncut = ("election",)  # nodes advertise their real election port; it carries only votes
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
