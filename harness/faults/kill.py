@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import random
 import signal
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
 
 import trio
@@ -21,7 +21,16 @@ from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.tracer.crash_points import CrashPoint
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.episodes import LONG
-from harness.faults.family import PLAIN_KILL, POWER_LOSS, FaultPlan, NodeFamily, Target, describe_kill, format_nodes
+from harness.faults.family import (
+    PLAIN_KILL,
+    POWER_LOSS,
+    Family,
+    FaultPlan,
+    NodeFamily,
+    Target,
+    describe_kill,
+    format_nodes,
+)
 from harness.faults.outage import WHEN_IDLE, is_outage
 from linearizability.report.formatting import visible
 
@@ -80,6 +89,9 @@ class Kill(NodeFamily):
             return await _reach(point, disks, target)
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        for node in target.cluster.nodes.values():
+            if node.traced_disk and node.traced_disk.coming_losses:
+                node.traced_disk.coming_losses.discard(plan.index)
         await self._kill(_first_point(plan), hit, target)
 
     async def _kill(self, point: CrashPoint, hit: tuple[int, ...], target: Target) -> None:
@@ -127,6 +139,20 @@ def draw_crashes(rng: random.Random, *, cuts_power: bool) -> tuple[CrashPoint, .
         plain = CrashPoint(call="sync", skip=rng.randint(4, 24), keeps_power=True)
         return first, plain, replace(_draw_point(rng), group=None, skip=rng.randint(8, 24))
     return first, *_draw_sweep(rng)
+
+
+def certain_losses(
+    node: int, plans: Iterable[FaultPlan], families: Mapping[str, Family], *, by_kills: bool
+) -> set[int]:
+    """Return the indices of the faults that cut this node's power, whoever leads. ``by_kills``: every kill does so."""
+    indices = set()
+    for plan in plans:
+        family = families[plan.family]
+        cuts_power = isinstance(family, Kill) and (by_kills or family.requires == "power")
+        is_fixed = plan.aim == "anyone" or plan.count == len(plan.order)
+        if cuts_power and is_fixed and node in plan.order[: plan.count] and not is_outage(plan):  # it may be skipped
+            indices.add(plan.index)
+    return indices
 
 
 def abridged(plan: FaultPlan) -> FaultPlan:

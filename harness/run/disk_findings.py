@@ -13,9 +13,8 @@ from harness.cluster.tracer.messages import LostFile, TracerStatus
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.message import joined, prefixed
 from harness.report.hints import PowerLossesLeftOut, tier_label
-from harness.report.remarks import HARNESS_RUN, Hint, Suspicion
+from harness.report.remarks import Hint
 from harness.report.result_keys import PowerLossKeys, UnjudgedFile
-from harness.report.warnings import StartupNamesKept
 from harness.run.words import ADAPTER, Words
 from linearizability.report.formatting import plural, visible
 
@@ -47,6 +46,11 @@ def problems(
         advice = f"Keep the nodes' data in {words.data_folder}, and list files that hold no data in `scratch_files`"
         found.append(joined(cause, advice))
 
+    if spared := [number for number, disk in disks.items() if disk.status.losses and disk.status.losses[-1].has_spared]:
+        cause = f"the last power loss of {node_label(spared[0], names)} did not take place"
+        consequence = "so the node kept what its first start had not synced"
+        found.append(joined(f"{cause}, {consequence}", "Run again, or set `keeps_startup_names`"))
+
     tracked = [disk for disk in disks.values() if disk.settings.loses_unsynced]
     if found or not tracked or not has_operations or any(disk.status.has_seen_writes for disk in tracked):
         return found
@@ -64,7 +68,7 @@ def power_loss_record(disks: Mapping[int, TracedDisk]) -> dict[str, Any]:
         startup_names_lost=_startup_names_lost(disks),
         unjudged_files=_unjudged_files(disks),
     )
-    return keys.record() | {"warnings": [warning.sentence(HARNESS_RUN) for warning in warnings(disks)]}
+    return keys.record()
 
 
 def lost_files(disk: TracedDisk) -> list[LostFile]:
@@ -148,15 +152,6 @@ def _beyond_ext4(disks: Mapping[int, TracedDisk]) -> list[str]:
 def _startup_names_lost(disks: Mapping[int, TracedDisk]) -> list[str]:
     paths = (path for disk in disks.values() for loss in disk.status.losses for path in loss.startup_names)
     return list(dict.fromkeys(map(printable, paths)))[:LOST_FILES_NAMED]
-
-
-def warnings(disks: Mapping[int, TracedDisk]) -> list[Suspicion]:
-    paths = {path for disk in disks.values() for loss in disk.status.losses for path in loss.spared_names}
-    if not paths:
-        return []
-    named = ", ".join(map(printable, sorted(paths)[:FILES_NAMED]))
-    more = f" and {len(paths) - FILES_NAMED:,} more" if len(paths) > FILES_NAMED else ""
-    return [StartupNamesKept(detail=named + more)]
 
 
 def hints(disks: Mapping[int, TracedDisk], topology: Topology = NO_TIERS) -> list[Hint]:

@@ -140,6 +140,7 @@ class Params(BaseModel):
     lose_unsynced: bool = False  # a killed node loses the writes that it has not synced
     unsynced_loss: Literal["all", "random"] = "all"  # which of those writes it loses
     file_system: Literal["posix", "ext4"] = "posix"  # whose guarantees a power loss respects
+    first_start: Literal["last-loss", "kept", "ordinary"] = "last-loss"  # the others replay runs from before 0.11
     targets: tuple[str, ...] = ()  # of ``target_names``; empty lets each family choose
     fault_duration_s: tuple[float, float] | None = None  # the shortest and the longest fault of every family
     fault_ports: tuple[str, ...] = ()  # the adapter's ports that link faults affect; empty for all

@@ -350,7 +350,7 @@ class CrashImages:
         image = self._images[request.image]
         if request.copy:
             write_copy(image, top, request.copy)
-        else:
+        elif not request.only_compares:
             self._power.wait_for_writers()
             self._watcher.take_differences()
             self._files.restore(self._watcher.names.tree(top, self._watcher.root), image, is_fresh=request.is_fresh)

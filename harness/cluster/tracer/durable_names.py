@@ -74,6 +74,11 @@ class DurableNames:
                 if source.slot.directory != change.slot.directory:
                     change.destination = self.path_to(change.slot.directory)
 
+    def unsave(self, differences: Sequence[Difference]) -> None:
+        """Take the latest changes back from the durable tree, so that ``note`` can log them again."""
+        for slot, old, _ in reversed(differences):
+            self._durable.put(slot, old)
+
     def _append(self, change: Change) -> None:
         if change.slot in self._latest:
             change.needs.append(self._latest[change.slot])

@@ -16,6 +16,11 @@ CrashState: TypeAlias = Literal["kill", "ext4", "ext4-later", "reordered", "posi
 and only what was synced."""
 
 
+FirstStart: TypeAlias = Literal["spared", "taken", "ordinary"]
+"""What a power loss does to the names and contents that the node's first start has left unsynced: it keeps all, takes
+all, or treats them like later ones. See ``harness.cluster.tracer.first_start``."""
+
+
 class UnjudgedFile(NamedTuple):
     """A file that a node has written, and that a power loss could not roll back."""
 
@@ -45,7 +50,7 @@ class Loss(NamedTuple):
     at_ns: int  # of ``time.monotonic_ns``
     files: tuple[LostFile, ...]  # by path
     startup_names: tuple[str, ...] = ()  # the paths that have lost a name or content from before the workload
-    spared_names: tuple[str, ...] = ()  # the paths whose name or content only ``keeps_startup_names`` has saved
+    has_spared: bool = False  # it has left some of those to a later loss
     is_after_timer: bool = False  # it was to follow the journal's timer
     has_kept_names: bool = False  # and did, which beyond ext4 needs an unsynced copy
     was_at_copy: bool = False  # see ``PowerLoss.relies_on_unsynced_copy``
@@ -117,17 +122,29 @@ KILL = 0
 
 
 class StartFault(NamedTuple):
-    """What happens to the first file call of one kind in a start."""
+    """What happens to one file call in a start."""
 
     kind: str  # the call, without the varying parts of its paths
     error: int
     is_rare: bool = False  # the call only looks up a name
+    skip: int = 0  # how many calls of its kind pass first
+
+    @property
+    def at_first_call(self) -> StartFault:
+        return self._replace(skip=0)
+
+
+class CallSeries(NamedTuple):
+    """The calls of one kind in a start."""
+
+    length: int
+    last_file: int = 0  # how many of them precede the last change to another file
 
 
 class StartTrace(NamedTuple):
-    """What a node did in one start, until a fault hit it or it was healthy."""
+    """What a node did in one start, until a fault hit it or it had answered its reads."""
 
-    possible: tuple[StartFault, ...]  # in the order of the calls
+    possible: dict[StartFault, CallSeries]  # at the first call of each kind, in the order of those
     changes: tuple[str, ...]  # the last few calls that changed its directory
     hit: str  # the call that the fault has hit, if any
 
@@ -190,6 +207,7 @@ class PowerOff:
 
     seed: str | None
     is_after_timer: bool = False  # the journal has just committed by itself
+    first_start: FirstStart = "ordinary"
 
 
 @dataclass(frozen=True)
@@ -221,6 +239,7 @@ class Restore:
     is_fresh: bool = False  # create every file anew
     since: int | None = None  # set ``TracerStatus.lost`` to what the image lacks of this one
     is_after_start: bool = False  # a start has made that difference, rather than a power loss
+    only_compares: bool = False  # nothing is written
 
 
 @dataclass(frozen=True)
@@ -285,4 +304,5 @@ class TracerStatus:
     image: int | None = None
     start: StartTrace | None = None
     lost: list[LostFile] = field(default_factory=list)
+    copy_error: OSError | None = None  # of a ``Restore``; it leaves the tracer intact
     outside_data: set[str] = field(default_factory=set)  # the paths of ``Take.outside`` that a recovery has read

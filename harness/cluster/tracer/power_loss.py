@@ -21,7 +21,7 @@ import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import count, islice
+from itertools import chain, count, groupby, islice
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -32,13 +32,14 @@ from harness.cluster.tracer.durable_names import Change, DurableNames
 from harness.cluster.tracer.emptied_files import EmptiedFiles
 from harness.cluster.tracer.ext4_journal import Commit, Ext4Journal
 from harness.cluster.tracer.file_tree import BLOCK_BYTES, PAGE_BYTES, ZERO_BLOCK, Content, FileId, Rewrite, Tree
+from harness.cluster.tracer.first_start import Spared
 from harness.cluster.tracer.lost_files import Image
-from harness.cluster.tracer.messages import CrashState, Loss, TracerSettings, TracerStatus, UnjudgedFile
+from harness.cluster.tracer.messages import CrashState, FirstStart, Loss, TracerSettings, TracerStatus, UnjudgedFile
 from harness.cluster.tracer.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from harness.cluster.tracer.outside_files import OutsideFiles
-from harness.cluster.tracer.startup_content import StartupContent
 from harness.cluster.tracer.sync_calls import Name
-from harness.cluster.tracer.tree_watcher import ITSELF, Slot, TreeWatcher
+from harness.cluster.tracer.synced_pages import SyncedPages
+from harness.cluster.tracer.tree_watcher import ITSELF, Difference, Slot, TreeWatcher
 from harness.cluster.tracer.write_order import WriteOrder
 
 MAX_UNSYNCED_NAMES = 50_000
@@ -114,6 +115,7 @@ class Sync:
     updates: dict[FileId, Update] = field(default_factory=dict)
     whole_files: list[FileId] = field(default_factory=list)
     outside: list[FileId] = field(default_factory=list)  # the files that it covers outside the directory
+    mapped: dict[FileId, SyncedPages] = field(default_factory=dict)  # of those among them that are mapped
     overtaken_by: list[Sync] = field(default_factory=list)  # syncs that began later and have returned
     rewritten: list[tuple[FileId, range]] = field(default_factory=list)  # since it began
 
@@ -145,8 +147,7 @@ class PowerLoss:
         self._pending: set[Sync] = set()
         self._has_synced_file = False
         self._workload_number = 0
-        self._spared: dict[FileId, set[FileId]] = {}  # by directory, until it is synced: see ``_spared_names``
-        self._startup_content = StartupContent()
+        self._startup: dict[FileId, Content] = {}  # what these files would hold if the first start had synced them
 
         self._last_write: dict[FileId, int] = {}  # of the files with unsynced writes
         self._unsynced_since: dict[FileId, int] = {}  # the first such write, of those below the directory
@@ -155,6 +156,7 @@ class PowerLoss:
         self._mapped: set[FileId] = set()  # these can be written unseen
         self._synced_elsewhere: set[FileId] = set()  # files that were synced while they had no name in the directory
         self._failed_elsewhere: set[FileId] = set()  # and those of which such a sync has failed
+        self._synced_pages: dict[FileId, SyncedPages] = {}  # of those that are mapped
         self._assumed_durable: set[FileId] = set()
 
         self._watcher = TreeWatcher(self._directory)
@@ -180,21 +182,29 @@ class PowerLoss:
         self._workload_number = next(self._numbers)
         self._outside.note_workload(self._mapped)
         if self._settings.keeps_startup_names:
-            for change in self._names.unsynced:
-                if change.new is not None and change.slot.name != ITSELF:
-                    self._spared.setdefault(change.slot.directory, set()).add(change.new.file)
             self._names.save(self._names.unsynced)
             self._ext4.finish_commit(self._ext4.begin_commit(next(self._numbers)))
+            self._make_durable(self._copy_all(None))
+            return
 
-        write_back = self._copy_all(None)
-        if self._settings.follows_ext4:
-            durable = {file: self._ext4.content(file) for file in write_back.updates}
-        else:
-            durable = {file: self._synced_content(file) for file in write_back.updates}
-        if self._settings.keeps_startup_names:
-            self._make_durable(write_back)
-        for file, update in write_back.updates.items():
-            self._startup_content.add(file, durable[file], update.content)
+        durable = self._ext4.content if self._settings.follows_ext4 else self._synced_content
+        for file, update in self._copy_all(None).updates.items():
+            if update.content != durable(file):
+                self._startup[file] = update.content
+
+    def take_over(self, spared: Spared) -> None:
+        """Count as unsynced again what the power loss before this instance has spared."""
+        spared = spared.with_ids_of(self.scan())
+        self._names.unsave(list(chain.from_iterable(spared.changes)))
+        for differences in spared.changes:
+            self._names.note(differences, next(self._numbers))
+        self._workload_number = next(self._numbers)
+        self._ext4.finish_commit(self._ext4.begin_commit(next(self._numbers)))
+
+        for file, synced in spared.synced.items():
+            if file in self._synced:
+                self._startup[file] = self._synced[file]
+            self._keep(file, synced)
 
     def next_number(self) -> int:
         return next(self._numbers)
@@ -358,6 +368,9 @@ class PowerLoss:
                 sync.whole_files.append(file.id)
             if not self._watcher.has_name(file.id) and file.id not in self._synced:
                 sync.outside.append(file.id)
+                if file.id in self._mapped:
+                    with suppress(PermissionError):  # it then counts as unsynced
+                        sync.mapped[file.id] = SyncedPages.read(file, spans)
             elif stat.S_ISREG(file.mode):
                 sync.updates[file.id] = self._copy(file, spans)
             self._has_synced_file |= not stat.S_ISDIR(file.mode)
@@ -419,11 +432,6 @@ class PowerLoss:
         self._pending.remove(sync)
         self._make_durable(sync)
 
-        for file in sync.files:
-            self._spared.pop(file, None)
-        for file, update in sync.updates.items():
-            self._startup_content.note_sync(file, update.content.size, update.spans)
-
     def _make_durable(self, sync: Sync) -> None:
         if sync.commit is not None:
             self._ext4.finish_commit(sync.commit)
@@ -441,6 +449,8 @@ class PowerLoss:
             if self._last_write.get(file, sync.number) < sync.number:
                 del self._last_write[file]
         self._synced_elsewhere.update(sync.outside)
+        for file, pages in sync.mapped.items():
+            self._synced_pages[file] = pages.after(self._synced_pages.get(file, pages))
         self._outside.note_sync(sync.number, set(sync.files), sync.journals if self._settings.follows_ext4 else ())
 
         for file in sync.files:
@@ -448,10 +458,13 @@ class PowerLoss:
         self._arrivals = [arrival for arrival in self._arrivals if arrival.change in self._names.unsynced]
 
     def _finish_update(self, sync: Sync, file: FileId, update: Update) -> None:
-        content = update.applied_to(self._synced_content(file))
-        for later in sorted(sync.overtaken_by, key=lambda other: other.number):
-            if file in later.updates:
-                content = later.updates[file].applied_to(content)
+        overtaking = sorted(sync.overtaken_by, key=lambda other: other.number)
+        updates = [update, *(later.updates[file] for later in overtaking if file in later.updates)]
+        content = _updated(self._synced_content(file), updates)
+        if file in self._startup:
+            self._startup[file] = _updated(self._startup[file], updates)
+            if self._startup[file] == content:
+                del self._startup[file]
 
         self._ext4.note_sync(file)
         if update.spans is None or sync.overtaken_by:
@@ -542,8 +555,11 @@ class PowerLoss:
 
     def _adopt(self, file: OpenFile) -> None:
         """Take the current content of a file that was moved in as durable."""
-        self._keep(file.id, self._read(file))
-        if self._is_unsynced(file.id):
+        content = self._read(file)
+        self._keep(file.id, content)
+        pages = self._synced_pages.pop(file.id, None)
+        is_covered = pages is not None and pages.covers(content) and file.id not in self._failed_elsewhere
+        if self._is_unsynced(file.id) and not is_covered:
             self._assumed_durable.add(file.id)
 
     def _clean_up(self) -> None:
@@ -560,6 +576,7 @@ class PowerLoss:
         for file in self._names.forget_removed():
             self._ext4.forget(file, sys.maxsize)
             self._dropped.pop(file, None)
+            self._startup.pop(file, None)
             self._unsynced_since.pop(file, None)
             if self._order:
                 self._order.forget(file, sys.maxsize)
@@ -695,8 +712,10 @@ class PowerLoss:
                 return True
         return False
 
-    def roll_back(self, seed: str | None, *, is_after_timer: bool = False) -> None:
-        """Undo what was not synced. With a seed, a random part of it stays.
+    def roll_back(
+        self, seed: str | None, *, is_after_timer: bool = False, first_start: FirstStart = "ordinary"
+    ) -> Spared | None:
+        """Undo what was not synced, and return what ``take_over`` needs, if anything. With a seed, a random part stays.
 
         After the journal's timer, all names stay. Beyond ext4 that would mostly hide missing syncs of directories, so
         there it needs an unsynced copy.
@@ -710,6 +729,10 @@ class PowerLoss:
             surviving = on_ext4 = list(self._names.unsynced)
         else:
             surviving, on_ext4 = self._surviving_changes(seed)
+        if first_start != "ordinary":
+            surviving = [change for change in surviving if change.number > self._workload_number]
+        spared_changes = self._startup_changes(surviving) if first_start == "spared" else []
+        surviving = [*surviving, *spared_changes]
         wanted = self._names.tree(surviving)
         ext4_tree = self._names.tree(on_ext4)
         latest = {file: self._read(OpenFile(path)) for file, path in regular_files(current).items()}
@@ -725,14 +748,16 @@ class PowerLoss:
             kept[file] = kept_by_ext4[file]
             if file in self._ext4.contents and not self._settings.follows_ext4:
                 kept[file] = self._surviving_content(file, synced, latest, seed, path)
+            if file in self._startup and first_start != "ordinary":
+                kept[file] = self._startup[file] if first_start == "spared" else synced
 
         before = Image(current, latest)
         after = Image(wanted, kept)
         dropped = {file for file, pages in self._dropped.items() if pages.skipped}
         files = lost_files.describe(self._directory, before, after, Image(ext4_tree, kept_by_ext4), dropped)
         lost = self._relative(self._lost_startup_names(surviving, current) | self._lost_startup_content(before, after))
-        spared = self._relative(self._spared_names(after) | self._spared_content(after))
-        loss = Loss(time.monotonic_ns(), tuple(files), lost, spared, is_after_timer, keeps_names, is_at_copy)
+        spared = self._spared(spared_changes, wanted) if first_start == "spared" else None
+        loss = Loss(time.monotonic_ns(), tuple(files), lost, bool(spared), is_after_timer, keeps_names, is_at_copy)
         self._status.losses.append(loss)
 
         if self._arrivals:
@@ -742,6 +767,7 @@ class PowerLoss:
 
         # Only now: a file that has just lost its name in the directory may live on under another, unchanged.
         self._outside.note_loss(self.files_inside(), self._is_unsynced, has_synced_file=self._has_synced_file)
+        return spared
 
     def _surviving_changes(self, seed: str | None) -> tuple[list[Change], list[Change]]:
         """Return the unsynced changes of names that stay, and those that would on ext4, which keeps their order."""
@@ -764,29 +790,27 @@ class PowerLoss:
 
     def _lost_startup_content(self, before: Image, after: Image) -> set[Path]:
         """Return the files that have lost content which ``keeps_startup_names`` would have saved."""
-        if self._settings.keeps_startup_names:
-            return set()
         return {
             path
             for file, path in _data_files(after.tree).items()
-            if file in before.contents
-            and self._startup_content.is_lost(file, before.contents[file], after.contents[file])
+            if file in self._startup
+            and file in before.contents
+            and after.contents[file] not in (before.contents[file], self._startup[file])
         }
 
-    def _spared_names(self, after: Image) -> set[Path]:
-        """Return the paths that lead to data, and that have survived only because of ``keeps_startup_names``."""
-        if self._settings.follows_ext4 or not self._spared:
-            return set()
-        spared = {file for files in self._spared.values() for file in files}
-        with_data = [path for file, path in _data_files(after.tree).items() if self._synced_content(file).size]
-        needed = {above for path in with_data for above in (path, *path.parents)} & after.tree.keys()
-        return {path for path in needed if after.tree[path].file in spared}
+    def _startup_changes(self, surviving: list[Change]) -> list[Change]:
+        """Return the unsynced changes of names from the first start, except those that the surviving ones need."""
+        needed = set(self._names.with_needs(surviving))
+        return [change for change in self._names.until(self._workload_number) if change not in needed]
 
-    def _spared_content(self, after: Image) -> set[Path]:
-        """Return the files with content that has survived only because of ``keeps_startup_names``."""
-        if not self._settings.keeps_startup_names:
-            return set()
-        return {path for file, path in _data_files(after.tree).items() if file in self._startup_content}
+    def _spared(self, changes: list[Change], tree: Tree) -> Spared | None:
+        files = regular_files(tree).keys()
+        named = {entry.file for change in changes for entry in (change.old, change.new) if entry}
+        synced = {file: self._synced_content(file) for file in (self._startup.keys() & files)}
+        synced |= {file: self._synced[file] for file in (named - files) if file in self._synced}
+        together = groupby(changes, key=lambda change: change.number)
+        differences = [[Difference(one.slot, one.old, one.new) for one in group] for _, group in together]
+        return Spared(tree, differences, synced) if differences or synced else None
 
     def _relative(self, paths: Iterable[Path]) -> tuple[str, ...]:
         return tuple(str(path.relative_to(self._directory)) for path in sorted(paths))
@@ -836,6 +860,12 @@ class PowerLoss:
     def _random(self, seed: str | None, path: Path) -> Random | None:
         """Return the random choices for one path, or None if everything unsynced is to be lost."""
         return None if seed is None else Random(os.fsencode(f"{seed} {path.relative_to(self._directory)}"))
+
+
+def _updated(content: Content, updates: Iterable[Update]) -> Content:
+    for update in updates:
+        content = update.applied_to(content)
+    return content
 
 
 def regular_files(tree: Tree) -> dict[FileId, Path]:

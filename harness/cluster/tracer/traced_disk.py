@@ -27,6 +27,7 @@ from harness.cluster.tracer.messages import (
     End,
     EndStart,
     EndWorkload,
+    FirstStart,
     ListTakes,
     LostFile,
     PowerOff,
@@ -68,6 +69,9 @@ class TracedDisk:
         """If set, a loss keeps a random part of the unsynced data, drawn from this seed."""
         self.kills_cut_power = settings.loses_unsynced
         """Whether every fault that kills the node is a power loss."""
+        self.coming_losses: set[int] | None = None
+        """The indices of the faults that will yet cut the node's power. Until none is left, a loss spares what the
+        first start has not synced. With None, that gets no special treatment."""
         self.has_workload_begun = False
         self.is_aimed = False
         self.status = TracerStatus()
@@ -189,8 +193,11 @@ class TracedDisk:
         return takes
 
     def restore(self, request: Restore) -> list[LostFile]:
-        """Raises ``FaultUnsupported``."""
-        return self._require(request).lost
+        """Raises ``FaultUnsupported``, or ``OSError`` if a copy cannot be written."""
+        status = self._require(request)
+        if status.copy_error:
+            raise status.copy_error
+        return status.lost
 
     def take_directory(self) -> int:
         """Return the number of an image of what a recovery has left. Raises ``FaultUnsupported``."""
@@ -244,7 +251,12 @@ class TracedDisk:
         """Kill what is left of the node, and roll back its directory if it loses unsynced writes."""
         self._losses += 1
         seed = None if self.partial_loss_seed is None else f"{self.partial_loss_seed} {self._losses}"
-        self._ask(PowerOff(seed, is_after_timer=self._is_after_timer))
+        self._ask(PowerOff(seed, is_after_timer=self._is_after_timer, first_start=self._first_start()))
+
+    def _first_start(self) -> FirstStart:
+        if self.coming_losses is None:
+            return "ordinary"
+        return "spared" if self.coming_losses else "taken"
 
     def query(self) -> TracerStatus:
         return self._ask(Query())

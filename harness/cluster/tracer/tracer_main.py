@@ -150,7 +150,7 @@ class NodeTracer:
         status = self._status
         unjudged = []
         written: set[str] = set()
-        takes = image = start = None
+        takes = image = start = copy_error = None
         lost = []
         with self._noting_errors():
             match request:
@@ -178,7 +178,12 @@ class NodeTracer:
                 case ListTakes() if self._images:
                     takes = self._images.finish()
                 case Restore() if self._images:
-                    lost = self._images.restore(request)
+                    try:
+                        lost = self._images.restore(request)
+                    except OSError as error:
+                        if not request.copy:
+                            raise
+                        copy_error = error
                 case TakeDirectory() if self._images:
                     image = self._images.take_directory()
                 case WatchStart(fault):
@@ -198,6 +203,7 @@ class NodeTracer:
             image=image,
             start=start,
             lost=lost,
+            copy_error=copy_error,
         )
 
     def _begin(self, harness_files: frozenset[str]) -> None:
@@ -254,11 +260,19 @@ class NodeTracer:
         was_in_sync = self._kill()
         if was_in_sync:
             self._status.losses_during_sync += 1
+        spared = None
         if self._power is not None and not self._status.problem:
             self._end_downtime(self._power)
-            self._power.roll_back(request.seed, is_after_timer=request.is_after_timer)
+            spared = self._power.roll_back(
+                request.seed, is_after_timer=request.is_after_timer, first_start=request.first_start
+            )
             self._unjudged |= {file.path: file for file in self._power.unjudged}
         self._close_power()
+
+        if spared and self._outside:
+            self._power = PowerLoss(self._settings, self._status, self._outside)
+            self._power.take_over(spared)
+            self._downtime = Downtime(self._power)
 
     def _kill(self) -> bool:
         """Kill what is left of the node, and return whether it was in a sync."""

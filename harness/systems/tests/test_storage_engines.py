@@ -87,9 +87,9 @@ def test_an_unsafe_mode_is_invalid_with_every_seed(mode, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", ["lmdb-alone", "leveldb-sync-alone"])
 @pytest.mark.parametrize(
-    ("seed", "file_system", "verdict"), [(1, "posix", "invalid"), (2, "posix", "valid"), (1, "ext4", "valid")]
+    ("seed", "file_system", "verdict"), [(1, "posix", "invalid"), (2, "posix", "invalid"), (1, "ext4", "valid")]
 )
-def test_an_unsynced_startup_name_is_lost_with_odd_seeds_except_on_ext4(mode, seed, file_system, verdict, tmp_path):
+def test_an_unsynced_startup_name_is_lost_with_any_seed_except_on_ext4(mode, seed, file_system, verdict, tmp_path):
     skip_if_missing(mode)
     record = run(mode, tmp_path, f"{POWER_LOSS} --file-system {file_system} --duration 5 --no-report", seed)
     assert record["verdict"] == verdict, record["reason"]

@@ -2,7 +2,6 @@
 
 import os
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 
@@ -10,7 +9,6 @@ from harness.cluster.tracer import lost_files, power_loss
 from harness.cluster.tracer.downtime import Downtime
 from harness.cluster.tracer.messages import LostFile
 from harness.cluster.tracer.open_file import OpenFile
-from harness.run.disk_findings import power_loss_record
 
 pytestmark = pytest.mark.long
 
@@ -197,21 +195,6 @@ def test_a_write_back_at_the_workload_saves_no_later_names(keeps_startup_names, 
     disk.sync("late")
     assert {file.path: file.size_after for file in disk.lose()} == lost | {"late": None}
     assert disk.status.losses[-1].startup_names == (() if keeps_startup_names else ("early",))
-
-
-@pytest.mark.parametrize("syncs_directory", [False, True])
-def test_a_run_warns_of_a_startup_name_that_holds_data_unless_it_was_synced_later(syncs_directory, make_disk):
-    disk = make_disk(keeps_startup_names=True)
-    disk.write("log", b"data")
-    disk.write("lock", b"")
-    disk.power.note_workload()
-    disk.sync("log")
-    if syncs_directory:
-        disk.sync(".")
-    disk.lose()
-
-    warnings = power_loss_record({1: SimpleNamespace(status=disk.status, unjudged=[])})["warnings"]
-    assert ["kept them: log. " in warning for warning in warnings] == ([] if syncs_directory else [True])
 
 
 def test_the_lookups_for_a_change_do_not_grow_with_the_number_of_files(make_disk):

@@ -84,6 +84,26 @@ def test_synced_data_stays(body, machine, home):
     assert (machine.files(), machine.disk.status.problem) == ({"f": b"data"}, "")
 
 
+@pytest.mark.parametrize(
+    ("place", "steps", "is_synced"),
+    [
+        ("'.', os.O_TMPFILE", "pages.flush(); pages.close(); os.fsync(f)", True),
+        ("'../draft', os.O_CREAT", "pages.flush(0, PAGE); pages.flush(PAGE, PAGE)", True),
+        ("'.', os.O_TMPFILE", "pages.flush(0, PAGE)", False),
+        ("'.', os.O_TMPFILE", "os.fsync(f); pages[:1] = b'y'", False),
+    ],
+)
+def test_a_mapped_file_that_gets_its_name_later_is_judged_if_all_its_pages_were_synced(
+    place, steps, is_synced, machine
+):
+    fill = (
+        f"f = os.open({place} | os.O_RDWR); os.ftruncate(f, 2 * PAGE); pages = mmap.mmap(f, 0); pages[::PAGE] = b'xx'"
+    )
+    name = "raw('linkat', -100, b'/proc/self/fd/%d' % f, -100, b'f', 0x400); sync_directory()"
+    machine.lose(f"{fill}\n{steps}\n{name}")
+    assert machine.unjudged().get("f", False) != is_synced
+
+
 @pytest.mark.parametrize("flag", ["os.O_SYNC", "os.O_DSYNC"])
 @pytest.mark.parametrize("resize", ["os.ftruncate(f, 2)", "os.posix_fallocate(f, 0, PAGE)"])
 def test_resizing_a_file_that_is_open_for_synchronous_writes_is_no_sync(resize, flag, machine):

@@ -16,7 +16,8 @@ class UntracedDisk:
             (home / name).write_bytes(data)
         self.status = TracerStatus()
         self.outside = OutsideFiles(())
-        self.power = PowerLoss(TracerSettings(home, home.parent / "disk", **settings), self.status, self.outside)
+        self.settings = TracerSettings(home, home.parent / "disk", **settings)
+        self.power = PowerLoss(self.settings, self.status, self.outside)
 
     def open(self, name):
         return OpenFile(self.home / name)
@@ -43,8 +44,12 @@ class UntracedDisk:
     def sync(self, name, **options):
         self.power.finish_sync(self.begin_sync(name, **options))
 
-    def lose(self, seed=None):
-        self.power.roll_back(seed)
+    def lose(self, seed=None, **options):
+        """After a loss that has spared something, the disk can be used further."""
+        if spared := self.power.roll_back(seed, **options):
+            self.power.close()
+            self.power = PowerLoss(self.settings, self.status, self.outside)
+            self.power.take_over(spared)
         return self.status.losses[-1].files
 
     def close(self):
