@@ -162,7 +162,7 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
     shown = []
     for finding in findings_of(result):
         image = Path(finding.folder, "data")
-        is_kept = folder is None or (folder / image).is_dir()
+        is_kept = bool(finding.folder) and (folder is None or (folder / image).is_dir())
         shown.append(
             ShownFinding(
                 title=finding.violation.title,
@@ -221,8 +221,8 @@ def finding_lines(findings: Sequence[ShownFinding], *, is_brief: bool = False) -
         if finding.image:
             yield from (f"   Image: {finding.image}", f"   Start: {finding.start}")
         yield ""
-    if findings and findings[0].image:
-        yield from (wrapped(findings[0].start_note), ATTACH, "")
+    if kept := [finding for finding in findings if finding.image]:
+        yield from (wrapped(kept[0].start_note), ATTACH, "")
 
 
 def wrapped(text: str, indent: str = "") -> str:

@@ -6,9 +6,9 @@ from harness.report.result_keys import StartFaults
 from linearizability.report.formatting import plural
 
 METHOD = (
-    "After the workload, Telegraft killed the node, and started it on a copy of its files once for each kind of file "
-    "call in its recovery. The first call of that kind failed. If the node served, Telegraft read everything and wrote "
-    "once more. It then started the node without a fault, did the same, and checked the replies of both starts."
+    "After the workload, Telegraft killed the node, and started it on copies of its files. In each start, one file "
+    "call of its recovery failed. If the node served, Telegraft read everything and wrote once more. It then started "
+    "the node without a fault, did the same, and checked the replies of both starts."
 )
 
 ERROR_STATE = (
@@ -26,7 +26,12 @@ def share(faults: StartFaults) -> str:
 
 
 def errors(faults: StartFaults) -> str:
-    return f"an error in {share(faults)} of file calls of a start"
+    if not faults.kinds:
+        return "starts without any error"
+    text = f"an error in {share(faults)} of file calls of a start"
+    return (
+        f"{text} ({plural(faults.calls, 'call')}, with the first and the last of each kind)" if faults.calls else text
+    )
 
 
 def kills(faults: StartFaults) -> str:
@@ -36,4 +41,4 @@ def kills(faults: StartFaults) -> str:
 def progress(checked: int, faults: int, findings: int) -> str:
     if not faults:
         return "listing the file calls of a start"
-    return f"checked {checked:,} of {plural(faults, 'fault')} in a start; {plural(findings, 'finding')}"
+    return f"checked {checked:,} of {plural(faults, 'kind')} of calls in a start; {plural(findings, 'finding')}"

@@ -8,6 +8,7 @@ Timeouts are specified for an idle machine. ``LoadMonitor.move_on_after`` extend
 
 from __future__ import annotations
 
+import math
 import os
 import sys
 import time
@@ -54,12 +55,12 @@ class LoadMonitor:
     """Measures how much other load on the machine slows the run down. ``processes`` returns the run's current PIDs."""
 
     def __init__(self, processes: Callable[[], Iterable[int]], proc: Path = PROC) -> None:
-        self._processes = processes
+        self._processes = [processes]
         self._proc = proc
         self._last: dict[int, CpuTimes] = {}  # last reading by PID
         self._sums: deque[tuple[float, CpuTimes]] = deque([(0.0, CpuTimes())])  # (time, cumulative total)
         self._ticks_at_start = self._ticks()
-        self._limits: list[trio.CancelScope] = []
+        self._limits: dict[trio.CancelScope, float] = {}  # with the latest deadline of each
         self.late_s = 0.0  # maximum wake-up latency of the harness
         self.sample(0.0)
 
@@ -71,23 +72,27 @@ class LoadMonitor:
             passed_s = trio.current_time() - began_s
             self.late_s = max(self.late_s, passed_s - SAMPLE_S)
             self.sample(trio.current_time())
-            for limit in self._limits:
-                limit.deadline += passed_s * (1 - 1 / self.slowdown)
+            for limit, latest_s in self._limits.items():
+                limit.deadline = min(limit.deadline + passed_s * (1 - 1 / self.slowdown), latest_s)
 
     @contextmanager
-    def move_on_after(self, seconds: float) -> Iterator[trio.CancelScope]:
-        """Like ``trio.move_on_after``, but extend the deadline while the machine is busy."""
-        with trio.move_on_after(seconds) as scope:
-            self._limits.append(scope)
+    def move_on_after(self, seconds: float, latest_s: float = math.inf) -> Iterator[trio.CancelScope]:
+        """Like ``trio.move_on_after``, but extend the deadline while the machine is busy, at most to ``latest_s``."""
+        with trio.move_on_at(min(trio.current_time() + seconds, latest_s)) as scope:
+            self._limits[scope] = latest_s
             try:
                 yield scope
             finally:
-                self._limits.remove(scope)
+                del self._limits[scope]
+
+    def include(self, processes: Callable[[], Iterable[int]]) -> None:
+        """Measure these processes too, such as those that stand in for the nodes."""
+        self._processes.append(processes)
 
     def sample(self, now_s: float) -> None:
         """Read the CPU time and run-queue wait of the run's processes, and add them to the sliding window."""
         _, total = self._sums[-1]
-        for process in self._processes():
+        for process in (process for processes in self._processes for process in processes()):
             share = cpu_times_of(process, self._proc)
             if share is not None:
                 total += share - self._last.get(process, CpuTimes())

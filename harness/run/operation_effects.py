@@ -33,7 +33,7 @@ class OperationEffects:
 
     def __call__(self, f: str, recorded: Any, reply: Any) -> list[Effect]:
         request = Request.from_record(f, recorded)
-        if is_transaction((f, request.value)) and _are_steps(request.value):
+        if is_transaction((f, request.value)) and are_steps(request.value):
             return [_step_effect(name, repr((request.key, key))) for name, key, _ in request.value]
 
         key = self._key(request)
@@ -64,7 +64,7 @@ class OperationEffects:
         return repr(request.key) if self._has_separate_keys else ""
 
 
-def _are_steps(value: Any) -> bool:
+def are_steps(value: Any) -> bool:
     return isinstance(value, list | tuple) and all(isinstance(step, list | tuple) and len(step) == 3 for step in value)
 
 

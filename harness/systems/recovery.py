@@ -153,6 +153,10 @@ class Recovery:
         """The first, or the only one."""
         self.answers: dict[int, str] = {}
         """The last error of each node in ``serving``."""
+        self.after_reads: Callable[[], Awaitable[object]] = trio.lowlevel.checkpoint
+        """Is called in each attempt that gets as far as its closing update."""
+        self.key_suffix = ""
+        """Makes the key of that update differ from the usual one."""
         self._begin_history()
 
     @property
@@ -339,7 +343,7 @@ class Recovery:
         """Reads alone would miss a stale lock."""
         workload = self.workload
         recorded = self._recorded(caller)
-        own_key = progress_key(self._client.pool)
+        own_key = progress_key(self._client.pool) + self.key_suffix
 
         async def read_all(node: int) -> None:
             for key in dict.fromkeys([*self._keys_of(node, keys), own_key]):  # an earlier start may have written it
@@ -351,6 +355,7 @@ class Recovery:
         for node in islice(cycle(self.nodes), 0 if is_examined else CLOSING_OPERATIONS):
             await self._until_done(recorded, "write", partial(workload.generate, self._client), node)
 
+        await self.after_reads()
         update = partial(workload.update_request, self._client, own_key)
         if workload.settle_s:  # this update may show only later, so it stays out of the history
             await self._at_each_node(partial(self._until_done, caller, "write", update))

@@ -41,6 +41,11 @@ class RecoveryClients:
     def has_adapter(self) -> bool:
         return self._before is not None
 
+    @property
+    def may_keep_ids(self) -> bool:
+        """Whether the clients run the user's code, which may have noted ids in a place that no renewal clears."""
+        return not isinstance(self._system, DescribedService) or bool(self._system.description.client)
+
     def renew(self) -> None:
         """Call this before each recovery that begins a history."""
         system = self._system

@@ -1,6 +1,6 @@
 """Lists the kinds of file calls that a node makes while it starts, and picks the call that a fault hits.
 
-Only calls on the node's directory count, since an interpreter makes hundreds elsewhere. A fault hits the first call of
+Only calls on the node's directory count, since an interpreter makes hundreds elsewhere. A fault hits a single call of
 its kind. Its error admits a failure: ENOENT would be a lie, after which a store may rightly start empty.
 """
 
@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from harness.cluster.tracer import places, sync_calls
-from harness.cluster.tracer.messages import KILL, StartFault, StartTrace
+from harness.cluster.tracer.messages import KILL, CallSeries, StartFault, StartTrace
 from harness.cluster.tracer.ptrace import Call
 from harness.cluster.tracer.seccomp import READING_NUMBERS, TRACE, Rules
 from harness.cluster.tracer.sync_calls import NAME_CALLS, O_CREAT, OPENS, RENAMES, WRITTEN_DESCRIPTOR, PathArgument
@@ -60,7 +60,8 @@ class StartCalls:
         self._kinds = places.Kinds()
         self._is_watching = False
         self._fault: StartFault | None = None
-        self._possible: dict[StartFault, None] = {}
+        self._possible: dict[StartFault, CallSeries] = {}
+        self._latest: dict[StartFault, str] = {}  # the last call of each kind
         self._changes: deque[str] = deque(maxlen=CALLS_KEPT)
         self._hit = ""
         self._elsewhere: set[tuple[str, str]] = set()  # calls on absolute paths outside, which every start repeats
@@ -74,7 +75,7 @@ class StartCalls:
 
     def end(self) -> StartTrace:
         self._is_watching = False
-        return StartTrace(tuple(self._possible), tuple(self._changes), self._hit)
+        return StartTrace(dict(self._possible), tuple(self._changes), self._hit)
 
     def before(self, call: Call) -> StartFault | None:
         """Return the fault if this call is to suffer it."""
@@ -98,14 +99,22 @@ class StartCalls:
 
         for option in options:
             fault = StartFault(self._kinds.of(option.text), option.error, option.is_rare)
-            self._possible[fault] = None
-            if fault == self._fault:
+            skip = self._count(fault, option.text)
+            if fault._replace(skip=skip) == self._fault:
                 self._is_watching = False
                 self._hit = option.text
-                return fault
+                return self._fault
         if change:
             self._changes.append(change)
         return None
+
+    def _count(self, fault: StartFault, text: str) -> int:
+        """Add a call to the series of its kind, and return how many have preceded it."""
+        earlier = self._possible.get(fault, CallSeries(0))
+        last_file = earlier.last_file if text == self._latest.get(fault) else earlier.length
+        self._possible[fault] = CallSeries(earlier.length + 1, last_file)
+        self._latest[fault] = text
+        return earlier.length
 
 
 def _change_failure(call: Call, text: str) -> _Option | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections import Counter
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
 from functools import partial
 
@@ -26,9 +26,7 @@ from harness.report import start_faults
 from harness.report.crash_findings import FOLDER, announcement, coverage, progress
 from harness.report.doubts import ImagesLeft, ImagesUndecided, StartErrorsLeft
 from harness.report.hints import SearchEndedEarly
-from harness.report.remarks import Suspicion
 from harness.report.result_keys import CrashOutcome, SystemKeys
-from harness.report.warnings import OtherWarning, StartFailedOnce
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import printable
 from harness.run.keyed_workload import KeyedWorkload
@@ -50,7 +48,10 @@ from harness.systems.service.adapter import DescribedService
 from linearizability.report.formatting import plural
 
 SEARCH_PATIENCES = 10
-"""The time limit of the search, as a multiple of ``patience_s``. Half of it is enough once there is a finding."""
+"""The time limit of the search on an idle machine, as a multiple of ``patience_s``. Half is enough after a finding."""
+
+CALLS_PER_KIND = 2
+"""``start-errors`` must fail this many calls of each kind, so it gets as much more time."""
 
 SEARCH_DURATIONS = 20
 """A cluster gets at least this multiple of ``--duration``, since no option sets the patience of a built-in adapter."""
@@ -95,7 +96,6 @@ class CrashImages(Check):
         self._is_at_starts = False
         self._has_ended_early = False  # at a finding
         self._was_aborted = False  # since no image can be judged
-        self._warnings: list[Suspicion] = []
         self._outcome: CrashOutcome | None = None
         self._doubts: list[ImagesUndecided | ImagesLeft | StartErrorsLeft] = []
         has_check = isinstance(self.system, DescribedService) and self.system.description.check
@@ -145,7 +145,7 @@ class CrashImages(Check):
         recorder = self.run.recorder
         needed = self.params.needed(MIN_SUCCEEDED)
         began_s = trio.current_time()
-        with trio.move_on_after(MAX_EXTENSION_S):
+        with self.run.machine.move_on_after(MAX_EXTENSION_S):
             while True:
                 status = await trio.to_thread.run_sync(disk.query)
                 has_enough = recorder.counted_successes >= needed
@@ -195,8 +195,8 @@ class CrashImages(Check):
 
         if self._takes_places:
             self._entries[Family.name].took_effect = True
-        limit_s, advice = self._time_limit()
-        search = Search(trials, takes, self.params.crash_states, trio.current_time() + limit_s, self.params.duration_s)
+        self.run.machine.include(lambda: [pid for node in recovery.nodes.values() for pid in node.pids])
+        search = Search(trials, takes, self.params.crash_states, self.params.duration_s)
         assert self.context.workload is not None
         starts = None
         if not isinstance(self._disk, ClusterDisks):
@@ -209,7 +209,7 @@ class CrashImages(Check):
                 if self.params.fail_fast and starts:
                     starts.trials.on_failure = trials.on_failure
                 nursery.start_soon(self._show_progress, search, starts)
-                if await self._search(search, limit_s, advice) and starts:
+                if await self._search(search) and starts:
                     await self._search_starts(search, starts)
                 nursery.cancel_scope.cancel()
         finally:
@@ -248,30 +248,40 @@ class CrashImages(Check):
         self._has_ended_early = True
         search.cancel()
 
-    def _time_limit(self) -> tuple[float, str]:
-        """Return the time for the search, and how to get more."""
-        limit_s = SEARCH_PATIENCES * self.system.patience_s
-        advice = f"that time is {SEARCH_PATIENCES} times {self.words.of('patience_s')}, so raise that"
+    def _time_limit(self, factor: int = 1) -> tuple[float, str]:
+        """Return the time for a search on an idle machine, and how to get more."""
+        patiences = factor * SEARCH_PATIENCES
+        limit_s = patiences * self.system.patience_s
+        advice = f"that time is {patiences} times {self.words.of('patience_s')}, so raise that"
         if self._is_cluster:
             durations = SEARCH_DURATIONS * (POWER_LOSS_FACTOR if self.params.lose_unsynced else 1)
             limit_s = max(limit_s, durations * self.params.duration_s)
             advice = (
-                f"that time is {durations} times --duration, or {SEARCH_PATIENCES} times "
+                f"that time is {durations} times --duration, or {patiences} times "
                 f"{self.words.of('patience_s')} if that is longer, so raise either"
             )
-        left_s = self.run.deadline - time.time() - CLOSING_S
-        if left_s < limit_s:
-            return max(left_s, 0), "give the campaign more time"
-        if left_s == math.inf:
+        if self._left_s < limit_s:
+            return self._left_s, "give the campaign more time"
+        if self._left_s == math.inf:
             self.run.display.expect_delay(limit_s)
         return limit_s, advice
 
-    async def _search(self, search: Search, limit_s: float, advice: str) -> bool:
+    @property
+    def _left_s(self) -> float:
+        """The time that a campaign leaves."""
+        return max(self.run.deadline - time.time() - CLOSING_S, 0)
+
+    def _move_on_after(self, limit_s: float) -> AbstractContextManager[trio.CancelScope]:
+        """A busy machine extends the limit, but not beyond the end of a campaign."""
+        return self.run.machine.move_on_after(limit_s, trio.current_time() + self._left_s)
+
+    async def _search(self, search: Search) -> bool:
         """Return whether further trials can be judged."""
         trials = search.trials
+        limit_s, advice = self._time_limit()
         has_first_round = False
         try:
-            with trio.move_on_after(limit_s):
+            with self._move_on_after(limit_s) as search.limit:
                 has_first_round = await search.check_first_round()
                 if trials.hang:
                     return False
@@ -305,21 +315,22 @@ class CrashImages(Check):
             self._doubt(as_message(reason))
 
     async def _fail_calls(self, starts: Starts, take: Take) -> None:
-        limit_s, advice = self._time_limit()
-        detail = ""
+        limit_s, advice = self._time_limit(CALLS_PER_KIND)
+        detail = f"the time ended; {advice}"
         try:
-            with trio.move_on_after(limit_s) as limit:
+            with self._move_on_after(limit_s):
                 await starts.check_errors(take)
+                detail = ""
+                await starts.check_errors_between(take)
         except FaultUnsupported as error:
             detail = str(error)
 
         errors = starts.count(kills=False)
-        if limit.cancelled_caught:
-            detail = f"the time ended; {advice}"
-        elif not errors.kinds:
-            detail = detail or "apart from shells, nothing used the node's directory before the node was healthy"
-        elif not errors.injected and not starts.trials.undecided:
-            detail = detail or "no call came again in a later start"
+        is_explained = detail or starts.trials.undecided or starts.trials.failures
+        if not is_explained and not errors.kinds:
+            detail = "apart from shells, nothing used the node's directory before the node had answered its reads"
+        elif not is_explained and not errors.injected:
+            detail = "no call came again in a later start"
         if detail:
             self._doubts.append(StartErrorsLeft(injected=errors.injected, kinds=errors.kinds, detail=detail))
 
@@ -332,10 +343,10 @@ class CrashImages(Check):
 
         limit_s, _ = self._time_limit()
         try:
-            with trio.move_on_after(limit_s):
+            with self._move_on_after(limit_s):
                 await starts.check_kills(takes, trio.current_time() + min(wanted_s, limit_s / 2))
         except FaultUnsupported as error:
-            self._warnings.append(OtherWarning(detail=f"the node was not killed during its starts: {error}"))
+            self._doubt(f"the node could not be killed during its starts: {error}")
 
     async def _show_progress(self, search: Search, starts: Starts | None) -> None:
         trials = search.trials
@@ -352,8 +363,6 @@ class CrashImages(Check):
         trials = search.trials
         groups = _groups(search, starts)
         self._doubt_open_trials(trials if trials.undecided or trials.put_off or not starts else starts.trials)
-        if starts and starts.failed_once:
-            self._warnings.append(StartFailedOnce(detail=starts.failed_once))
 
         outcome = self._count_places(search, takes, bool(groups)) if self._takes_places else CrashOutcome()
         outcome.starts = started
@@ -412,8 +421,8 @@ class CrashImages(Check):
             return
         trial, reason = max(open_trials, key=lambda one: one[0].outcome.is_slow)
         if trial.outcome.is_slow or trial.outcome.is_unproven:
-            save_image(UNDECIDED_FOLDER, trial, self.context, trials)
-            reason = joined(reason, f"The run's folder has that image in {FOLDER}/{UNDECIDED_FOLDER}")
+            missing = save_image(UNDECIDED_FOLDER, trial, self.context, trials)
+            reason = joined(reason, missing or f"The run's folder has that image in {FOLDER}/{UNDECIDED_FOLDER}")
         self._doubts.insert(0, ImagesUndecided(detail=reason))
 
     def _doubt(self, detail: str) -> None:
@@ -421,7 +430,6 @@ class CrashImages(Check):
 
     def judge(self, history: HistoryCheck) -> Found:
         yield from self._doubts
-        yield from self._warnings
         if self._outcome:
             yield from (finding.violation for finding in self._outcome.findings)
 

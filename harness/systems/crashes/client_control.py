@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, TypeAlias
 
 from harness.cluster.tracer.messages import Take
 from harness.systems.crashes.evidence import Outcome
 from harness.systems.crashes.histories import Histories
+from harness.systems.recovery import Symptom
 from harness.systems.recovery_clients import RecoveryClients
 
 MISSING_UPDATES = ("lost-write", "stale-read", "undercount")
@@ -25,14 +27,46 @@ MAY_BE_MEMORY = (
 )
 
 
+MAY_BE_IDS = (
+    "the node seems to fail, but only for a key that had no acknowledged update at the crash. The client may remember "
+    "an id that the node gave out later; let it look its ids up in the node"
+)
+
+Probe: TypeAlias = Callable[[Sequence[Any], Symptom], Awaitable[Symptom | None]]
+"""Starts the node on the image again, and returns what fails for these keys or a new one. It gets the known symptom."""
+
+
 class ClientControl:
     def __init__(self, clients: RecoveryClients, histories: Histories) -> None:
         self._clients = clients
         self._histories = histories
         self._is_first = True
 
-    async def reconsider(self, take: Take, outcome: Outcome, repeat: Callable[[], Awaitable[Outcome]]) -> Outcome:
+    async def reconsider(
+        self, take: Take, outcome: Outcome, repeat: Callable[[], Awaitable[Outcome]], probe: Probe
+    ) -> Outcome:
         """Return the outcome that counts. The first must be that of the real kill. ``repeat`` tries the image again."""
+        outcome = await self._reconsider_memory(take, outcome, repeat)
+        return await self._reconsider_ids(take, outcome, probe) if self._clients.may_keep_ids else outcome
+
+    async def _reconsider_ids(self, take: Take, outcome: Outcome, probe: Probe) -> Outcome:
+        """An image has the ids of the keys with an acknowledged update. It may lack any other id, or reuse it."""
+        doubted = outcome._replace(symptom=None, history=b"", doubt=MAY_BE_IDS)
+        if (await self._histories.check(take, outcome.history)).verdict == "invalid":
+            return doubted if await self._histories.fails_first_at_own_key(take, outcome.history) else outcome
+
+        failure = outcome.failure
+        if not failure or not failure.keys:
+            return outcome
+        updated = self._histories.updated_keys_at(take)
+        if any(key in updated for key in failure.keys):
+            return outcome
+        symptom = await probe(updated, failure)
+        return outcome._replace(symptom=symptom) if symptom and symptom.is_certain else doubted
+
+    async def _reconsider_memory(
+        self, take: Take, outcome: Outcome, repeat: Callable[[], Awaitable[Outcome]]
+    ) -> Outcome:
         clients = self._clients
         is_real_kill = self._is_first
         self._is_first = False
@@ -91,7 +125,5 @@ class ClientControl:
 
     async def _may_be_memory(self, take: Take, outcome: Outcome) -> bool:
         check = await self._histories.check(take, outcome.history)
-        if check.verdict == "invalid":
-            return not any(anomaly in MISSING_UPDATES for anomaly in (check.anomaly, *check.violations))
-        keys = outcome.failure.keys if outcome.failure else ()
-        return bool(keys) and not any(self._histories.is_acknowledged_at(take, key) for key in keys)
+        anomalies = {check.anomaly, *check.violations}
+        return check.verdict == "invalid" and anomalies.isdisjoint(MISSING_UPDATES)

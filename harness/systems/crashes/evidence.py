@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import NamedTuple
+from collections.abc import Sequence
+from itertools import count
+from typing import Any, NamedTuple
 
 import trio
 
@@ -39,7 +41,6 @@ class Outcome(NamedTuple):
     doubt: str = ""  # describes a failure that proves nothing against the image
     follows_kill: bool = False  # the node had recovered, made an update, and been killed
     is_unproven: bool = False  # the symptom is an error that was not given the time to end
-    has_failed_once: bool = False  # the ``doubt`` is only that the node needed a second start
     start: FaultyStart | None = None  # the previous one, if a fault has hit it
     logs: tuple[tuple[int, str], ...] = ()  # of each node
 
@@ -60,6 +61,7 @@ class Evidence:
         self.has_finding = False
         """An error can last without becoming one, for example if a client has caused it."""
         self._recovery = recovery
+        self._probes = count(1)
         self._histories = histories
         self._patience_s = patience_s
         self._lasting: dict[str, str] = {}  # the errors that have lasted for all of the patience, and their beginnings
@@ -88,9 +90,23 @@ class Evidence:
 
         second = await self._run(take, slow_s)
         if not second.failure:
-            return second._replace(doubt=f"{failed} until it was started once more", has_failed_once=True)
+            return second._replace(doubt=f"{failed} until it was started once more")
         self._confirmed[signature(failure), state] += 1
         return first  # that start may have done further damage
+
+    async def probe(self, keys: Sequence[Any], lasting: Symptom) -> Symptom | None:
+        """Start the node, read these keys, and update one that no client knows. Any other error must last too."""
+        recovery = self._recovery
+        recovery.forget_calls()
+        recovery.key_suffix = str(next(self._probes))
+        try:
+            symptom = await recovery.attempt(keys, slow_s=self._patience_s, errors_s=0)
+            if symptom and symptom.is_certain and not recovery.has_exited and signature(symptom) != signature(lasting):
+                return await recovery.attempt(keys, slow_s=self._patience_s, errors_s=self._patience_s)
+            return symptom
+        finally:
+            recovery.key_suffix = ""
+            await recovery.stop()
 
     def without_start(self, earlier: Outcome, state: CrashState) -> Outcome | None:
         """Return what a patient start would add to an earlier outcome, if that is known."""

@@ -1,5 +1,6 @@
 """Starts a node once under a tracer that may kill it or fail one of its calls, and uses it if it becomes healthy.
 
+The tracer watches until the reads have been answered, since a store may open its data only for its first request.
 Such a start may exit, hang or refuse, so its symptoms prove nothing. Only its answers and its files count.
 """
 
@@ -27,6 +28,7 @@ class FaultyStart(NamedTuple):
     history: bytes
     log: str
     complaint: Symptom | None = None  # of ``check``, if it is a wrong answer
+    has_served: bool = False  # without any symptom
     has_wrong_answer: bool = False
     earlier_crash: str = ""  # the call before which the image was taken, unless it is that of the real kill
     is_transient: bool = False  # the next start had the right data, despite that answer
@@ -54,30 +56,41 @@ class FaultyStarter:
         self._tracer = disk.for_starts()
 
     async def start(
-        self, fault: StartFault | None, keys: Collection[Any], slow_s: float, *, lists_errors: bool
+        self, fault: StartFault | None, keys: Collection[Any], slow_s: float, errors_s: float, *, lists_errors: bool
     ) -> FaultyStart:
-        """Begin a new history on the files in the directory, and kill the node. Raises ``FaultUnsupported``."""
+        """Begin a new history on the files in the directory, and kill the node. Raises ``FaultUnsupported``.
+
+        A healthy node may refuse reads while it loads its data, so it gets ``errors_s`` to answer them.
+        """
         recovery = self._recovery
         node = recovery.node
         recovery.forget_calls()
         recovery.forget_logs()
         await trio.to_thread.run_sync(partial(self._tracer.watch_start, fault, lists_errors=lists_errors))
 
+        end_watch = partial(trio.to_thread.run_sync, self._tracer.end_start)
         symptom = None
         node.traced_disk = self._tracer  # which also kills the processes that have left the node's group
+        recovery.after_reads = end_watch
         try:
             was_healthy = await recovery.start(slow_s)
-            trace = await trio.to_thread.run_sync(self._tracer.end_start)
-            if was_healthy and (trace.hit or not fault):
+            if was_healthy:
                 symptom = await recovery.attempt(keys, slow_s=slow_s, errors_s=0)
+            if symptom and symptom.verb == "read its data" and symptom.is_certain and not recovery.has_exited:
+                symptom = await recovery.attempt(keys, slow_s=slow_s, errors_s=errors_s)
+            trace = await end_watch()
         finally:
+            recovery.after_reads = trio.lowlevel.checkpoint
             await recovery.stop()
             node.traced_disk = None
 
         image = await trio.to_thread.run_sync(self._disk.take_directory)
         log = node.log_tail(LINES_SEARCHED)
         complaint = symptom if symptom and symptom.is_wrong_answer else None
-        return FaultyStart(fault, trace, image, was_healthy, recovery.history.getvalue(), log, complaint)
+        history = recovery.history.getvalue()
+        return FaultyStart(
+            fault, trace, image, was_healthy, history, log, complaint, has_served=was_healthy and not symptom
+        )
 
     def close(self) -> None:
         self._tracer.close()

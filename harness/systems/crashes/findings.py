@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import shlex
+import shutil
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
+from harness.cluster.fault_interface import FaultUnsupported
 from harness.cluster.log_errors import exception_line
 from harness.cluster.topology import list_nodes
 from harness.cluster.tracer.messages import LostFile, Restore, Take
@@ -17,9 +20,10 @@ from harness.run.disk_findings import describe_files, name_files, printable
 from harness.systems.checks.check import Context
 from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
 from harness.systems.crashes.cluster_disks import late_members
+from harness.systems.crashes.cluster_launch import ClusterLaunch
 from harness.systems.crashes.faulty_start import FaultyStart
 from harness.systems.crashes.grouping import LOSSES, anomaly_of
-from harness.systems.crashes.start_script import SCRIPT, launch_of, launch_of_cluster
+from harness.systems.crashes.start_script import SCRIPT, Launch, launch_of, launch_of_cluster
 from harness.systems.crashes.trials import Trial, Trials
 from harness.systems.history_calls import contradiction_lines
 from impl.cli.portable_paths import portable
@@ -31,31 +35,50 @@ LOG_COLUMNS = 300
 FAULTS_NAMED = 4
 
 
-def save_image(name: str, trial: Trial, context: Context, trials: Trials) -> tuple[Path, list[LostFile], str]:
-    """Blocks. Return the image's history, what it has lost with the power, and a note on its ``start.sh``."""
-    take, state, outcome, _ = trial
-    cluster = context.run.cluster
-    assert cluster is not None
-
+def save_image(name: str, trial: Trial, context: Context, trials: Trials) -> str:
+    """Blocks. If the image cannot be saved whole, as on a full disk, leave nothing of it, and return why."""
     folder = context.run.folder.path.resolve() / FOLDER / name
+    try:
+        _write_image(folder, trial, context, trials)
+    except (OSError, FaultUnsupported) as error:
+        shutil.rmtree(folder, ignore_errors=True)
+        cause = error.strerror if isinstance(error, OSError) else None
+        return f"Its image is missing, since it could not be saved: {cause or error}"
+    return ""
+
+
+def _write_image(folder: Path, trial: Trial, context: Context, trials: Trials) -> None:
+    take, _, outcome, _ = trial
     folder.mkdir(parents=True)
-    start = outcome.start
-    image = start.image if start else take.images[state]
-    request = Restore(image, copy=folder / "data", since=take.images["kill"], is_after_start=start is not None)
-    lost = trials.disk.restore(request)
-    history = folder / "history.jsonl"
-    trials.histories.write(history, take, outcome.history)
+    trials.disk.restore(Restore(_image(trial), copy=folder / "data"))
+    trials.histories.write(folder / "history.jsonl", take, outcome.history)
     logs = {f"node{node}.log": log for node, log in outcome.logs} if take.peers else {"node.log": outcome.log}
+    if outcome.start:
+        logs["faulty-start.log"] = outcome.start.log
     for file_name, log in logs.items():
         (folder / file_name).write_text(f"{log}\n", encoding="utf-8")
-    if start:
-        (folder / "faulty-start.log").write_text(f"{start.log}\n", encoding="utf-8")
-    system = context.system
-    launch = (
-        launch_of_cluster(system, cluster) if take.peers else launch_of(system, cluster.all_sites[1], cluster.nodes[1])
-    )
-    launch.write(folder)
-    return history, lost, launch.note()
+    _launch(take, context).write(folder)
+
+
+def _image(trial: Trial) -> int:
+    return trial.outcome.start.image if trial.outcome.start else trial.take.images[trial.state]
+
+
+def _launch(take: Take, context: Context) -> Launch | ClusterLaunch:
+    cluster = context.run.cluster
+    assert cluster is not None
+    if take.peers:
+        return launch_of_cluster(context.system, cluster)
+    return launch_of(context.system, cluster.all_sites[1], cluster.nodes[1])
+
+
+def _lost_files(trial: Trial, trials: Trials) -> list[LostFile]:
+    """Return what the image has lost with the power, or what a faulty start has changed."""
+    is_after_start = trial.outcome.start is not None
+    request = Restore(_image(trial), since=trial.take.images["kill"], is_after_start=is_after_start, only_compares=True)
+    with suppress(FaultUnsupported):  # the tracer has given up, which the run reports
+        return trials.disk.restore(request)
+    return []
 
 
 def _with_start(reason: str, start: FaultyStart) -> str:
@@ -67,6 +90,8 @@ def _with_start(reason: str, start: FaultyStart) -> str:
     sentences = [f"{when}, {reason}".removesuffix(".")]
     if start.has_wrong_answer and start.is_transient:
         sentences.append("The next start, which had no fault, had the right data again")
+    if start.fault and start.fault.skip:
+        sentences.append(f"The failed call was number {start.fault.skip + 1:,} of its kind in that start")
     if start.earlier_crash:
         sentences.append(f"The node was recovering from a kill before `{printable(start.earlier_crash)}`")
     if start.fault and start.fault.is_rare:
@@ -75,13 +100,13 @@ def _with_start(reason: str, start: FaultyStart) -> str:
 
 
 def _other_faults(failures: Sequence[Trial]) -> str:
-    """Faults on one file with one symptom are one finding, but a repair must cover each of them."""
+    """Faults on one file with one symptom are one finding, but a repair must cover each after the first."""
     faults = [
         f"{start.fault_name} at `{printable(failure.take.next_call)}`"
         for failure in failures
         if (start := failure.outcome.start)
     ]
-    named = list(dict.fromkeys(faults))
+    named = list(dict.fromkeys(faults))[1:]
     more = f", and {len(named) - FAULTS_NAMED} more" if named[FAULTS_NAMED:] else ""
     return f". The same follows {', '.join(named[:FAULTS_NAMED])}{more}" if named else ""
 
@@ -112,7 +137,7 @@ def describe(failures: Sequence[Trial], trials: Trials, loss: str = "") -> Crash
     if outcome.follows_kill:
         reason = f"the node recovers and accepts an update, but after a second kill, {reason}"
     if outcome.start:
-        reason = _with_start(reason, outcome.start) + _other_faults(failures[1:])
+        reason = _with_start(reason, outcome.start) + _other_faults(failures)
     log = outcome.log.expandtabs(4).splitlines()[-LOG_LINES:] if anomaly == FAILED_RESTART else []
     restart = outcome.symptom if anomaly == FAILED_RESTART else None
     return CrashFinding(
@@ -137,19 +162,27 @@ def describe(failures: Sequence[Trial], trials: Trials, loss: str = "") -> Crash
 
 def save(number: int, failures: Sequence[Trial], context: Context, trials: Trials) -> CrashFinding:
     """Save the image of the first failure, and return the whole finding. Blocks."""
-    _, _, outcome, check = failures[0]
-    history, lost, start_note = save_image(str(number), failures[0], context, trials)
-    has_collections = context.params.model_name in COLLECTIONS and context.params.partition_by == "key"
-    loss = lost_writes(history) if anomaly_of(failures[0]) in LOSSES and has_collections else None
+    take, _, outcome, check = failures[0]
+    loss = None
+    contradiction = []
+    with suppress(OSError), trials.histories.written(take, outcome.history) as history:  # the disk may be full
+        has_collections = context.params.model_name in COLLECTIONS and context.params.partition_by == "key"
+        loss = lost_writes(history) if anomaly_of(failures[0]) in LOSSES and has_collections else None
+        contradiction = contradiction_lines(history, check.core[:MAX_CORE_SIZE], check.labels)
 
     finding = describe(failures, trials, loss.summary if loss else "")
+    lost = _lost_files(failures[0], trials)
     lost = [file for file in lost if file.node == finding.node] or lost  # the peers of a broken member have recovered
     mentions = f"{outcome.symptom.error if outcome.symptom else ''} {outcome.log}"
     finding.lost = describe_files(lost, mentions)
     finding.lost_files = name_files(lost, mentions)
     finding.lost_summary = "" if outcome.start else "; ".join(name_files(lost, mentions, with_sizes=False))
-    finding.contradiction = contradiction_lines(history, check.core[:MAX_CORE_SIZE], check.labels)
+    finding.contradiction = contradiction
+    if missing := save_image(str(number), failures[0], context, trials):
+        finding.reason = f"{finding.reason.removesuffix('.')}. {missing}"
+        return finding
+
     finding.folder = f"{FOLDER}/{number}"
     finding.start = shlex.join(["sh", portable(context.run.folder.path / FOLDER / str(number) / SCRIPT)])
-    finding.start_note = start_note
+    finding.start_note = _launch(take, context).note()
     return finding

@@ -9,7 +9,8 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from hashlib import blake2b
 from pathlib import Path
 from typing import Any
@@ -22,10 +23,12 @@ from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checked_workload import CheckedWorkload
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.keyed_workload import progress_key
+from harness.run.operation_effects import READ_STEPS, OperationEffects, are_steps
 from harness.run.workload import FINAL_READ, Request
 from harness.shape import KeyPool
 from harness.systems.checks.check import Context
 from harness.systems.non_durable_reads import with_non_durable_reads
+from linearizability.values import is_transaction
 
 
 class Histories:
@@ -39,29 +42,42 @@ class Histories:
         self._checks: dict[tuple[int, bytes], HistoryCheck] = {}
         self._times_ns: list[int] = []
         self._uses_ns: defaultdict[Any, list[int]] = defaultdict(list)
-        self._first_success_ns: dict[Any, int] = {}
+        self._updated_ns: dict[Any, int] = {}  # when the first update of each key was acknowledged
         self._first_update_ns = math.inf
         assert context.workload is not None
-        keys_by_process: dict[int, list[Any]] = {}  # of its last call
+        effects = OperationEffects(context.workload, workload.read_request(self._own_key))
+        invoked: dict[int, Request] = {}  # the last call of each process
         for record in map(msgspec.json.decode, self._lines):
             self._times_ns.append(record["time"])
             if record["type"] == "invoke":
-                keys = list(workload.keys_of(Request.from_record(record["f"], record["value"])))
-                for key in keys:
+                request = invoked[record["process"]] = Request.from_record(record["f"], record["value"])
+                for key in workload.keys_of(request):
                     self._uses_ns[key].append(record["time"])
-                keys_by_process[record["process"]] = keys
             elif record["type"] == "ok":
-                for key in keys_by_process[record["process"]]:
-                    self._first_success_ns.setdefault(key, record["time"])
+                for key in self._changed_keys(invoked[record["process"]], record["value"].get("reply"), effects):
+                    self._updated_ns.setdefault(key, record["time"])
                 if record["f"] not in context.workload.reads:
                     self._first_update_ns = min(self._first_update_ns, record["time"])
+
+    def _changed_keys(self, request: Request, reply: Any, effects: OperationEffects) -> list[Any]:
+        """Return those that have had no update before. A transaction may only read some of its keys."""
+        keys = self._workload.keys_of(request)
+        if all(key in self._updated_ns for key in keys):
+            return []
+        if not any(kind in ("add", "overwrite") for kind, _ in effects(request.f, request.recorded, reply)):
+            return []
+        if is_transaction((request.f, request.value)) and are_steps(request.value):
+            changes = [step for step in request.value if step[0] not in READ_STEPS]
+            return self._workload.keys_of(request._replace(value=changes))
+        return keys
 
     def has_update_at(self, take: Take) -> bool:
         """Before the first acknowledged update, a checker may find nothing to check, and a crash can lose nothing."""
         return self._first_update_ns < take.at_ns - self._started_ns
 
-    def is_acknowledged_at(self, take: Take, key: Any) -> bool:
-        return self._first_success_ns.get(key, math.inf) < take.at_ns - self._started_ns
+    def updated_keys_at(self, take: Take) -> list[Any]:
+        """Return the keys that had an acknowledged update, in the order of their first."""
+        return [key for key, at_ns in self._updated_ns.items() if at_ns < take.at_ns - self._started_ns]
 
     def length_at(self, take: Take) -> int:
         return bisect_left(self._times_ns, take.at_ns - self._started_ns)
@@ -86,6 +102,28 @@ class Histories:
             lines.append(msgspec.json.encode(record) + b"\n")
         file.write_bytes(b"".join(lines))
 
+    @contextmanager
+    def written(self, take: Take, recovery: bytes) -> Iterator[Path]:
+        """Yield a file that has this history until the block ends."""
+        try:
+            self.write(self._file, take, recovery)
+            yield self._file
+        finally:
+            self._file.unlink(missing_ok=True)
+
+    async def fails_first_at_own_key(self, take: Take, recovery: bytes) -> bool:
+        """Return whether the first wrong reply is to the first read of the recovery's key, which the image lacks."""
+        if self._own_key in self.updated_keys_at(take):
+            return False
+        own_reads = self._reads_of([self._own_key])
+        lines = recovery.splitlines(keepends=True)
+        for index, record in enumerate(map(msgspec.json.decode, lines)):
+            if record["type"] == "ok" and msgspec.json.encode((record["f"], record["value"]["request"])) in own_reads:
+                before = await self.check(take, b"".join(lines[:index]))
+                after = await self.check(take, b"".join(lines[: index + 1]))
+                return before.verdict != "invalid" and after.verdict == "invalid"
+        return False
+
     def _reads_of_later_keys(self, take: Take) -> set[bytes]:
         """A recovery that is shared with a later image reads that one's keys too, and those reads must not count here.
 
@@ -109,13 +147,10 @@ class Histories:
         params = self._context.params
         options = self._context.all_check_options
         arguments = (self._file, run.check_deadline_s, params.model_name, params.partition_by)
-        self.write(self._file, take, recovery)
-        try:
+        with self.written(take, recovery):
             if params.model_name in WORKLOADS or params.has_load:  # a process would take longer than the check
                 return await trio.to_thread.run_sync(self._check_built_in, take, abandon_on_cancel=True)
             return await check_in_subprocess(*arguments, run.machine.move_on_after, options)
-        finally:
-            self._file.unlink()
 
     def _check_built_in(self, take: Take) -> HistoryCheck:
         crash_ns = take.at_ns - self._started_ns

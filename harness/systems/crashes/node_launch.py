@@ -20,6 +20,8 @@ FIND_IMAGE = (
     '[ -d "$image/data" ] || { echo "There is no crash image beside this script." >&2; exit 1; }',
 )
 
+REFUSE_PATH = 'echo "Move this folder to a path without spaces or special characters first." >&2; exit 1'
+
 WORD = re.compile(r"[\w./+-]+")
 SCRIPT_BYTES = 16 * 1024
 
@@ -127,6 +129,7 @@ class Launch:
 
     def on_host(self) -> Iterator[str]:
         """Yield the lines that run the node's commands until its server exits."""
+        yield from self._require_plain_path()
         texts = [*(word for command in self.commands for word in command), *self.files.values()]
         if folders := _program_folders(texts):
             yield f'export PATH={shlex.quote(os.pathsep.join(folders))}:"$PATH"'
@@ -151,6 +154,7 @@ class Launch:
 
     def in_container(self, options: str) -> Iterator[str]:
         """Yield the lines that run the node's container with these further options of ``docker run``."""
+        yield from self._require_plain_path()
         program, *arguments = map(self._word, self.commands[0])
         words = ["exec docker run --rm", options]
         if self.user:
@@ -160,6 +164,14 @@ class Launch:
         words += [f"--volume {source}:{shlex.quote(str(target))}" for source, target in self._mounts()]
         words += [f"--env {assignment}" for assignment in self._assignments()]
         yield " ".join([*words, "--entrypoint", program, '"${IMAGE:?set it to the container image}"', *arguments])
+
+    def _require_plain_path(self) -> Iterator[str]:
+        """The copy's path replaces that of the directory in the commands. In a script among them, it would be code."""
+        texts = [*self.variables.values(), *(word for command in self.commands for word in command)]
+        directory = str(self.directory)
+        surroundings = (text.replace(directory, "/") for text in texts if directory in text)
+        if any(shlex.quote(text) != text for text in surroundings):
+            yield f'case "$copy" in {shlex.quote(directory)}) ;; *[!A-Za-z0-9_./+-]*) {REFUSE_PATH} ;; esac'
 
     def _assignments(self) -> list[str]:
         return [self._word(f"{name}={value}") for name, value in self.variables.items()]

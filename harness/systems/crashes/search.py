@@ -45,16 +45,14 @@ Choice: TypeAlias = tuple[Take, CrashState]
 
 
 class Search:
-    """Methods raise ``Undecided``. The caller cancels them at ``ends_s``."""
+    """Methods raise ``Undecided``. The caller cancels them with ``limit``, whose deadline a busy machine defers."""
 
-    def __init__(
-        self, trials: Trials, takes: Takes, states: Sequence[CrashState], ends_s: float, duration_s: float
-    ) -> None:
+    def __init__(self, trials: Trials, takes: Takes, states: Sequence[CrashState], duration_s: float) -> None:
         self.trials = trials
         self.rounds = rounds_of(takes)
         self._states = states
         self._required = [state for state in states if any(state in group for group in PASSES)]
-        self._ends_s = ends_s
+        self.limit = trio.CancelScope()
         self._began_s = trio.current_time()
         self._round_s = 0.0
         self._cluster_trials = CLUSTER_TRIALS * min(duration_s / FULL_DURATION_S, 1)
@@ -100,16 +98,19 @@ class Search:
 
     # --- the steps ---
 
+    @property
+    def _ends_s(self) -> float:
+        return self.limit.deadline
+
     async def check_first_round(self) -> bool:
         """Return whether it has finished. A finding decides the verdict, so the round then gets only half the time."""
         began_s = trio.current_time()
-        half_s = (began_s + self._ends_s) / 2
         await self.trials.begin()
         if self.trials.hang:
             return True
 
         def is_over() -> bool:
-            return bool(self.trials.failures) and trio.current_time() >= half_s
+            return bool(self.trials.failures) and trio.current_time() >= (began_s + self._ends_s) / 2
 
         await self._try(self._first_round, is_over)
         self._round_s = trio.current_time() - began_s
@@ -153,9 +154,9 @@ class Search:
         trials = self.trials
         is_minimum_over = self._timer()
         after_finding_s = trio.current_time() + self._round_s
-        last_s = self._ends_s - 2 * trials.slow_s  # a trial that is cut off has no verdict
 
         def is_over() -> bool:
+            last_s = self._ends_s - 2 * trials.slow_s  # a trial that is cut off has no verdict
             until_s = min(after_finding_s, last_s) if trials.failures else last_s
             return is_minimum_over() and (trials.started >= self._cluster_trials or trio.current_time() >= until_s)
 
@@ -169,7 +170,7 @@ class Search:
         trials = self.trials
         # An error that was put off may be a finding. Its wait must fit into the time, and so must the starts that
         # confirm the other errors afterwards. Both take longer on a busy machine.
-        hurry_s = self._ends_s - 2 * trials.wait_s
+        reserve_s = 2 * trials.wait_s
 
         # A trial that was put off holds back the harsher states of its place. If it passes, they are still to do.
         for is_patient in (False, True):
@@ -178,7 +179,8 @@ class Search:
                     break
                 if self._is_open(take, state):
                     await trials.run(take, state, is_patient=is_patient)
-                if trio.current_time() >= hurry_s and any(trial.outcome.is_unproven for trial in trials.put_off):
+                must_hurry = trio.current_time() >= self._ends_s - reserve_s
+                if must_hurry and any(trial.outcome.is_unproven for trial in trials.put_off):
                     await self._repeat_put_off()
             await self._repeat_put_off()
 

@@ -1,19 +1,20 @@
 """Chooses the faults during a start, and has ``Trials`` judge each faulty start together with the next one.
 
-A start without a fault lists the kinds of calls in a recovery. Then the first call of each kind gets a fault.
+A start without a fault lists the kinds of calls in a recovery, and is judged first. Then a kill precedes the first call
+of each kind. An error hits the first and the last, since a log forgives damage only at its end, and then some between.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import pairwise
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise, zip_longest
 
 import msgspec
 import trio
 
 from harness.cluster.tracer.aimed_calls import SYNCS
-from harness.cluster.tracer.messages import KILL, Place, Restore, StartFault, Take
+from harness.cluster.tracer.messages import KILL, CallSeries, Place, Restore, StartFault, Take
 from harness.cluster.tracer.sync_calls import WRITTEN_DESCRIPTOR
 from harness.report.result_keys import StartFaults
 from harness.systems.checks.merge import UNSETTLED
@@ -22,7 +23,13 @@ from harness.systems.crashes.faulty_start import FaultyStart, FaultyStarter
 from harness.systems.crashes.trials import MIN_SLOW_S, SLOW_FACTOR, Trials, Undecided
 
 ATTEMPTS = 2
-"""The call of a background thread may come before the node is healthy in one start, and only later in the next."""
+"""The call of a background thread may come before the reads have ended in one start, and only later in the next."""
+
+SPREAD = 4
+"""The calls between the first and the last of a kind get an error at the borders of this many equal parts."""
+
+BETWEEN_S = 20.0
+"""The time for those, unless the first and the last calls have taken longer."""
 
 OTHER_IMAGES_S = 10.0
 """The time for starts on the images after the first."""
@@ -37,17 +44,19 @@ class Starts:
     def __init__(self, trials: Trials, starter: FaultyStarter, reads: Iterable[str]) -> None:
         self.trials = trials
         self.faults: dict[StartFault, bool] = {}
-        """All that could be injected, and whether each was, with a verdict."""
-        self.failed_once = ""
-        """Describes the first fault after which the node needed one more start."""
+        """Each kind of call with its fault, and whether that was injected, with a verdict."""
+        self._injected: set[StartFault] = set()
         self._starter = starter
         self._reads = frozenset(reads)
         # Such a store's first reads may come too early, and its update is in no history.
         self._is_eventual = bool(trials.recovery.workload.settle_s)
         self._slow_s = trials.patience_s
+        self._errors_s = trials.patience_s
         self._outcomes: dict[tuple[int, int], Outcome] = {}  # by the time of the take, and the image of a silent start
         self._until_s = math.inf
         self._lists_errors = False
+        self._series: dict[StartFault, CallSeries] = {}  # of the errors
+        self._ends_s = 0.0  # how long their first and last calls have taken
         self._previous: dict[StartFault, str] = {}  # the kind before each in the recovery
 
     def close(self) -> None:
@@ -55,7 +64,8 @@ class Starts:
 
     def count(self, *, kills: bool) -> StartFaults:
         done = [is_done for fault, is_done in self.faults.items() if (fault.error == KILL) == kills]
-        return StartFaults(kinds=len(done), injected=sum(done))
+        calls = sum((fault.error == KILL) == kills for fault in self._injected)
+        return StartFaults(kinds=len(done), injected=sum(done), calls=calls)
 
     async def check_kills(self, takes: Sequence[Take], until_s: float) -> None:
         """A recovery from another take than the first may repair something, with new kinds of changes.
@@ -78,17 +88,36 @@ class Starts:
             else:  # the tracer may be the cause, so only an ordinary start counts
                 await self.trials.restore(Restore(take.images["kill"]))
                 await self.trials.record(take, "kill", await self.trials.recover(take, "kill"))
-            await self._inject(take, [fault for fault in listing.trace.possible if fault.error == KILL])
+            await self._inject(take, {fault: [0] for fault in listing.trace.possible if fault.error == KILL})
             if take is takes[0]:
                 self._until_s = min(self._until_s, trio.current_time() + OTHER_IMAGES_S)
 
     async def check_errors(self, take: Take) -> None:
+        """Fail the first and the last call of each kind, unless a start without any error goes wrong already."""
         self._until_s = math.inf
         self._lists_errors = True
+        began_s = trio.current_time()
         listing = await self._list(take)
         if not listing.was_healthy:
             raise Undecided("the node did not become healthy while the file calls of its start were traced")
-        await self._inject(take, [fault for fault in listing.trace.possible if fault.error != KILL])
+        if not await self._judge(take, listing) or self.trials.failures:
+            return
+        if not listing.has_served:
+            raise Undecided("the node did not answer its reads while the file calls of its start were traced")
+
+        self._series = {fault: series for fault, series in listing.trace.possible.items() if fault.error != KILL}
+        await self._inject(take, {fault: sorted({0, series.length - 1}) for fault, series in self._series.items()})
+        self._ends_s = trio.current_time() - began_s
+
+    async def check_errors_between(self, take: Take) -> None:
+        """The verdict does not depend on the end of this. The kinds take turns, so that each gets some of the time."""
+        self._until_s = min(self._until_s, trio.current_time() + max(self._ends_s, BETWEEN_S))
+        kinds = sorted(self._series, key=_is_unlikely)
+        faults = ([kind._replace(skip=skip) for skip in _between(self._series[kind])] for kind in kinds)
+        for turn in zip_longest(*faults):
+            for fault in filter(None, turn):
+                if not self._is_over and fault not in self._injected:
+                    await self._try(take, fault, attempts=1)
 
     @property
     def _is_over(self) -> bool:
@@ -96,29 +125,51 @@ class Starts:
 
     async def _list(self, take: Take) -> FaultyStart:
         """Tracing slows a start down, so this also measures how long a faulty one may take."""
-        patience_s = self._slow_s = self.trials.patience_s
+        patience_s = self._slow_s = self._errors_s = self.trials.patience_s
         began_s = trio.current_time()
         listing = await self._start(take, None)
-        self._slow_s = min(max(SLOW_FACTOR * (trio.current_time() - began_s), MIN_SLOW_S), patience_s)
+        self._errors_s = trio.current_time() - began_s
+        self._slow_s = min(max(SLOW_FACTOR * self._errors_s, MIN_SLOW_S), patience_s)
         return listing
 
-    async def _inject(self, take: Take, faults: Sequence[StartFault]) -> None:
-        self.faults = dict.fromkeys(faults, False) | self.faults
-        self._previous |= {fault: previous.kind for previous, fault in pairwise(faults)}
-        for fault in sorted(faults, key=_is_unlikely) * ATTEMPTS:
-            if self._is_over:
-                return
-            if self.faults[fault] or (start := await self._start(take, fault)).has_missed:
+    async def _inject(self, take: Take, skips: Mapping[StartFault, Sequence[int]]) -> None:
+        """``skips`` selects the calls of each kind."""
+        self.faults = dict.fromkeys(skips, False) | self.faults
+        self._previous |= {fault: previous.kind for previous, fault in pairwise(skips)}
+        for kind in sorted(skips, key=_is_unlikely):
+            if self.faults[kind]:
                 continue
-            failures = len(self.trials.failures)
-            self.faults[fault] = await self._judge(take, start)
-            if len(self.trials.failures) > failures:
-                self._until_s = min(self._until_s, trio.current_time() + AFTER_FINDING_S)
+            undecided = len(self.trials.undecided)
+            has_hit = False
+            for skip in skips[kind]:
+                if self._is_over:
+                    return
+                has_hit |= await self._try(take, kind._replace(skip=skip), ATTEMPTS)
+            self.faults[kind] = has_hit and len(self.trials.undecided) == undecided
+
+    async def _try(self, take: Take, fault: StartFault, attempts: int) -> bool:
+        """Return whether the fault has hit, with a verdict. After a start with too few calls, try their last."""
+        for _ in range(attempts):
+            start = await self._start(take, fault)
+            if not start.has_missed:
+                break
+            if series := start.trace.possible.get(fault.at_first_call):
+                fault = fault._replace(skip=series.length - 1)
+        else:
+            return False
+
+        failures = len(self.trials.failures)
+        has_verdict = await self._judge(take, start)
+        if has_verdict:
+            self._injected.add(fault)
+        if len(self.trials.failures) > failures:
+            self._until_s = min(self._until_s, trio.current_time() + AFTER_FINDING_S)
+        return has_verdict
 
     async def _start(self, take: Take, fault: StartFault | None) -> FaultyStart:
         await self.trials.restore(Restore(take.images["kill"]))
         keys = self.trials.histories.keys_at(take)
-        return await self._starter.start(fault, keys, self._slow_s, lists_errors=self._lists_errors)
+        return await self._starter.start(fault, keys, self._slow_s, self._errors_s, lists_errors=self._lists_errors)
 
     async def _judge(self, take: Take, start: FaultyStart) -> bool:
         """Start the node on what ``start`` has left, and record both. Return whether that gave a verdict."""
@@ -128,9 +179,6 @@ class Starts:
             return False
 
         start = start._replace(earlier_crash=take.next_call)
-        if outcome.has_failed_once and start.fault:
-            self.failed_once = self.failed_once or f"after {start.describe()}, {outcome.doubt}"
-            outcome = outcome._replace(doubt="")
         if not outcome.doubt and await self._has_wrong_answer(take, start):
             start = start._replace(has_wrong_answer=True, is_transient=await self._has_right_data(take, start, outcome))
             if start.is_transient or self._is_eventual or start.complaint:
@@ -139,7 +187,9 @@ class Starts:
         undecided = len(trials.undecided)
         if start.fault:
             await trials.record(
-                _at_fault(take, start, self._previous.get(start.fault)), "kill", outcome._replace(start=start)
+                _at_fault(take, start, self._previous.get(start.fault.at_first_call)),
+                "kill",
+                outcome._replace(start=start),
             )
         else:
             await trials.record(take, "kill", outcome._replace(follows_kill=not start.has_wrong_answer))
@@ -187,6 +237,13 @@ class Starts:
             is_empty = is_dequeue and last["type"] == "ok" and last["value"]["reply"] is None
             if last["f"] not in self._reads and not is_empty:
                 yield from call
+
+
+def _between(series: CallSeries) -> list[int]:
+    """Return the calls to fail besides the ends, the likeliest first. The last read often only finds the file's end."""
+    last = series.length - 1
+    spread = (round(part * last / SPREAD) for part in range(1, SPREAD))
+    return [skip for skip in dict.fromkeys([series.last_file, last - 1, 1, *spread]) if 0 < skip < last]
 
 
 def _is_unlikely(fault: StartFault) -> bool:

@@ -8,9 +8,9 @@ of ``harness.systems.recovery``. A second control writes the same files anew, in
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from copy import copy
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import trio
 
@@ -26,7 +26,7 @@ from harness.systems.crashes.client_control import ClientControl
 from harness.systems.crashes.cluster_disks import ClusterDisks, late_members
 from harness.systems.crashes.evidence import Evidence, Outcome
 from harness.systems.crashes.histories import Histories
-from harness.systems.recovery import PASS_CHECK, Recovery
+from harness.systems.recovery import PASS_CHECK, Recovery, Symptom
 
 SLOW_FACTOR = 4
 MIN_SLOW_S = 3.0
@@ -145,9 +145,13 @@ class Trials:
             await (prepare() if prepare else self.restore(self._restored))
             return await self.evidence.gather(take, state, slow_s, goes_on=goes_on)
 
+        async def probe(keys: Sequence[Any], lasting: Symptom) -> Symptom | None:
+            await (prepare() if prepare else self.restore(self._restored))
+            return await self.evidence.probe(keys, lasting)
+
         outcome = await self.evidence.gather(take, state, slow_s, goes_on=goes_on)
         if self._client_control:
-            outcome = await self._client_control.reconsider(take, outcome, repeat)
+            outcome = await self._client_control.reconsider(take, outcome, repeat, probe)
         if read := (await trio.to_thread.run_sync(self.disk.query)).outside_data:
             self.failures.clear()
             raise Undecided(prefixed("a recovery read data from after the crash: ", _outside(read)))

@@ -6,7 +6,7 @@ from errno import EIO, EMFILE, ENOMEM, ENOSPC
 
 import pytest
 
-from harness.cluster.tracer.messages import KILL, TracerSettings
+from harness.cluster.tracer.messages import KILL, CallSeries, TracerSettings
 from harness.cluster.tracer.traced_disk import TracedDisk
 
 pytestmark = pytest.mark.long
@@ -83,14 +83,21 @@ def test_each_kind_of_call_inside_is_listed_once_with_an_error_that_it_can_retur
     assert not trace.hit
 
 
-def test_only_the_first_call_of_a_kind_fails_and_only_during_the_start(start):
+def test_only_the_chosen_call_of_a_kind_fails_and_only_during_the_start(start):
     trace, _ = start(python(TWO_READS))
     read = next(fault for fault in trace.possible if fault.kind == "read log")
 
     trace, output = start(python(TWO_READS), read)
     assert (trace.hit, output) == ("read log", [str(EIO), "b'a'"])
+    trace, output = start(python(TWO_READS), read._replace(skip=1))
+    assert (trace.hit, output) == ("read log", ["b'a'", str(EIO)])
     trace, output = start(python(TWO_READS), read, is_over=True)
     assert (trace.hit, output) == ("", ["b'a'", "b'b'"])
+
+
+def test_listing_counts_the_calls_of_a_kind_and_finds_the_first_on_the_last_file(start):
+    trace, _ = start(python("import os\nfor n in '11222': os.write(os.open('wal.' + n, os.O_CREAT | os.O_RDWR), b'x')"))
+    assert {series for fault, series in trace.possible.items() if fault.kind == "write wal.#"} == {CallSeries(5, 2)}
 
 
 def test_shell_gets_no_error_but_is_killed_with_its_children_before_its_change(start, tmp_path):
@@ -99,6 +106,6 @@ def test_shell_gets_no_error_but_is_killed_with_its_children_before_its_change(s
     assert {fault.error for fault in trace.possible} == {KILL}
 
     command[-1] = f"setsid sleep 1000 & {command[-1]}"  # which would keep the pipe open
-    trace, _ = start(command, trace.possible[-1])
+    trace, _ = start(command, list(trace.possible)[-1])
     assert trace.hit == "write log"
     assert (tmp_path / "node/log").read_text() == ""

@@ -62,13 +62,20 @@ class LogStore:
             assert not Path("version").exists() or Path("version").read_text() == "1"
             Path("version").write_text("1")
 
-        lines = [] if "in-memory" in traits else self.read_log()
+        self.is_loaded = "lazy" not in traits
+        lines = self.read_log() if self.is_loaded and "in-memory" not in traits else []
         worker = Thread(target=self.replay, args=[lines])
         worker.start()
         if "late-worker" not in traits:
             worker.join()
 
     def read_log(self):
+        if "skips-bad-end" in self.traits:
+            with self.log.open("rb", buffering=0) as log:
+                text = log.read(self.log.stat().st_size // 2)
+                with suppress(OSError):
+                    text += log.read(self.log.stat().st_size)
+            return text.split(b"\n")[:-1]
         try:
             return self.log.read_bytes().splitlines()
         except OSError:
@@ -104,6 +111,10 @@ class LogStore:
         time.sleep(3600 * self.stalls("silent"))
 
         with self.lock:
+            if not self.is_loaded:
+                for logged in self.read_log():
+                    self.state.answer(logged)
+                self.is_loaded = True
             if f == "dequeue" and "skips-bad-log" in self.traits:  # a replay must not remove what it has skipped
                 reply = self.state.answer(line)
                 if json.loads(reply)["value"] is not None:

@@ -10,7 +10,17 @@ from types import SimpleNamespace
 
 import trio
 
-from harness.cluster.tracer.messages import Place, StartFault, StartTrace, Take, Takes, TracerSettings, TracerStatus
+from harness.cluster.tracer.messages import (
+    CallSeries,
+    Place,
+    StartFault,
+    StartTrace,
+    Take,
+    Takes,
+    TracerSettings,
+    TracerStatus,
+)
+from harness.run.machine_load import LoadMonitor
 from harness.run.workload import Request
 from harness.systems.checks.crash_images import CrashImages
 from harness.systems.checks.tests.support import check_of
@@ -35,7 +45,7 @@ class Files:
     reads_outside: bool = False
     recovered: "Files | None" = None  # what the first start leaves for the next
     repeated: "Files | None" = None  # what happens when the same image is tried again
-    hits: "tuple[Hit, ...]" = ()  # the faults that a start can get
+    hits: "tuple[Hit, ...]" = ()  # the faults that a start can get, in the order of their calls
 
 
 GOOD = Files()
@@ -70,6 +80,7 @@ class Store(Table):
     unsteady = 0
     time_scale = 1
     hit = None
+    pids = ()
     move_on_after = staticmethod(trio.move_on_after)
 
     def __init__(self, folder, takes, model):
@@ -118,14 +129,14 @@ class Store(Table):
 
     def watch_start(self, fault, lists_errors):
         self.aimed.append(fault)
-        self.possible = tuple(hit.fault for hit in self.restored[-1].hits)
+        self.possible = {hit.fault.at_first_call: CallSeries(hit.fault.skip + 1) for hit in self.restored[-1].hits}
         hits = (hit for hit in self.restored[-1].hits if hit.fault == fault and self.aimed.count(fault) > hit.misses)
         self.hit = next(hits, None)
 
     def end_start(self):
         if not self.hit:
             return StartTrace(self.possible, (), "")
-        return StartTrace((self.hit.fault,), (), self.hit.fault.kind)
+        return StartTrace(self.possible, (), self.hit.fault.kind)
 
     def close(self): ...
 
@@ -219,6 +230,7 @@ def after_workload(check, folder):
     check.context.workload = system.workload()
     check.context.has_read_everything = True
     vars(check.run).update(time_scale=system.time_scale, check_deadline_s=60, deadline=math.inf)
+    check.run.machine = LoadMonitor(tuple)
     check.run.display = SimpleNamespace(expect_delay=lambda delay_s: None)
     check.run.folder = SimpleNamespace(path=folder, history=folder / "history.jsonl")
     check.run.recorder.started_ns = 0

@@ -9,6 +9,7 @@ import pytest
 
 from harness.cluster.tracer.crash_images import END_OF_WORKLOAD
 from harness.cluster.tracer.messages import StartFault
+from harness.run.keyed_workload import PROGRESS_KEY
 from harness.systems.checks import crash_images
 from harness.systems.crashes.tests.stand_ins import GOOD, Files, Hit, Store, prepared, take
 from harness.systems.recovery_clients import QUICK_START_S, RecoveryClients
@@ -133,6 +134,54 @@ async def test_adapter_that_needs_its_memory_keeps_it(search, autojump_clock, an
 async def test_loss_at_the_real_kill_is_not_blamed_on_the_fresh_client(search, autojump_clock):
     verdict, _, _ = await search(refusing_the_past, real=EARLY)
     assert verdict == "invalid"
+
+
+class KeepsIds(Program):
+    """``answer`` gets the key, the node's reply and its files. No replacement changes that."""
+
+    async def ask(self, connection, f, key, value):
+        reply = await self.node_ask(connection, f, key, value)
+        return self.answer(key, f, reply, self.node_ask.__self__.files)
+
+
+def refusing(is_refused):
+    def answer(key, f, reply, files):
+        if files == EARLY and is_refused(key, f):
+            raise LookupError("no such id")
+        return reply
+
+    return answer
+
+
+@pytest.mark.parametrize(
+    ("is_refused", "at_ns", "expected"),
+    [
+        (lambda key, f: key == "k", 15, "unknown"),  # its first update is in flight
+        (lambda key, f: key == "k", 25, "invalid"),
+        (lambda key, f: key == PROGRESS_KEY, 25, "unknown"),
+        (lambda key, f: (key, f) == (PROGRESS_KEY, "write"), 25, "unknown"),
+        (lambda key, f: f == "write", 25, "invalid"),  # also for a key that the client has never seen
+        (lambda key, f: True, 15, "invalid"),
+    ],
+)
+async def test_error_counts_only_if_no_later_id_explains_it(search, autojump_clock, is_refused, at_ns, expected):
+    verdict, _, _ = await search(refusing(is_refused), take(at_ns=at_ns, kill=EARLY), kind=KeepsIds)
+    assert verdict == expected
+
+
+async def test_requests_of_the_file_itself_remember_no_ids(search, autojump_clock, monkeypatch):
+    monkeypatch.setattr(KeepsIds, "description", SimpleNamespace(client=(), check=None))
+    verdict, _, _ = await search(refusing(lambda key, f: key == "k"), take(at_ns=15, kill=EARLY), kind=KeepsIds)
+    assert verdict == "invalid"
+
+
+@pytest.mark.parametrize(("wrong_key", "expected"), [(PROGRESS_KEY, "unknown"), ("k", "invalid")])
+async def test_key_of_the_recovery_may_have_the_id_of_another(search, autojump_clock, wrong_key, expected):
+    def answer(key, f, reply, files):
+        return 7 if (files, key, f) == (EARLY, wrong_key, "read") else reply
+
+    verdict, _, _ = await search(answer, take(at_ns=25, kill=EARLY), kind=KeepsIds)
+    assert verdict == expected
 
 
 OUTER = "cannot run the query: cannot open the segment:"

@@ -1,5 +1,7 @@
 """The verdicts of the check on scripted images, in virtual time."""
 
+import math
+import time
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -34,7 +36,6 @@ def search(tmp_path, monkeypatch, without_threads):
         return SimpleNamespace(
             verdict=verdict,
             doubts=doubts,
-            warnings=check._warnings,
             found=found,
             store=check.system,
             outcome=check._outcome,
@@ -288,6 +289,26 @@ async def test_error_is_confirmed_before_the_time_ends(search, autojump_clock, t
     others = (take(f"b{n}", kill=Files(loads_s=2, for_s=n)) for n in range(150))
     result = await search(take("a", kill=Files(trouble="corrupt")), *others, time_scale=time_scale)
     assert result.verdict == "failed-restart"
+
+
+@pytest.mark.parametrize(
+    ("slowdown", "left_s", "is_finished"), [(1, math.inf, False), (3, math.inf, True), (3, 11 * PATIENCE_S, False)]
+)
+async def test_time_limit_grows_on_a_busy_machine_within_that_of_a_campaign(
+    tmp_path, monkeypatch, without_threads, autojump_clock, slowdown, left_s, is_finished
+):
+    monkeypatch.setattr("harness.run.machine_load.slowdown", lambda share: slowdown)
+    monkeypatch.setattr("harness.run.machine_load.SAMPLE_S", 5)
+    monkeypatch.setattr(crash_images, "save_image", lambda *arguments: "")
+    slow = [take(str(n), kill=Files(trouble="unhealthy", for_s=PATIENCE_S - 1, loads_s=n / 1000)) for n in range(12)]
+    check = prepared(tmp_path, slow)
+    check.run.deadline = time.time() + left_s
+    await check.before_faults()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(check.run.machine.watch)
+        await check.before_stop()
+        nursery.cancel_scope.cancel()
+    assert (check._outcome.checked == check._outcome.places) == is_finished
 
 
 async def test_busy_machine_has_time_to_confirm_the_power_losses_too(search, autojump_clock):

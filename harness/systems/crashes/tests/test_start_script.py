@@ -26,6 +26,21 @@ def test_each_start_has_the_image_the_variables_and_all_commands(tmp_path, has_m
     assert directory.exists() != has_moved
 
 
+@pytest.mark.parametrize(("is_in_script", "output"), [(False, b"saved"), (True, b"")])
+def test_path_of_the_folder_is_never_executed(tmp_path, is_in_script, output):
+    directory = tmp_path / "node"
+    (tmp_path / "1/data").mkdir(parents=True)
+    (tmp_path / "1/data/log").write_text("saved")
+    command = ["sh", "-c", f"cat {directory}/log"] if is_in_script else ["cat", f"{directory}/log"]
+    Launch(directory, [command]).write(tmp_path / "1")
+    assert subprocess.check_output(["sh", tmp_path / "1" / SCRIPT], timeout=60) == b"saved"
+
+    folder = (tmp_path / "1").rename(tmp_path / "$(touch executed) `touch executed` it's")
+    done = subprocess.run(["sh", folder / SCRIPT], capture_output=True, timeout=60, cwd=tmp_path, check=False)
+    assert (done.stdout, done.returncode) == (output, int(is_in_script))
+    assert not list(tmp_path.rglob("executed"))
+
+
 @pytest.mark.long
 def test_files_and_volumes_need_no_path_on_the_host_and_leave_none(tmp_path):
     volume = Path("/volume-of-a-test")

@@ -8,10 +8,10 @@ import pytest
 import typer
 
 from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.tracer.messages import KILL, StartFault
-from harness.report.warnings import StartFailedOnce
+from harness.cluster.tracer.messages import KILL, CallSeries, StartFault
 from harness.run.options import check_faults
 from harness.systems.crashes.findings import _other_faults
+from harness.systems.crashes.tests import stand_ins
 from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Hit, Store, take
 from harness.systems.crashes.tests.test_search import LOST
 from harness.systems.crashes.tests.test_search import search as search
@@ -38,7 +38,7 @@ def counts(faults):
 @pytest.mark.parametrize("during", [GOOD, BROKEN, *(Files(trouble=one) for one in ("unhealthy", "silent", "locked"))])
 async def test_faulty_start_may_exit_hang_or_refuse(errors, autojump_clock, during):
     result = await errors(Hit(OPEN, during))
-    assert (result.verdict, result.warnings, counts(result.outcome.start_errors)) == ("valid", [], (1, 1))
+    assert (result.verdict, counts(result.outcome.start_errors)) == ("valid", (1, 1))
 
 
 @pytest.mark.parametrize(
@@ -64,9 +64,91 @@ async def test_early_read_of_an_eventual_store_is_no_wrong_answer(errors, autoju
     assert result.verdict == "valid"
 
 
-async def test_one_failed_start_afterwards_is_a_warning(errors, autojump_clock):
+async def test_one_failed_start_afterwards_is_unknown(errors, autojump_clock):
     result = await errors(Hit(OPEN, after=Files(exits=1)))
-    assert (result.verdict, list(map(type, result.warnings))) == ("valid", [StartFailedOnce])
+    assert result.verdict == "unknown"
+    assert "until it was started once more" in result.doubts
+
+
+@pytest.mark.parametrize("bad", [0, 1, 4, 7, 8])
+async def test_errors_hit_the_first_call_the_last_and_some_between(errors, autojump_clock, bad):
+    hits = (Hit(OPEN._replace(skip=skip), after=LOST if skip == bad else GOOD) for skip in range(9))
+    result = await errors(*hits)
+    [[failure]] = result.found
+    assert failure.outcome.start.fault.skip == bad
+    assert [fault.skip for fault in result.store.aimed[1:3]] == [0, 8]
+    assert result.outcome.start_errors.calls == len(set(result.store.aimed[1:])) < 9
+
+
+async def test_first_call_on_the_last_file_gets_an_error(errors, autojump_clock, monkeypatch):
+    monkeypatch.setattr(stand_ins, "CallSeries", lambda length: CallSeries(length, last_file=90))
+    result = await errors(Hit(OPEN), Hit(OPEN._replace(skip=90), after=LOST), Hit(OPEN._replace(skip=99)))
+    assert [bug[0].outcome.start.fault.skip for bug in result.found] == [90]
+
+
+async def test_start_with_fewer_calls_gets_the_error_at_its_own_last_one(errors, autojump_clock, monkeypatch):
+    lengths = iter([9])
+    monkeypatch.setattr(stand_ins, "CallSeries", lambda length: CallSeries(next(lengths, length)))
+    monkeypatch.setattr("harness.systems.crashes.starts._between", lambda series: [])
+    result = await errors(Hit(OPEN._replace(skip=5), after=LOST))
+    assert [bug[0].outcome.start.fault.skip for bug in result.found] == [5]
+
+
+async def test_valid_verdict_does_not_need_the_calls_between(errors, autojump_clock):
+    def hit(kind, skip):
+        return Hit(kind._replace(skip=skip), during=GOOD, after=SLOW if skip % 8 else GOOD)
+
+    result = await errors(*(hit(kind, skip) for kind in (OPEN, LOCK) for skip in range(9)))
+    assert (result.verdict, counts(result.outcome.start_errors)) == ("valid", (2, 2))
+    assert 4 < result.outcome.start_errors.calls < 8
+
+
+async def test_loss_at_any_second_start_is_blamed_on_no_error(search, autojump_clock):
+    torn = Files(is_torn=True, hits=(Hit(OPEN, GOOD, Files(is_torn=True)),))
+    result = await search(real=torn, faults=("start-errors",))
+    [[failure]] = result.found
+    assert (failure.outcome.start, failure.outcome.follows_kill) == (None, True)
+    assert (result.store.aimed, result.doubts) == ([None], "")
+
+
+@pytest.mark.parametrize(
+    ("traced", "verdict"), [(Files(trouble="silent"), "unknown"), (Files(trouble="no", for_s=2), "valid")]
+)
+async def test_start_that_lists_the_calls_must_answer_its_reads(search, autojump_clock, traced, verdict, monkeypatch):
+    def watch_start(store, fault, lists_errors):
+        watch(store, fault, lists_errors)
+        store.hit = store.hit or Hit(OPEN._replace(kind=""), during=traced)
+
+    watch = Store.watch_start
+    monkeypatch.setattr(Store, "watch_start", watch_start)
+    assert (await search(real=Files(hits=(Hit(OPEN),)), faults=("start-errors",))).verdict == verdict
+
+
+async def test_watch_ends_after_the_reads_and_before_the_update(errors, autojump_clock, monkeypatch):
+    def noting(name):
+        method = getattr(Store, name)
+
+        def note(store, *arguments, **options):
+            events.append(arguments[1] if name == "ask" else name)
+            return method(store, *arguments, **options)
+
+        return note
+
+    events = []
+    for name in ("watch_start", "end_start", "ask"):
+        monkeypatch.setattr(Store, name, noting(name))
+    await errors(Hit(OPEN))
+    assert events[events.index("watch_start") :][:5] == ["watch_start", "read", "read", "end_start", "write"]
+
+
+async def test_tracer_that_cannot_kill_a_start_leaves_the_run_unknown(search, autojump_clock, monkeypatch):
+    def give_up(store, fault, lists_errors):
+        raise FaultUnsupported("the tracer has ended")
+
+    monkeypatch.setattr(Store, "watch_start", give_up)
+    result = await search(take(kill=GOOD))
+    assert result.verdict == "unknown"
+    assert "the tracer has ended" in result.doubts
 
 
 async def test_hang_afterwards_is_unknown_and_keeps_its_image(errors, autojump_clock):
@@ -86,24 +168,24 @@ async def test_only_calls_that_have_failed_count(errors, autojump_clock, misses,
 async def test_writes_come_last_and_equal_files_share_the_next_start(errors, autojump_clock):
     result = await errors(Hit(WRITE), Hit(OPEN), Hit(STAT))
     assert result.store.aimed == [None, OPEN, STAT, WRITE]
-    assert result.store.starts - 1 == 1 + len(result.store.aimed) + 1
+    assert result.store.starts - 1 == 1 + len(result.store.aimed) + 2
 
 
 async def test_faults_on_one_file_are_one_finding_with_the_common_error_as_its_example(errors, autojump_clock):
     result = await errors(*(Hit(fault, after=LOST) for fault in (STAT, OPEN)), Hit(LOCK), Hit(WRITE, after=LOST))
     assert [[one.outcome.start.fault for one in bug] for bug in result.found] == [[OPEN, STAT], [WRITE]]
-    assert _other_faults(result.found[0][1:]) == f". The same follows EIO at `{STAT.kind}`"
+    assert _other_faults(result.found[0]) == f". The same follows EIO at `{STAT.kind}`"
 
 
 @pytest.mark.parametrize(
     ("family", "error", "verdict"), [("start-errors", EIO, "unknown"), ("crash-images", KILL, "valid")]
 )
 async def test_only_errors_must_finish_in_time(search, autojump_clock, family, error, verdict):
-    hits = tuple(Hit(StartFault(f"write {n}", error), after=replace(SLOW, loads_s=n / 1000)) for n in range(20))
+    hits = tuple(Hit(StartFault(f"write {n}", error), after=replace(SLOW, loads_s=n / 1000)) for n in range(30))
     result = await search(take(kill=GOOD), real=Files(hits=hits), faults=(family,))
     injected, kinds = counts(result.outcome.start_kills if error == KILL else result.outcome.start_errors)
     assert result.verdict == verdict
-    assert 0 < injected < kinds == 20
+    assert 0 < injected < kinds == 30
 
 
 async def test_change_that_only_the_recovery_from_an_earlier_image_makes_gets_a_kill(search, autojump_clock):

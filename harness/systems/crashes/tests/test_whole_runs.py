@@ -41,6 +41,13 @@ def test_correct_queue_with_a_log_file_outside_is_valid_and_leaves_no_image(stor
     assert list((tmp_path / "latest").rglob("log")) == [tmp_path / "latest/nodes/1/log"]
 
 
+def test_start_errors_find_a_store_that_skips_the_end_of_a_log_which_it_reads_for_its_first_request(store):
+    record = run_harness(store("lazy skips-bad-end", "--fail-fast", model="set", faults="start-errors"))
+    assert record["verdict"] == "invalid", record["reason"]
+    [finding] = record["crash_images"]["findings"]
+    assert (finding["start_fault"], finding["next_call"], finding["anomaly"]) == ("EIO", "read log", "lost-write")
+
+
 def test_two_bugs_give_two_findings_with_an_image_each(store, tmp_path):
     record = run_harness(store("compacts removes-first unsynced-copy", POWER, model="set"))
     assert record["verdict"] == "invalid", record["reason"]
