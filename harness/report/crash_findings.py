@@ -162,7 +162,7 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
     shown = []
     for finding in findings_of(result):
         image = Path(finding.folder, "data")
-        is_kept = bool(finding.folder) and (folder is None or (folder / image).is_dir())
+        is_kept = bool(finding.start) and (folder is None or (folder / image).is_dir())
         shown.append(
             ShownFinding(
                 title=finding.violation.title,

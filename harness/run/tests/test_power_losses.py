@@ -66,4 +66,4 @@ def test_replay_of_an_earlier_release_keeps_its_rule(seed, keeps, tmp_path):
     replayed = load_params(folder.path)
     disk = disk_of(replayed, tmp_path, schedule.faults)
     assert (disk.settings.keeps_startup_names, disk.coming_losses) == (keeps, None)
-    assert replay_command(folder, replayed, schedule).startswith("telegraft harness replay ")
+    assert replay_command(folder, replayed, schedule).startswith("telegraft harness replay ") == keeps

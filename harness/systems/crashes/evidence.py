@@ -55,7 +55,7 @@ class Outcome(NamedTuple):
 
 
 class Evidence:
-    def __init__(self, recovery: Recovery, histories: Histories, patience_s: float) -> None:
+    def __init__(self, recovery: Recovery, histories: Histories, patience_s: float, time_scale: float) -> None:
         self.is_waiting = False
         """Whether it is finding out if an error lasts."""
         self.has_finding = False
@@ -64,6 +64,7 @@ class Evidence:
         self._probes = count(1)
         self._histories = histories
         self._patience_s = patience_s
+        self._time_scale = time_scale
         self._lasting: dict[str, str] = {}  # the errors that have lasted for all of the patience, and their beginnings
         self._passing: set[str] = set()  # those that have ended by themselves
         self._confirmed: Counter[tuple[str, CrashState]] = Counter()
@@ -159,7 +160,7 @@ class Evidence:
         recovery = self._recovery
         patience_s = self._patience_s
         first = signature(symptom)
-        until_s = trio.current_time() + patience_s
+        until_s = trio.current_time() + patience_s * self._time_scale
         while trio.current_time() < until_s:
             if recovery.has_exited:
                 if not recovery.is_supervised:
@@ -183,7 +184,7 @@ class Evidence:
         gained_s = began_s = trio.current_time()
         while (await self._histories.check(take, recovery.history.getvalue())).anomaly in UNSETTLED:
             now_s = trio.current_time()
-            if now_s - began_s >= slow_s + recovery.workload.settle_s:
+            if now_s - began_s >= (slow_s + recovery.workload.settle_s) * self._time_scale:
                 is_lost = slow_s == self._patience_s and now_s - gained_s > RECENT_SHARE * (now_s - began_s)
                 return None if is_lost else Symptom("read its data", "updates may still be arriving", is_certain=False)
 

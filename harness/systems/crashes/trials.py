@@ -63,7 +63,7 @@ class Trials:
         self.recovery = recovery
         self.disk = disk
         self.histories = Histories(context, recovery.workload)
-        self.evidence = Evidence(recovery, self.histories, context.system.patience_s)
+        self.evidence = Evidence(recovery, self.histories, context.system.patience_s, context.run.time_scale)
         self.real_kill = takes.takes[-1]
         self.patience_s = context.system.patience_s
         self.wait_s = self.patience_s * context.run.time_scale

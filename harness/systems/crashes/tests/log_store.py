@@ -71,10 +71,11 @@ class LogStore:
 
     def read_log(self):
         if "skips-bad-end" in self.traits:
+            size = self.log.stat().st_size
             with self.log.open("rb", buffering=0) as log:
-                text = log.read(self.log.stat().st_size // 2)
+                text = log.read(size // 2)
                 with suppress(OSError):
-                    text += log.read(self.log.stat().st_size)
+                    text += log.read(size)
             return text.split(b"\n")[:-1]
         try:
             return self.log.read_bytes().splitlines()

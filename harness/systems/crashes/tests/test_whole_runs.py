@@ -99,7 +99,8 @@ def test_store_that_exits_at_any_error_is_valid_below_a_launcher_that_would_wipe
 def test_wrong_answer_of_the_faulty_start_is_a_violation_although_the_data_return(store, model):
     record = run_harness(store("skips-bad-log", model=model, faults="start-errors"))
     assert record["verdict"] == "invalid", record["reason"]
-    assert record["crash_images"]["findings"][0]["reason"].startswith("only during that start")
+    # The queue has a second bug: it forgets a value that it has taken if it cannot log that.
+    assert any(finding["reason"].startswith("only during that start") for finding in record["crash_images"]["findings"])
 
 
 @pytest.mark.nightly
