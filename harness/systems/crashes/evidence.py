@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import NamedTuple
+from collections.abc import Sequence
+from itertools import count
+from typing import Any, NamedTuple
 
 import trio
 
@@ -39,7 +41,6 @@ class Outcome(NamedTuple):
     doubt: str = ""  # describes a failure that proves nothing against the image
     follows_kill: bool = False  # the node had recovered, made an update, and been killed
     is_unproven: bool = False  # the symptom is an error that was not given the time to end
-    has_failed_once: bool = False  # the ``doubt`` is only that the node needed a second start
     start: FaultyStart | None = None  # the previous one, if a fault has hit it
     logs: tuple[tuple[int, str], ...] = ()  # of each node
 
@@ -54,14 +55,16 @@ class Outcome(NamedTuple):
 
 
 class Evidence:
-    def __init__(self, recovery: Recovery, histories: Histories, patience_s: float) -> None:
+    def __init__(self, recovery: Recovery, histories: Histories, patience_s: float, time_scale: float) -> None:
         self.is_waiting = False
         """Whether it is finding out if an error lasts."""
         self.has_finding = False
         """An error can last without becoming one, for example if a client has caused it."""
         self._recovery = recovery
+        self._probes = count(1)
         self._histories = histories
         self._patience_s = patience_s
+        self._time_scale = time_scale
         self._lasting: dict[str, str] = {}  # the errors that have lasted for all of the patience, and their beginnings
         self._passing: set[str] = set()  # those that have ended by themselves
         self._confirmed: Counter[tuple[str, CrashState]] = Counter()
@@ -88,9 +91,23 @@ class Evidence:
 
         second = await self._run(take, slow_s)
         if not second.failure:
-            return second._replace(doubt=f"{failed} until it was started once more", has_failed_once=True)
+            return second._replace(doubt=f"{failed} until it was started once more")
         self._confirmed[signature(failure), state] += 1
         return first  # that start may have done further damage
+
+    async def probe(self, keys: Sequence[Any], lasting: Symptom) -> Symptom | None:
+        """Start the node, read these keys, and update one that no client knows. Any other error must last too."""
+        recovery = self._recovery
+        recovery.forget_calls()
+        recovery.key_suffix = str(next(self._probes))
+        try:
+            symptom = await recovery.attempt(keys, slow_s=self._patience_s, errors_s=0)
+            if symptom and symptom.is_certain and not recovery.has_exited and signature(symptom) != signature(lasting):
+                return await recovery.attempt(keys, slow_s=self._patience_s, errors_s=self._patience_s)
+            return symptom
+        finally:
+            recovery.key_suffix = ""
+            await recovery.stop()
 
     def without_start(self, earlier: Outcome, state: CrashState) -> Outcome | None:
         """Return what a patient start would add to an earlier outcome, if that is known."""
@@ -143,7 +160,7 @@ class Evidence:
         recovery = self._recovery
         patience_s = self._patience_s
         first = signature(symptom)
-        until_s = trio.current_time() + patience_s
+        until_s = trio.current_time() + patience_s * self._time_scale
         while trio.current_time() < until_s:
             if recovery.has_exited:
                 if not recovery.is_supervised:
@@ -167,7 +184,7 @@ class Evidence:
         gained_s = began_s = trio.current_time()
         while (await self._histories.check(take, recovery.history.getvalue())).anomaly in UNSETTLED:
             now_s = trio.current_time()
-            if now_s - began_s >= slow_s + recovery.workload.settle_s:
+            if now_s - began_s >= (slow_s + recovery.workload.settle_s) * self._time_scale:
                 is_lost = slow_s == self._patience_s and now_s - gained_s > RECENT_SHARE * (now_s - began_s)
                 return None if is_lost else Symptom("read its data", "updates may still be arriving", is_certain=False)
 

@@ -41,6 +41,13 @@ def test_correct_queue_with_a_log_file_outside_is_valid_and_leaves_no_image(stor
     assert list((tmp_path / "latest").rglob("log")) == [tmp_path / "latest/nodes/1/log"]
 
 
+def test_start_errors_find_a_store_that_skips_the_end_of_a_log_which_it_reads_for_its_first_request(store):
+    record = run_harness(store("lazy skips-bad-end", "--fail-fast", model="set", faults="start-errors"))
+    assert record["verdict"] == "invalid", record["reason"]
+    [finding] = record["crash_images"]["findings"]
+    assert (finding["start_fault"], finding["next_call"], finding["anomaly"]) == ("EIO", "read log", "lost-write")
+
+
 def test_two_bugs_give_two_findings_with_an_image_each(store, tmp_path):
     record = run_harness(store("compacts removes-first unsynced-copy", POWER, model="set"))
     assert record["verdict"] == "invalid", record["reason"]
@@ -92,7 +99,8 @@ def test_store_that_exits_at_any_error_is_valid_below_a_launcher_that_would_wipe
 def test_wrong_answer_of_the_faulty_start_is_a_violation_although_the_data_return(store, model):
     record = run_harness(store("skips-bad-log", model=model, faults="start-errors"))
     assert record["verdict"] == "invalid", record["reason"]
-    assert record["crash_images"]["findings"][0]["reason"].startswith("only during that start")
+    # The queue has a second bug: it forgets a value that it has taken if it cannot log that.
+    assert any(finding["reason"].startswith("only during that start") for finding in record["crash_images"]["findings"])
 
 
 @pytest.mark.nightly
