@@ -268,8 +268,7 @@ class StartupNamesLost(Hint, code="startup-names-lost"):
     def sentence(self, command: Command) -> str:
         return (
             f"Names or contents from the first start were never synced, and were lost: {', '.join(self.paths)}. "
-            f"That may be the cause. To look past it, use an even seed{command.redirect('--seed')}, or set "
-            "`keeps_startup_names`."
+            "That may be the cause. To look past it, set `keeps_startup_names`."
         )
 
 

@@ -360,7 +360,7 @@ class CrashFinding(Keys):
     """One line for each call that proves it, if the node has served."""
     folder: str = ""
     """The subfolder of the run with the image ``data``, its ``history.jsonl`` and the recovery's ``node.log``.
-    A cluster has ``data/1``, ``node1.log`` and so on."""
+    A cluster has ``data/1``, ``node1.log`` and so on. It is empty if the image could not be saved."""
     start: str = ""
     """The shell command that starts the node, or the whole cluster, on a copy of that image."""
     start_note: str = ""
@@ -399,6 +399,8 @@ class StartFaults(Keys):
     """The number of kinds of file calls that the fault could hit."""
     injected: int = 0
     """Those that it has hit, with a verdict. For the others, the time ended, or the call did not come again."""
+    calls: int = 0
+    """How many calls of those kinds it has hit, each in a start of its own. It is 0 in runs before 0.11."""
 
 
 class CrashOutcome(Keys):

@@ -5,16 +5,6 @@ from __future__ import annotations
 from harness.report.remarks import Command, PossibleCause, Suspicion
 
 
-class StartupNamesKept(Suspicion, code="startup-names-kept"):
-    """A power loss spared names or contents from a node's first start, although they were never synced."""
-
-    template = (
-        "these names or contents from the first start were not synced before a power loss, but this run kept them: "
-        "{detail}. A run with an odd seed loses them, unless `keeps_startup_names` is set"
-    )
-    detail: str
-
-
 class AboutFile(Suspicion, code="about-file"):
     """The run does not use a key of the service's TOML file, such as ``model`` beside ``load``."""
 
@@ -127,12 +117,6 @@ class AboutHistory(Suspicion, code="about-history"):
 
 class AboutSteps(Suspicion, code="about-steps"):
     """A warning about the logged steps, or about the model that ``protocol`` names."""
-
-    detail: str
-
-
-class StartFailedOnce(Suspicion, code="start-failed-once"):
-    """After a fault during a start, the next start failed too. The one after that worked, and had all data."""
 
     detail: str
 

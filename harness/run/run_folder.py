@@ -168,7 +168,8 @@ def mark_latest(folder: RunFolder, *, everywhere: bool = True) -> None:
 
 def replay_command(folder: RunFolder, params: Params, schedule: Schedule) -> str:
     """Return the command that repeats the run, naming its seed if that reproduces ``schedule``, else its folder."""
-    if params.schedule is None and schedule == draw_schedule(params):
+    is_more_lenient = params.first_start == "kept"  # than a new run with its seed
+    if params.schedule is None and schedule == draw_schedule(params) and not is_more_lenient:
         return params.replay_command(folder.root)
     path = portable(folder.path, params.workdir)
     return shlex.join(["telegraft", "harness", "replay", path, "--out", portable(folder.root, params.workdir)])
@@ -215,7 +216,10 @@ def load_params(path: Path) -> Params:
         if name not in KINDS:
             raise ValueError(f"unknown run kind {name!r}; expected one of {', '.join(KINDS)}")
         kind: type[Params] = resolve_name(KINDS[name])
-        return kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
+        params = kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
+        if "first_start" not in values and params.loses_power:  # until 0.10, even seeds kept its unsynced files
+            return params.model_copy(update={"first_start": "ordinary" if params.seed % 2 else "kept"})
+        return params
     except (FileNotFoundError, NotADirectoryError):
         if path.is_dir():
             problem = "has no params.json"

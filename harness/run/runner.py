@@ -31,7 +31,7 @@ import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, Generic, Protocol, TypeVar
@@ -65,6 +65,7 @@ from harness.run.history_file import HistoryFile
 from harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
 from harness.run.node_status import StatusObserver
 from harness.run.params import Params
+from harness.run.power_losses import set_up_power_losses
 from harness.run.rate_monitor import RateMonitor
 from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import Recorder
@@ -446,15 +447,7 @@ class Run(ABC, Generic[C]):
             for node in cluster.nodes.values():
                 node.move_on_after = self.machine.move_on_after
             for number, disk in self._traced_disks.items():
-                disk.seed = self.params.seed
-                disk.settings = replace(
-                    disk.settings,
-                    follows_ext4=self.params.file_system == "ext4",
-                    # Losing the first start's files with every seed would hide all other findings.
-                    keeps_startup_names=disk.settings.keeps_startup_names or self.params.seed % 2 == 0,
-                )
-                if self.params.unsynced_loss == "random":
-                    disk.partial_loss_seed = f"{self.params.seed} {number}"
+                set_up_power_losses(disk, number, self.params, self.schedule)
 
             try:
                 await self._start_and_run(cluster)
@@ -650,7 +643,6 @@ class Run(ABC, Generic[C]):
             all_exited=self.all_exited,
             crashes=self.crashes,
             problems=list(self.problems),
-            warnings=disk_findings.warnings(self._traced_disks),
             hints=disk_findings.hints(self._traced_disks, self.params.topology),
             liveness=disk_findings.with_lost_files(self.liveness, self._traced_disks, names),
             interrupted=self.interrupted,

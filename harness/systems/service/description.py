@@ -275,8 +275,8 @@ class Description(NodeKeys):
     or if the file has a ``client`` and no tiers."""
 
     keeps_startup_names: bool = System.keeps_startup_names
-    """Whether the names and contents from [the first start](docs/faults/power_loss.md#the-first-start) survive a power
-    loss with every seed, and not only with even ones."""
+    """Whether the names and contents from [the first start](docs/faults/power_loss.md#the-first-start) survive every
+    power loss without a sync."""
 
     fault_s: tuple[Seconds, Seconds] = System.fault_s
     """The shortest and the longest duration of a fault, in seconds. Both should exceed the time that a failover
