@@ -21,6 +21,7 @@ from typing import NamedTuple
 
 from harness.cluster.log_entries import ANSI_COLOR, format_line
 from harness.cluster.log_errors import MAX_COLUMNS, NUMBER
+from harness.cluster.log_reading import read_end, written_bytes
 from harness.run.machine_load import CpuTimes, cpu_times_of
 from linearizability.report.formatting import shortened, visible
 
@@ -165,16 +166,14 @@ class Output:
     def __init__(self, path: Path, messages: Messages) -> None:
         self._path = path
         self._messages = messages
-        self._size = path.stat().st_size if path.exists() else 0
+        self._size = written_bytes(path) if path.exists() else 0
         self._offset = self._size  # of the first line that has not been read
 
     def has_news(self) -> bool:
         with suppress(OSError):
-            size = self._path.stat().st_size
+            size = written_bytes(self._path)
             added_bytes = size - self._size
             self._size = size
-            if added_bytes < 0:  # it has been cut
-                self._offset = 0
 
             lines, self._offset = _lines_after(self._path, self._offset)
             is_line_growing = added_bytes > 0 and not lines  # such as a row of dots
@@ -185,10 +184,7 @@ class Output:
 
 def _lines_after(path: Path, offset: int) -> tuple[list[str], int]:
     """Return the last complete lines after an offset, and the offset of their end. A carriage return ends a line."""
-    with path.open("rb") as file:
-        start = max(offset, file.seek(0, os.SEEK_END) - READ_BYTES)
-        file.seek(start)
-        text = file.read(READ_BYTES)
+    start, text = read_end(path, offset, READ_BYTES)
     end = max(text.rfind(b"\n"), text.rfind(b"\r")) + 1
     lines = text[:end].decode(errors="replace").splitlines()
     is_first_cut = start > offset

@@ -339,6 +339,11 @@ class Recovery:
         """Return those that are read through this node."""
         return list(keys)
 
+    @property
+    def may_lag(self) -> bool:
+        """Whether the model lets a read lack an acknowledged update, so that only the last reads count."""
+        return bool(self.workload.settle_s) or self._context.params.allows_stale_reads
+
     async def _read_and_write(self, caller: Caller, keys: Collection[Any]) -> None:
         """Reads alone would miss a stale lock."""
         workload = self.workload
@@ -347,7 +352,7 @@ class Recovery:
 
         async def read_all(node: int) -> None:
             for key in dict.fromkeys([*self._keys_of(node, keys), own_key]):  # an earlier start may have written it
-                if key != own_key or not workload.settle_s:
+                if key != own_key or not self.may_lag:
                     await self._read(recorded, key, node)
 
         await self._at_each_node(read_all)
@@ -357,7 +362,7 @@ class Recovery:
 
         await self.after_reads()
         update = partial(workload.update_request, self._client, own_key)
-        if workload.settle_s:  # this update may show only later, so it stays out of the history
+        if self.may_lag:  # this update may show only later, so it stays out of the history
             await self._at_each_node(partial(self._until_done, caller, "write", update))
         else:
             await self._at_each_node(partial(self._until_done, recorded, "write", update))

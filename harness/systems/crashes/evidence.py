@@ -144,7 +144,7 @@ class Evidence:
                     symptom = await self._wait_out(take, symptom)
                 else:
                     is_unproven = True
-            if recovery.workload.settle_s:
+            if recovery.may_lag:
                 symptom = symptom or await self._wait_for_backlog(take, slow_s)
                 if symptom:
                     recovery.forget_calls()  # its reads may have come too early
@@ -178,7 +178,7 @@ class Evidence:
         return symptom
 
     async def _wait_for_backlog(self, take: Take, slow_s: float) -> Symptom | None:
-        """Read an eventually consistent node until it has all updates. Only the last reads count."""
+        """Read a node that may lag until it has all updates. Only the last reads count."""
         recovery = self._recovery
         keys = self._histories.keys_at(take)
         gained_s = began_s = trio.current_time()

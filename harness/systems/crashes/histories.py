@@ -28,6 +28,7 @@ from harness.run.workload import FINAL_READ, Request
 from harness.shape import KeyPool
 from harness.systems.checks.check import Context
 from harness.systems.non_durable_reads import with_non_durable_reads
+from linearizability.formats.fields import FINAL
 from linearizability.values import is_transaction
 
 
@@ -93,10 +94,14 @@ class Histories:
     def write(self, file: Path, take: Take, recovery: bytes) -> None:
         lines = self._lines[: self.length_at(take)]
         later_reads = self._reads_of_later_keys(take)
+        final_reads = self._reads_of(self.keys_at(take)) if self._context.params.allows_stale_reads else set()
         for record in map(msgspec.json.decode, recovery.splitlines()):
             request = record["value"] if record["type"] == "invoke" else record["value"]["request"]
-            if msgspec.json.encode(("read" if record["f"] == FINAL_READ else record["f"], request)) in later_reads:
+            call = msgspec.json.encode(("read" if record["f"] == FINAL_READ else record["f"], request))
+            if call in later_reads:
                 continue
+            if call in final_reads:
+                record[FINAL] = True
             record["index"] = len(lines)
             record["time"] += take.at_ns - self._started_ns
             lines.append(msgspec.json.encode(record) + b"\n")

@@ -49,7 +49,7 @@ class Starts:
         self._starter = starter
         self._reads = frozenset(reads)
         # Such a store's first reads may come too early, and its update is in no history.
-        self._is_eventual = bool(trials.recovery.workload.settle_s)
+        self._may_lag = trials.recovery.may_lag
         self._slow_s = trials.patience_s
         self._errors_s = trials.patience_s
         self._outcomes: dict[tuple[int, int], Outcome] = {}  # by the time of the take, and the image of a silent start
@@ -181,7 +181,7 @@ class Starts:
         start = start._replace(earlier_crash=take.next_call)
         if not outcome.doubt and await self._has_wrong_answer(take, start):
             start = start._replace(has_wrong_answer=True, is_transient=await self._has_right_data(take, start, outcome))
-            if start.is_transient or self._is_eventual or start.complaint:
+            if start.is_transient or self._may_lag or start.complaint:
                 outcome = Outcome(start.complaint, start.history, start.log)
 
         undecided = len(trials.undecided)
@@ -207,7 +207,7 @@ class Starts:
 
         if not start.history and (known := self._outcomes.get((take.at_ns, start.image))):
             return start, known
-        outcome = await self.trials.recover(take, "kill", goes_on=not self._is_eventual, prepare=repeat)
+        outcome = await self.trials.recover(take, "kill", goes_on=not self._may_lag, prepare=repeat)
         if not start.history:
             self._outcomes[take.at_ns, start.image] = outcome
         return start, outcome
@@ -216,7 +216,7 @@ class Starts:
         if start.complaint or not start.history:
             return start.complaint is not None
         check = await self.trials.histories.check(take, start.history)
-        return check.verdict == "invalid" and not (self._is_eventual and check.anomaly in UNSETTLED)
+        return check.verdict == "invalid" and not (self._may_lag and check.anomaly in UNSETTLED)
 
     async def _has_right_data(self, take: Take, start: FaultyStart, following: Outcome) -> bool:
         """Return whether the history is valid once it lacks what the faulty start has only reported."""

@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from harness.cluster import reaper
 from harness.cluster.network.links import CLIENTS, Links
 from harness.cluster.network.proxy import Direction
 from harness.run.machine_load import CpuTimes
@@ -139,11 +140,16 @@ def test_output_shows_progress_however_its_lines_end(text, is_progress, tmp_path
     assert set(signs[STEPS // 2 :]) == {is_progress}
 
 
-def test_output_that_has_been_cut_is_read_again(tmp_path):
-    append(tmp_path / "log", "a long line from before\n")
-    output = Output(tmp_path / "log", Messages())
-    (tmp_path / "log").write_text("entry 1\n")
-    assert output.has_news()
+def test_output_is_news_although_its_log_has_been_cut(tmp_path, monkeypatch):
+    monkeypatch.setattr(reaper, "MAX_LOG_BYTES", 400)
+    monkeypatch.setattr(reaper, "KEPT_BYTES", 100)
+    log = tmp_path / "log"
+    append(log, "an old line\n" * 33)
+    output = Output(log, Messages())
+    with log.open("ab") as file:
+        reaper.append_to_log(file.fileno(), str(log), b"entry 1\n")
+    assert log.stat().st_size < 300
+    assert (output.has_news(), output.has_news()) == (True, False)
 
 
 @pytest.mark.parametrize(

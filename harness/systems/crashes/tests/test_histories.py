@@ -2,8 +2,12 @@
 
 import json
 
+import pytest
+
+from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checked_workload import CheckedWorkload
 from harness.run.keyed_workload import PROGRESS_KEY
+from harness.run.params import Checker
 from harness.run.workload import Request
 from harness.systems.crashes.histories import Histories
 from harness.systems.crashes.tests.stand_ins import prepared, take
@@ -40,3 +44,21 @@ def test_keys_are_in_the_order_of_their_last_use_before_the_image(tmp_path):
         history.write(call("write", "new", at_ns=50, value=3) + call("write", "k", at_ns=60, value=4))
     histories = Histories(context, CheckedWorkload(context.workload))
     assert [histories.keys_at(take(at_ns=at_ns)) for at_ns in (45, 55, 65)] == [["k"], ["k", "new"], ["new", "k"]]
+
+
+@pytest.mark.parametrize("level", ["read-committed", "serializable", "strict-serializable"])
+async def test_an_image_without_its_appends_is_invalid_at_any_level(level, tmp_path):
+    context = prepared(tmp_path, []).context
+    checker = Checker(model="list-append", partition_by="", options={"level": level})
+    context.params = context.params.model_copy(update={"checker": checker})
+    context.workload = WORKLOADS["list-append"]
+    append = [["append", "k", 1]]
+    context.run.folder.history.write_text(call("txn", None, at_ns=10, value=append, reply=append))
+    histories = Histories(context, CheckedWorkload(context.workload))
+
+    async def checked(elements):
+        read = call("txn", None, value=[["r", "k", None]], reply=[["r", "k", elements]])
+        return await histories.check(take(at_ns=20), read.encode())
+
+    assert (await checked([1])).verdict == "valid"
+    assert (await checked([])).verdict == "invalid"

@@ -111,7 +111,7 @@ def test_wrong_answer_of_the_faulty_start_is_a_violation_although_the_data_retur
         *((model, "unsynced", "invalid") for model in ("unordered-queue", "counter", "list-append", "notes.py")),
         ("eventual-set", "late-worker", "valid"),
         ("eventual-set", "unsynced", "invalid"),
-        ("register", "in-memory", "invalid"),
+        *((model, "in-memory", "invalid") for model in ("register", "list-append")),
     ],
 )
 def test_each_model_judges_the_images(store, tmp_path, model, traits, verdict):
