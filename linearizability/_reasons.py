@@ -21,6 +21,7 @@ class Parts(NamedTuple):
     not_checked: tuple[str, ...] = ()  # what a valid verdict has left out
     is_usual: bool = False  # it begins by saying that the guarantee holds
     is_deadline: bool = False  # the check stopped at its deadline
+    blames_model: bool = False  # a likely mistake in the model has cost the verdict
     is_by_versions: bool = False  # the violation rests on the model's versions
     names_partition: bool = False  # it says which partition is invalid
     last_reader: int | None = None  # if its last sentence names the write that a reply saw, the index of that reply

@@ -28,7 +28,7 @@ from io import StringIO
 from pathlib import Path
 
 from linearizability.command import Arguments, run
-from linearizability.display.output import error_line
+from linearizability.display.output import error_line, escaped_line
 from linearizability.saved_runs.folders import LINKS, RESULTS, history_files
 from linearizability.values import shorten
 from linearizability.verdict import ExitCode, Verdict
@@ -82,7 +82,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         pairs[saved, ours] += 1
         if ours != saved:
             causes = ", ".join(f"{name}: {verdict}" for name, verdict in verdicts.items() if verdict != Verdict.VALID)
-            print(f"{folder}\tsaved {saved}{f' ({causes})' if causes else ''}\there {ours}\t{shorten(reason)}")
+            why = escaped_line(shorten(reason))
+            print(f"{folder}\tsaved {saved}{f' ({causes})' if causes else ''}\there {ours}\t{why}")
 
     if not pairs:
         print(error_line(f"no folder below {root} has both a history and a verdict in {RESULTS}"), file=sys.stderr)

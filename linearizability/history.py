@@ -23,6 +23,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields, replace
 from itertools import chain
 from operator import attrgetter
+from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
 Process: TypeAlias = int | str
@@ -194,9 +195,13 @@ def rewrite(op: Operation, input: Any, output: Any) -> Operation:
 
 
 class Details(dict[Any, Any]):
-    """The ``Operation.details`` from a file. ``missing`` has the standard fields that its records should have had."""
+    """The ``Operation.details`` from a file. ``missing`` has the standard fields that its records should have had.
+
+    In a file without times, ``at_call`` has the fields of the invoke record, which those of the completion may replace.
+    """
 
     missing: tuple[str, ...] = ()
+    at_call: Mapping[Any, Any] = MappingProxyType({})
 
     def add_missing(self, name: str) -> None:
         if name not in self.missing:

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 
 import pytest
 
+from linearizability.display.output import displayed
 from linearizability.history import CheckError
 from linearizability.model import Model
 from linearizability.recording import DEADLINE_S, Recording
@@ -51,7 +52,7 @@ class Linearizable:
             try:
                 failure = recording.failure(deadline_s)
             except CheckError as error:
-                failure = f"the recording cannot be checked: {error}"
+                failure = displayed(f"the recording cannot be checked: {error}")
             if failure is not None:
                 failures.append(failure)
         if failures:

@@ -27,6 +27,7 @@ from dataclasses import replace
 from typing import Any, TypeVar, cast
 
 from linearizability.checker import check
+from linearizability.display.output import displayed
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.model import Model
 from linearizability.models import find
@@ -79,8 +80,9 @@ class Recording:
     def failure(self, deadline_s: float | None = DEADLINE_S) -> str | None:
         """Return None if the recording is known to be linearizable, and a multi-line explanation otherwise."""
         result = self.check(deadline_s)
-        if result.verdict is Verdict.VALID:
-            return None
+        return None if result.verdict is Verdict.VALID else displayed(self._describe(result))
+
+    def _describe(self, result: Result) -> str:
         warnings = [f"warning: {warning}" for warning in result.warnings]
         if result.verdict is Verdict.UNKNOWN:
             claim = f"keep {result.guarantee}" if result.guarantee else "be linearizable"

@@ -4,7 +4,8 @@ A system that answers no read, or accepts no update, contradicts no model. Its h
 verdict is unknown if
 
 * reads were tried, and none was answered;
-* many reads were not answered, and the others came before any update had taken effect; or
+* many reads were not answered, and the others came before any update had taken effect;
+* reads of an object were tried after an update of it, and none of those was answered; or
 * many updates were tried, and none was acknowledged or seen.
 
 A *read* is any call whose reply depends on the state (``Model.observes``), such as a dequeue or a compare-and-set. Some
@@ -13,6 +14,7 @@ guarantees mean nothing without updates and reads, whether or not any were tried
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -21,9 +23,9 @@ from itertools import takewhile
 from typing import Any, NamedTuple
 
 from linearizability._reasons import prefixed, sentences
-from linearizability.history import OK, UNKNOWN, Operation
+from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import ticking
-from linearizability.model import INITIAL, Model
+from linearizability.model import INITIAL, WHOLE, Model
 from linearizability.model_wrappers import CopyingModel
 from linearizability.search.state_table import are_unchanged, distinct
 from linearizability.values import is_transaction
@@ -120,7 +122,9 @@ def unless_vacuous(
 
     # ``decide`` leaves no partitions behind, and the sample spares most histories a second split.
     probe = _Probe(model, tick)
-    if any(probe.progress(part) is _Progress.TESTED for part in model.partition(sample).values()):
+    sampled = model.partition(sample)
+    may_have_unread_keys = list(sampled) != [WHOLE] and not all(map(_is_complete, recorded))
+    if not may_have_unread_keys and any(probe.progress(part) is _Progress.TESTED for part in sampled.values()):
         return decision
 
     gaps = find_gaps(model, recorded, model.partition(certain), tick)
@@ -153,6 +157,11 @@ def find_gaps(
             yield from filter(probe.is_read, _requests(model, op))
 
     progress = {label: probe.progress(part) for label, part in ticking(list(parts.items()), tick)}
+
+    def unread() -> list[Hashable]:
+        updated = [parts[label] for label, reached in progress.items() if reached is _Progress.UPDATED]
+        return _unread_partitions(model, probe, recorded, updated, tick) if updated else []
+
     furthest = max(progress.values(), default=_Progress.UNCHANGED)
     if furthest is _Progress.UNCHANGED and (updates := _count_lost_updates(model, recorded, tick)) >= MANY_CALLS:
         fault = f"none of {updates:,} updates was acknowledged or seen by a read"
@@ -164,22 +173,56 @@ def find_gaps(
         advice = sentences(f"{calls} failed or had no recorded reply", "Find out why")
         if lost and not any(map(probe.is_read, answered())):
             return Gaps(prefixed(f"{NOTHING}no read was answered; ", advice))
-        if lost and furthest is _Progress.UPDATED:
-            fault = prefixed("no read was answered after an update had taken effect; ", advice)
-            return Gaps(prefixed(NOTHING, fault)) if lost >= MANY_CALLS else Gaps(warnings=(str(fault),))
+        if lost and furthest is _Progress.UPDATED and (lost >= MANY_CALLS or unread()):
+            return Gaps(prefixed(f"{NOTHING}no read was answered after an update had taken effect; ", advice))
         return Gaps()
 
-    warnings = []
-    unread = [label for label, reached in progress.items() if reached is _Progress.UPDATED]
-    if unread and any(lost_reads()):
-        warnings.append(
-            f"no read was answered after an update in {len(unread):,} of {len(parts):,} partitions, such as "
-            f"{model.describe_partition(unread[0])}, so their updates were not checked"
+    if labels := unread():
+        fault = (
+            f"no read was answered after an update in {len(labels):,} of {len(parts):,} partitions, such as "
+            f"{model.describe_partition(labels[0])}, although some were tried"
         )
+        return Gaps(sentences(fault, "After the last fault, read each key until it answers"))
+
     has_plain_read = any(model.is_read_only(op.input) for op in answered())
     if not has_plain_read and any(model.is_read_only(op.input) for op in lost_reads()):
-        warnings.append("no read-only call was answered, so the verdict rests on the replies to updates")
-    return Gaps(warnings=tuple(warnings))
+        return Gaps(warnings=("no read-only call was answered, so the verdict rests on the replies to updates",))
+    return Gaps()
+
+
+def _unread_partitions(
+    model: Model[Any],
+    probe: _Probe,
+    recorded: Sequence[Operation],
+    updated: Sequence[Sequence[Operation]],
+    tick: Callable[[], None],
+) -> list[Hashable]:
+    """Return the labels of the ``updated`` partitions in which a read was tried after an update, without an answer.
+
+    A partition lacks the reads that failed, so its operations are split again together with those.
+    """
+    certain = {op.index for part in updated for op in part if op.outcome is OK}
+    first_ret = min(op.ret or 0 for part in updated for op in part if op.outcome is OK)
+    late = [op for op in recorded if op.call > first_ret and (op.outcome is not OK or op.output is UNKNOWN)]
+    tried = {op.index: _unanswered(op) for op in ticking(late, tick) if any(map(probe.is_read, _requests(model, op)))}
+    if not tried:
+        return []
+
+    others = [op for op in recorded if op.index in certain and op.index not in tried]
+    labels = []
+    for label, part in model.partition(sorted([*others, *tried.values()], key=by_call)).items():
+        reads = [op for op in part if op.index in tried]
+        rest = [op for op in part if op.index not in tried]
+        last_call = max((op.call for op in reads), default=-math.inf)
+        earlier = [op for op in rest if (op.ret or 0) < last_call]
+        if probe.progress(earlier) is probe.progress(rest) is _Progress.UPDATED:
+            labels.append(label)
+    return labels
+
+
+def _unanswered(op: Operation) -> Operation:
+    """Return a call without its reply. It is ok, because a model may drop an uncertain call that stands alone."""
+    return replace(op, ret=op.call, output=UNKNOWN, outcome=OK)
 
 
 def is_update(model: Model[Any], op: Operation) -> bool:
@@ -190,8 +233,7 @@ def is_update(model: Model[Any], op: Operation) -> bool:
 def _requests(model: Model[Any], op: Operation) -> list[Operation]:
     """Return a recorded call without its reply, as ``partition`` rewrites it; nothing if the model rejects it."""
     try:
-        # As ok, because a model may drop an uncertain call that stands alone.
-        parts = model.partition([replace(op, ret=op.call, output=UNKNOWN, outcome=OK)])
+        parts = model.partition([_unanswered(op)])
     except Exception:  # the check itself never shows the model a failed request, so it need not expect this one
         return []
     return [request for part in parts.values() for request in part]
@@ -207,6 +249,10 @@ def _count_lost_updates(model: Model[Any], recorded: Sequence[Operation], tick: 
 def _name(op: Operation) -> Any:
     """Return the name of a request, or None if the model has inputs of its own form."""
     return op.input[0] if type(op.input) is tuple and op.input and type(op.input[0]) is str else None
+
+
+def _is_complete(op: Operation) -> bool:
+    return op.outcome is OK and op.output is not UNKNOWN
 
 
 def _is_answered(op: Operation) -> bool:

@@ -229,7 +229,7 @@ def read_run(run_dir: Path) -> RecordedRun:
         raise ReportError(
             f"{run_dir / 'verdict.json'}: the contradiction names record {min(missing)}, but history.jsonl has no "
             f"invocation with that index. The files belong to different runs; check the history again with "
-            f"`telegraft check {shlex.quote(str(run_dir / 'history.jsonl'))} --model chat`."
+            f"`telegraft check {shlex.quote(str(run_dir))}`."
         )
     return run
 
@@ -256,7 +256,8 @@ def _read_history(run_dir: Path) -> tuple[History, dict[int, Record], WallClock]
 
 def read_verdict(path: Path) -> Result:
     """Read a run's verdict.json. Raises ``ReportError``."""
-    advice = "It is written at the end of a run; to check again, run `telegraft check HISTORY --model chat`."
+    command = shlex.join(["telegraft", "check", str(path.parent)])
+    advice = f"It is written at the end of a run; to check the history, run `{command}`."
     try:
         return Result.model_validate_json(path.read_bytes())
     except FileNotFoundError:

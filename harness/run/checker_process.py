@@ -21,6 +21,7 @@ import trio
 from harness.message import Message, beginning_with
 from impl.runtime.supervisor import TimeLimit
 from linearizability._reasons import violated
+from linearizability.display.output import displayed
 from linearizability.history import HistoryError
 from linearizability.verdict import AnomalyExample, Case, Dependency, reason_of
 
@@ -175,6 +176,7 @@ def check_history(
     """Check the history file against ``model``, in the calling process."""
     from linearizability import Verdict, check
     from linearizability.formats import jsonl
+    from linearizability.misreading.other_readings import IgnoredReplies
     from linearizability.model import INITIAL
     from linearizability.report.headline import further_examples
 
@@ -184,6 +186,8 @@ def check_history(
         operations = [*beginning, *recorded.operations]
         result = check(specification, [*operations, *recorded.failed], deadline_s=deadline_s)
         result = specification.check_recording(recorded, result, deadline_s)
+    except IgnoredReplies as error:
+        return _ignored_replies(error)
     except HistoryError as error:
         return _unreadable(error)
     parts = reason_of(result).parts
@@ -243,13 +247,29 @@ def check_history(
                 for example in further_examples(result)
                 if example.core and not example.is_allowed
             ]
-    return history_check
+    return msgspec.convert(_displayed(msgspec.to_builtins(history_check)), HistoryCheck)
+
+
+def _displayed(value: Any) -> Any:
+    """Return JSON data whose texts, which may quote a reply through a user's model, can be encoded and shown."""
+    if isinstance(value, dict):
+        return {_displayed(name): _displayed(field) for name, field in value.items()}
+    if isinstance(value, list | tuple):
+        return list(map(_displayed, value))
+    return displayed(value) if isinstance(value, str) else value
 
 
 def _span_s(calls: Sequence[Operation]) -> tuple[float | None, float]:
     """A single call, such as the final read of a counter, does not show when all was last well."""
     since_s = min(call.call for call in calls) / 1e9 if len(calls) > 1 else None
     return since_s, max(call.ret or call.call for call in calls) / 1e9
+
+
+def _ignored_replies(error: HistoryError) -> HistoryCheck:
+    """The checker's advice is about an option that a run does not have."""
+    advice = "Return None from `ask` for an update, or set `replies` in the `check_options` of your workload"
+    reason = f"{error.fault}. {advice}"
+    return HistoryCheck("unknown", reason, summary=error.fault, details=advice, outlined_reason=reason)
 
 
 def _unreadable(error: HistoryError) -> HistoryCheck:

@@ -37,6 +37,8 @@ MAX_PARTS = 1_000
 MAX_STATES = 16
 """The replay of a nondeterministic model ends at more states than this."""
 
+LOST_ADVICE = "Return every state that any reply could leave"
+
 SCALARS = (str, bytes, int, type(None))
 
 
@@ -95,7 +97,7 @@ class WatchedReplay:
     """``changed_type`` names a state that a step has changed. ``inconsistent`` was both allowed and refused in one."""
 
     def __init__(self, model: Model[Any], operations: Sequence[Operation], limits: Limits) -> None:
-        self.warnings: dict[str, str] = {}  # one for each kind of mistake
+        self.doubts: dict[str, str] = {}  # one for each kind of mistake
         self.changed_type = ""
         self.inconsistent: Operation | None = None
         self._model = model
@@ -132,13 +134,14 @@ class WatchedReplay:
         for state in states:
             if self._is_legal(state, stuck):
                 self.inconsistent = stuck if is_refused else self.inconsistent
-            elif any(self._is_legal(state, replace(stuck, output=other)) for other in _other_sequences(stuck.output)):
-                self._warn("sequence", f"refuses operation {stuck.index} only because a list never equals a tuple")
+            elif any(self._is_legal(state, other) for other in _with_other_sequences(stuck)):
+                fault = f"refuses operation {stuck.index} only because a list never equals a tuple"
+                self._doubt("sequence", f"{fault}. Convert one of them before you compare them")
             for op in nearest:
                 with suppress(Exception):
                     is_allowed = bool(self._watched_step(state, op, stuck))
                     if not is_allowed and _kind(op) not in answered and not self._model.only_reads(op.input, op.output):
-                        self._warn("lost", f"refuses operation {op.index}, whose output is UNKNOWN")
+                        self._doubt("lost", f"refuses operation {op.index}, whose output is UNKNOWN. {LOST_ADVICE}")
 
     def _watched_step(self, state: Any, op: Operation, probe: Operation) -> list[Any]:
         """Take a step, which must change neither ``state`` nor whether ``probe`` is legal in it."""
@@ -153,13 +156,12 @@ class WatchedReplay:
         if _kind(op) in self._lost_kinds and _changes(state, successors):
             with suppress(Exception):
                 if not _changes(state, self._step(state, op.input, UNKNOWN)):
-                    self._warn("lost", f"lets operation {op.index} change the state, but not if its output is UNKNOWN")
+                    fault = f"lets operation {op.index} change the state, but not if its output is UNKNOWN"
+                    self._doubt("lost", f"{fault}. {LOST_ADVICE}")
         return successors
 
-    def _warn(self, kind: str, text: str) -> None:
-        self.warnings.setdefault(
-            kind, f"the step of model {name_of(self._model)!r} {text}, so the verdict may be wrong"
-        )
+    def _doubt(self, kind: str, text: str) -> None:
+        self.doubts.setdefault(kind, f"the step of model {name_of(self._model)!r} {text}")
 
     def _is_legal(self, state: Any, op: Operation) -> bool:
         try:
@@ -182,12 +184,32 @@ def _changes(state: Any, successors: Sequence[Any]) -> bool:
     return any(not is_unchanged(state, after) and contents(after) != contents(state) for after in successors)
 
 
+def _with_other_sequences(op: Operation) -> list[Operation]:
+    """Return an operation with lists for tuples, or tuples for lists, in its reply or in its argument."""
+    others = [replace(op, output=output) for output in _other_sequences(op.output)]
+    if type(op.input) is tuple and len(op.input) == 2:
+        f, argument = op.input
+        others += [replace(op, input=(f, other)) for other in _other_sequences(argument)]
+    return others
+
+
 def _other_sequences(value: Any) -> list[Any]:
-    """Return a list or a tuple as the other type, at its top level and at every level."""
-    if type(value) not in (list, tuple):
+    """Return a value with lists or with tuples: at its top level, below that, and at every level."""
+    if type(value) not in (list, tuple, dict):
         return []
-    other = tuple if type(value) is list else list
-    return [other(value), other([part, *_other_sequences(part)][-1] for part in value)]
+    others = []
+    for kind in (list, tuple):
+        converted = _converted(value, kind)
+        others.append(converted)
+        if type(value) is not dict:
+            others += [kind(value), type(value)(converted)]
+    return others
+
+
+def _converted(value: Any, kind: type) -> Any:
+    if type(value) is dict:
+        return {name: _converted(field, kind) for name, field in value.items()}
+    return kind(_converted(part, kind) for part in value) if type(value) in (list, tuple) else value
 
 
 def _kind(op: Operation) -> object:

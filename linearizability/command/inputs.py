@@ -15,7 +15,7 @@ from linearizability.misreading.key_shapes import Evidence, find_keys, sample_of
 from linearizability.misreading.misread_warnings import REGISTERS
 from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_options
 from linearizability.saved_runs.evident_model import NO_MODEL
-from linearizability.saved_runs.folders import LOAD_MODEL, history_files, locate, run_of
+from linearizability.saved_runs.folders import LOAD_MODEL, history_files, locate, reject_outdated, run_of
 from linearizability.verdict import Result
 
 if TYPE_CHECKING:
@@ -108,6 +108,8 @@ def resolve_input(arguments: Arguments) -> Input:
     """Find the history and complete the options. A file with a model is checked exactly as given."""
     file = None
     location = locate(arguments.history)
+    if location is None:
+        reject_outdated(arguments.history)
     if location is None and arguments.model:
         _refuse_load(arguments.model, None)
         return Input(arguments)

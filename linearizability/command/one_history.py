@@ -31,6 +31,7 @@ from linearizability.display.progress import report_phase
 from linearizability.history import CheckError, History, HistoryError, Operation, ReadOperations
 from linearizability.key_places import place_in
 from linearizability.misreading.key_shapes import with_keys_moved
+from linearizability.misreading.other_readings import AmbiguousHistory
 from linearizability.misreading.recorded_keys import with_recorded_keys
 from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed
@@ -87,12 +88,18 @@ def _compare_candidates(given: Input, *, explain: bool) -> Input:
         partition = (candidate.keys.partition or "key") if candidate.keys else given.arguments.partition
         return replace(given.arguments, model=candidate.model, partition=partition)
 
+    ambiguities: list[tuple[Candidate, AmbiguousHistory]] = []
+
     def check_as(candidate: Candidate, deadline_s: float, explain: bool = False) -> Result:
         keys = candidate.keys
         operations = with_keys_moved(recorded, keys.place) if keys and not candidate.is_selectable else recorded
         model = _find_model(arguments_for(candidate))
         initial = _parse_initial(model, given.arguments)
-        return check(model, operations, deadline_s=deadline_s, initial=initial, explain=explain)
+        try:
+            return check(model, operations, deadline_s=deadline_s, initial=initial, explain=explain)
+        except AmbiguousHistory as error:  # the candidate is still plausible
+            ambiguities.append((candidate, error))
+            return error.as_recorded
 
     try:
         candidate, result, reason = compare(choices.candidates, check_as, given.arguments.limit_s)
@@ -101,6 +108,9 @@ def _compare_candidates(given: Input, *, explain: bool) -> Input:
         also = f"\nAlso give{partition}" if "partition" in choices.chosen else ""
         raise HistoryError(f"{NO_MODEL}, and {error}{also}", source=given.recorded.source) from None
 
+    for doubted, ambiguity in ambiguities:
+        if doubted is candidate or result.verdict is Verdict.VALID:  # which is claimed for all candidates
+            raise ambiguity
     if explain and result.verdict is Verdict.INVALID:
         explained = check_as(candidate, max(0.0, end_s - time.monotonic()), explain=True)
         result = explained if explained.is_complete else result

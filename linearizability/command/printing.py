@@ -12,7 +12,7 @@ from typing import Any
 from linearizability.command.arguments import Arguments
 from linearizability.command.outcome import Outcome
 from linearizability.command.summary import warning_lines
-from linearizability.display.output import OutputLost, escaped_line, writing_to
+from linearizability.display.output import OutputLost, displayed, escaped_line, writing_to
 from linearizability.verdict import ExitCode
 
 LABELS = {ExitCode.VALID: "valid", ExitCode.INVALID: "invalid", ExitCode.UNKNOWN: "unknown", ExitCode.USAGE: "unusable"}
@@ -56,7 +56,7 @@ def print_count(codes: Sequence[ExitCode], arguments: Arguments) -> None:
 def print_stderr(text: str) -> None:
     """Print to stderr, ignoring write errors."""
     with suppress(OutputLost), writing_to(sys.stderr):
-        print(text, file=sys.stderr)
+        print(displayed(text), file=sys.stderr)
 
 
 def _print(text: Sequence[str], fields: dict[str, Any], arguments: Arguments) -> None:
@@ -68,4 +68,4 @@ def _print(text: Sequence[str], fields: dict[str, Any], arguments: Arguments) ->
         print_stderr("\n".join(text))
     elif text:
         with writing_to(sys.stdout):
-            print("\n".join(text))
+            print(displayed("\n".join(text)))

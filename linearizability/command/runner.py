@@ -20,7 +20,7 @@ from linearizability.command.printing import print_count, print_in_full, print_l
 from linearizability.command.usage import require_consistent
 from linearizability.display import progress
 from linearizability.display.ci_report import CheckResult, write_ci_reports
-from linearizability.display.output import OutputLost, error_line
+from linearizability.display.output import OutputLost, displayed, error_line
 from linearizability.history import CheckError
 from linearizability.values.packed_sets import packing_sets
 from linearizability.verdict import ExitCode
@@ -122,9 +122,9 @@ class _Runner:
         if arguments.has_ci_report:
             command = f"{outcome.command or Input(replace(arguments, history=history)).command} --explain"
             is_unusable = "error" in outcome.fields
-            result = CheckResult(
-                str(history), outcome.verdict, seconds, command, outcome.reason, outcome.details, is_unusable
-            )
+            reason = displayed(outcome.reason)
+            details = displayed(outcome.details)
+            result = CheckResult(str(history), outcome.verdict, seconds, command, reason, details, is_unusable)
         self._finished.append((outcome.code, result))
 
     def _showing_progress(self) -> AbstractContextManager[None]:

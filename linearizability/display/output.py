@@ -13,6 +13,13 @@ from contextlib import contextmanager, suppress
 from io import TextIOWrapper
 from typing import TextIO
 
+from linearizability.values import elide
+
+MAX_LINE_CHARACTERS = 10_000
+"""Values are shortened long before this. The name of an operation, or the text of a user's model, may not be."""
+
+KEPT_CHARACTERS = 500
+
 
 class OutputLost(Exception):
     """The output could not be written; the message says why."""
@@ -28,6 +35,12 @@ def escaped_line(line: str) -> str:
     if line.isprintable():
         return line
     return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in line)
+
+
+def displayed(text: str) -> str:
+    """Return lines that may quote a history, such that none is endless, controls a terminal or cannot be encoded."""
+    lines = (line if len(line) <= MAX_LINE_CHARACTERS else elide(line, KEPT_CHARACTERS) for line in text.split("\n"))
+    return "\n".join(map(escaped_line, lines))
 
 
 @contextmanager

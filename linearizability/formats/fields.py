@@ -2,7 +2,7 @@
 
 A field is standard, an annotation, or else one of the operation's ``details``. The check warns about details that its
 model does not read (``unread_fields``). A file is refused if such a field evidently replaces ``value``. One that may
-replace ``time`` gets only the warning, since it cannot be told from each client's own clock.
+replace ``time`` is never used, since it cannot be told from each client's own clock (``unread_clocks``).
 """
 
 from __future__ import annotations
@@ -15,6 +15,9 @@ from linearizability.history import OK, Details, HistoryError, Operation
 from linearizability.key_places import ABSENT
 
 FINAL = "final?"
+
+FINAL_READ = "final-read"
+"""A read after the system has converged. To a linearizable set or counter, it is a read like any other."""
 
 KEYS = ("index", "time", "process", "type", "f", "value", "key", FINAL)
 
@@ -58,6 +61,12 @@ def details_of(draft: Any) -> Details:
     return details
 
 
+def _note_untimed(details: Details, kind: str) -> None:
+    details.add_missing("time")
+    if kind == "invoke":
+        details.at_call = dict(details)
+
+
 class OtherFields:
     """Collects the details of one file's operations, and the evidence that a field replaces ``value``."""
 
@@ -90,7 +99,7 @@ class OtherFields:
                 details.add_missing("process")
 
         if not has_times and draft.details:
-            draft.details.add_missing("time")
+            _note_untimed(draft.details, kind)
 
     def collect_typed(
         self, line: int, record: Any, draft: Any, fields: Sequence[tuple[str, str]], has_times: bool
@@ -106,7 +115,7 @@ class OtherFields:
                     draft.details = Details()
                 draft.details[name] = content
                 if not has_times:
-                    draft.details.add_missing("time")
+                    _note_untimed(draft.details, record.type)
             else:
                 value = None if record.value is ABSENT else record.value
                 part = {"process": record.process, "value": value, name: content}
@@ -141,5 +150,5 @@ def key_as_detail(op: Operation) -> Operation:
     if op.key is None:
         return op
     details = Details({**(op.details or {}), "key": op.key})
-    details.missing = getattr(op.details, "missing", ())
+    vars(details).update(getattr(op.details, "__dict__", ()))
     return replace(op, key=None, details=details)

@@ -31,7 +31,9 @@ from typing import IO, TYPE_CHECKING, Any, NamedTuple
 from linearizability.display.progress import report_phase, share_read
 from linearizability.formats.fields import (
     FINAL,
+    FINAL_READ,
     NEEDS_VALUE,
+    NODE,
     USUAL_KEYS,
     USUAL_TIMED_KEYS,
     WALL_CLOCK,
@@ -536,6 +538,8 @@ class RecordReader(ABC):
         if value["request"] != op.input[1] and not equal(value["request"], op.input[1]):  # == is faster
             fault = f"the reply is to a different request than process {op.process} made (record {op.index})"
             raise self.error(line, fault, MIXED_UP)
+        if op.input[0] == FINAL_READ and NODE in value:  # it may make up for one that this node did not answer
+            details_of(op)["value"] = {NODE: value[NODE]}
         return value["reply"]
 
     def _too_early(self, line: int, client: _Client, event: str) -> HistoryError:

@@ -1,32 +1,25 @@
 """Detects signs that a model has misinterpreted a history.
 
 ``Model.partition`` rejects single operations. The signs here need the whole history or the verdict. If the verdict
-cannot be trusted, the history is rejected; otherwise the result gets a warning.
+cannot be trusted, the history is rejected; otherwise the result says what was not read. ``other_readings`` handles the
+signs that need a second check.
 """
 
 from __future__ import annotations
 
 from collections.abc import Container, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from linearizability.causes.failing_part import COLLECTIONS
-from linearizability.contracts.subclass_overrides import own_methods
 from linearizability.formats.fields import NODE
 from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
-from linearizability.misreading.key_shapes import (
-    WITHOUT_ARGUMENT,
-    Evidence,
-    find_keys,
-    find_keys_for_any_model,
-    sample_of,
-)
-from linearizability.misreading.recorded_keys import KeyedUnasked
+from linearizability.misreading.key_shapes import Evidence, find_keys, sample_of
 from linearizability.misreading.unread_fields import field_warnings
-from linearizability.model import WHOLE, Model
+from linearizability.model import Model
 from linearizability.model_wrappers import ModelWrapper
-from linearizability.models import BUILT_IN, OTHER_GUARANTEES
-from linearizability.models.keyed import Keyed
+from linearizability.models import BUILT_IN, OTHER_GUARANTEES, find
+from linearizability.models.keyed import STORES, Keyed
 from linearizability.models.operation_parsing import (
     KV_OPERATIONS,
     MAP_OPERATIONS,
@@ -36,7 +29,7 @@ from linearizability.models.operation_parsing import (
     reject_misread_keys,
 )
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
-from linearizability.values import Keyword, equal, literal, value_key
+from linearizability.values import Keyword, as_integer, equal, literal, value_key
 from linearizability.verdict import Result, Verdict
 
 if TYPE_CHECKING:
@@ -58,28 +51,19 @@ REGISTERS = ("register", "cas-register")
 def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
     """Return ``result`` with its warnings. Raise ``HistoryError`` if its verdict cannot be trusted."""
     warnings = [*field_warnings(model, operations), *result.warnings]
-    if isinstance(model, KeyedUnasked):
-        treatment = "taken for" if model.orders_all_keys else "checked as"
-        warnings.append(f"each 'key' was {treatment} a separate object. Give --partition key to confirm that")
     if result.verdict is Verdict.INVALID and isinstance(model, Keyed):
-        warnings += _replies_without_key(model, operations)
-    if result.verdict is Verdict.INVALID and all(part.label == WHOLE for part in result.partitions):
-        warnings += _keys_for_own_model(model, operations)
-    if result.verdict is not Verdict.UNKNOWN and (model.orders_all_keys or not model.guarantee):
-        warnings += _warnings(model, operations, result.verdict)
+        _reject_replies_without_key(model, operations)
+    if result.verdict is not Verdict.UNKNOWN and (base := built_in_base(model)) is not None:
+        warnings += _warnings(model, base, operations, result.verdict)
     return replace(result, warnings=tuple(dict.fromkeys(warnings))) if warnings else result
 
 
-def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> list[str]:
-    keyed = model if isinstance(model, Keyed) else None
-    inner = keyed.model if keyed is not None else model
-    if inner.orders_all_keys and isinstance(inner, ModelWrapper):
-        inner = inner.model
-    base = inner.model if isinstance(inner, WithReplies) else inner
-    if BUILT_IN.get(base.name) is not type(base):
-        return []
-    warnings = _ignored_replies(inner, keyed, operations)
-    if keyed is not None:
+def _warnings(model: Model[Any], base: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> list[str]:
+    warnings = []
+    ignored = ignored_replies(model, operations)
+    if ignored and (verdict is Verdict.INVALID or not ignored.may_be_results):  # else see ``other_readings``
+        warnings.append(f"{ignored.description}. {ignored.advice}")
+    if isinstance(model, Keyed):
         return warnings
 
     operations = [op for op in operations if op.outcome is not FAIL]
@@ -88,14 +72,11 @@ def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
         warnings += _ignored_in_requests(operations)
     if base.name in ELEMENT_OPERATIONS:
         _reject_wrapped_elements(operations, *ELEMENT_OPERATIONS[base.name])
-    if (missing := missing_partition(model, operations)) is not None:
-        if verdict is Verdict.INVALID:
-            raise missing
-        warnings.append(str(missing))
     if verdict is Verdict.INVALID:
+        if (missing := missing_partition(model, operations)) is not None:
+            raise missing
         if base.name in COLLECTIONS:
             _reject_empty_markers(cast("Collection[Any]", base), operations)
-        warnings += _likely_causes(base, operations)
     return warnings
 
 
@@ -115,24 +96,88 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
     )
 
 
-def _keys_for_own_model(model: Model[Any], operations: Sequence[Operation]) -> list[str]:
-    """Warn if a user's model got the requests for several keys. The verdict stands, since it may read them itself."""
-    if isinstance(model, Keyed) or "key" in model.reads_fields or not own_methods(model, ("init", "step")):
-        return []
-    keys = None if own_methods(model, ("partition",)) else find_keys_for_any_model(operations)
-    if keys is None:
-        return []
-    doubt = "every request seems to have a key, but all calls were checked as one object"
-    return [f"{doubt}. {keys.advice}, unless the model tells the keys apart"]
-
-
-def _replies_without_key(model: Keyed, operations: Sequence[Operation]) -> list[str]:
-    """Warn if a request is a pair of a key and null, but its reply is a longer list, which may lack the key."""
+def _reject_replies_without_key(model: Keyed, operations: Sequence[Operation]) -> None:
+    """Raise ``HistoryError`` if a request is a key and null, but its reply is a longer list, which may lack the key."""
     for op in sample_of(operations) if model.key == 0 and not model.place.is_beside else ():
         is_longer = op.outcome is OK and isinstance(op.output, list | tuple) and len(op.output) > 2
         if is_longer and isinstance(op.input[1], list | tuple) and equal(op.input[1][1:], [None]):
-            return [f"{_request(op)}, so the first element of its reply was taken for the key. Record [key, reply]"]
-    return []
+            fault = f"{_request(op)}, so the first element of its reply was taken for the key"
+            raise HistoryError(fault, advice="Record [key, reply]")
+
+
+class Ignored(NamedTuple):
+    """What was ignored, and how to check it. Each of the ``readers`` is a model that would check all those replies."""
+
+    description: str
+    advice: str
+    may_be_results: bool  # whether a reply has the type of a result, unlike an etag from a register of numbers
+    readers: Sequence[Model[Any]] = ()
+
+
+def built_in_base(model: Model[Any]) -> Model[Any] | None:
+    """Return the built-in model of linearizability inside ``--partition``, ``--level`` and ``--replies``, if any."""
+    inner = _inside_keys_and_level(model)
+    base = inner.model if isinstance(inner, WithReplies) else inner
+    return base if BUILT_IN.get(base.name) is type(base) else None
+
+
+def _inside_keys_and_level(model: Model[Any]) -> Model[Any]:
+    inner = model.model if isinstance(model, Keyed) else model
+    return inner.model if inner.orders_all_keys and isinstance(inner, ModelWrapper) else inner
+
+
+def ignored_replies(model: Model[Any], operations: Sequence[Operation]) -> Ignored | None:
+    """Return the replies that ``model`` does not check, or None if all are mere acknowledgments."""
+    base = built_in_base(model)
+    inner = _inside_keys_and_level(model)
+    if base is None or base.name not in UPDATES or (isinstance(inner, WithReplies) and inner.meaning == ACK):
+        return None
+
+    updates = UPDATES[base.name]
+    ignored = _answered_updates(operations, updates.names)
+    if isinstance(model, Keyed):
+        ignored = [model.place.take(op)[1] for op in ignored]
+    if isinstance(inner, WithReplies):
+        ignored = [op for op in ignored if not inner.reads_reply(op)]
+    ignored = [op for op in ignored if _is_informative(base.name, op)]
+    if not ignored:
+        return None
+
+    first = ignored[0]
+    count = "1 reply to an update was" if len(ignored) == 1 else f"{len(ignored)} replies to updates were"
+    description = (
+        f"{count} not checked, such as {literal(first.output)} to the {first.input[0]} of operation {first.index}"
+    )
+    if isinstance(inner, WithReplies):
+        advice = f"Record what --replies {inner.meaning} expects, or null for a reply that only acknowledges"
+        return Ignored(description, advice, may_be_results=True)
+    if model.guarantee:  # which gives them no meaning
+        return Ignored(description, f"Use --replies {ACK} if they only acknowledge", may_be_results=False)
+
+    options = " or ".join(f"--replies {meaning}" for meaning in updates.meanings) or "--model fenced-lock"
+    advice = f"Use {options} to check replies, or --replies {ACK} if they only acknowledge"
+    wrappers = [WithReplies(base, meaning) for meaning in updates.meanings]
+    fitting: list[Model[Any]] = [wrapper for wrapper in wrappers if all(map(wrapper.reads_reply, ignored))]
+    if not updates.meanings:
+        fitting.append(find("fenced-lock"))
+    readers = [Keyed(reader, model.place) if isinstance(model, Keyed) else reader for reader in fitting]
+    return Ignored(description, advice, _may_be_results(base.name, ignored), readers)
+
+
+def _may_be_results(name: str, updates: Sequence[Operation]) -> bool:
+    """Return whether a reply of the ``updates`` could be a value of the object, a length or a token."""
+    types = {_type_of(op.output) for op in updates}
+    if name in REGISTERS:
+        return any(_type_of(op.input[1]) in types for op in updates)
+    if name in STORES:
+        if name == "map" and any(op.input[0] == "delete" or op.output in (0, 1) for op in updates):
+            return True
+        return any(_type_of(key_and_value(op)[1]) in types for op in updates)
+    return not types.isdisjoint((int, bool))
+
+
+def _type_of(value: Any) -> type:
+    return list if type(value) is tuple else type(as_integer(value))
 
 
 def _answered_updates(operations: Sequence[Operation], names: Container[str]) -> list[Operation]:
@@ -142,26 +187,22 @@ def _answered_updates(operations: Sequence[Operation], names: Container[str]) ->
     return [op for op in answered if not equal(op.output, op.input[1])]
 
 
-def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequence[Operation]) -> list[str]:
-    updates = UPDATES.get(model.name)
-    if updates is None or (isinstance(model, WithReplies) and model.meaning == ACK):
-        return []
-
-    ignored = _answered_updates(operations, updates.names)
-    if keyed is not None:
-        ignored = [keyed.place.take(op)[1] for op in ignored]
-    if isinstance(model, WithReplies):
-        ignored = [op for op in ignored if not model.reads_reply(op)]
-    ignored = [op for op in ignored if _is_informative(model.name, op)]
-    if not ignored:
-        return []
-
-    count = "1 reply to an update was" if len(ignored) == 1 else f"{len(ignored)} replies to updates were"
-    options = " or ".join(f"--replies {meaning}" for meaning in updates.meanings) or "--model fenced-lock"
-    return [
-        f"{count} not checked, such as {literal(ignored[0].output)} to the {ignored[0].input[0]} of operation "
-        f"{ignored[0].index}. Use {options} to check replies, or --replies {ACK} if they only acknowledge"
-    ]
+def _is_informative(name: str, op: Operation) -> bool:
+    """Return whether a reply that the model ignores by default says more than that the request succeeded."""
+    f, sent = op.input
+    reply = op.output
+    if type(reply) is bool:
+        return reply and name == "set"
+    if name in STORES:
+        key, written = key_and_value(op)
+        if equal(reply, key if f == "delete" else written):
+            return False
+    word = reply.name if isinstance(reply, Keyword) else reply
+    if isinstance(word, bytes):  # as from a client of Redis
+        word = word.decode(errors="replace")
+    return not (
+        reply in (None, "", {}) or equal(reply, sent) or (isinstance(word, str) and word.lower() in SUCCESS_WORDS)
+    )
 
 
 def _ignored_in_requests(operations: Sequence[Operation]) -> list[str]:
@@ -174,22 +215,6 @@ def _ignored_in_requests(operations: Sequence[Operation]) -> list[str]:
                 f"{_request(op)}, of which {names} was not read. If it names one of several stores, use --partition"
             ]
     return []
-
-
-def _is_informative(name: str, op: Operation) -> bool:
-    """Return whether a reply that the model ignores by default says more than that the request succeeded."""
-    f, sent = op.input
-    reply = op.output
-    if type(reply) is bool:
-        return reply and name == "set"
-    if name in KEY_VALUE_MODELS:
-        key, written = key_and_value(op)
-        if equal(reply, key if f == "delete" else written):
-            return False
-    word = reply.name if isinstance(reply, Keyword) else reply
-    return not (
-        reply in (None, "", {}) or equal(reply, sent) or (isinstance(word, str) and word.lower() in SUCCESS_WORDS)
-    )
 
 
 def _reject_wrapped_elements(operations: Sequence[Operation], adds: str, lookups: tuple[str, ...]) -> None:
@@ -223,23 +248,6 @@ def _reject_empty_markers(model: Collection[Any], operations: Sequence[Operation
             f"operation {found.index}: {found.input[0]} returned {literal(found.output)}, which was never inserted",
             advice=f"Record null if the {model.name} was empty",
         )
-
-
-def _likely_causes(model: Model[Any], operations: Sequence[Operation]) -> list[str]:
-    """Return warnings about recording conventions that would make a correct system look invalid."""
-    if model.name in REGISTERS and (keys := find_keys(operations)):
-        doubt = f"operation {keys.example.index} may have a key, but all calls were checked as one register"
-        return [f"{doubt}. {keys.advice}"]
-
-    is_log = model.name in ("log", "logs", "joined-logs")
-    ignored = [f for f in WITHOUT_ARGUMENT if f != "read" or model.name in UPDATES]  # a read of a log has a window
-    for op in operations:
-        f, value = op.input
-        if is_log and f == "append" and equal(op.output, 0):
-            return [f"operation {op.index} was appended at position 0, but this model counts positions from 1"]
-        if value is not None and f in ignored and not equal(value, op.output):
-            return [f"{_request(op)}, which the model ignores. If it names one of several objects, use --partition"]
-    return []
 
 
 def _request(op: Operation) -> str:

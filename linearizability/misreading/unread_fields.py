@@ -11,7 +11,7 @@ from linearizability.history import OK, Operation
 from linearizability.misreading.recorded_keys import have_several_keys
 from linearizability.model import Model
 from linearizability.models.keyed import place_of
-from linearizability.values import as_key, literal, shorten
+from linearizability.values import as_key, literal
 
 DEFAULTS = {
     "value": "which counts as null",
@@ -30,7 +30,7 @@ def field_warnings(model: Model[Any], operations: Sequence[Operation]) -> tuple[
     warnings = []
     if examples:
         warnings.append(_unread_sentence(examples, incomplete))
-    if misplaced := next(filter(_has_misplaced_value, incomplete), None):
+    if misplaced := next(filter(has_misplaced_value, incomplete), None):
         warnings.append(
             f"operation {misplaced.index} ({misplaced.input[0]}) has its 'value' only in the wrong record, so it "
             "counts as null. Record an argument in the invoke record, and a reply in the ok record"
@@ -66,7 +66,7 @@ def _unread(model: Model[Any], operations: Sequence[Operation], detailed: Sequen
 
 
 def _unread_sentence(examples: dict[Any, Operation], incomplete: Sequence[Operation]) -> str:
-    names = [shorten(literal(name)) for name in list(examples)[:MAX_NAMED_FIELDS]]
+    names = [literal(name) for name in list(examples)[:MAX_NAMED_FIELDS]]
     if len(examples) > MAX_NAMED_FIELDS:
         names.append(f"and {len(examples) - MAX_NAMED_FIELDS:,} more")
     subject = f"the field {names[0]} was" if len(names) == 1 else f"the fields {', '.join(names)} were"
@@ -81,7 +81,7 @@ def _unread_sentence(examples: dict[Any, Operation], incomplete: Sequence[Operat
     return ". ".join(sentences)
 
 
-def _has_misplaced_value(op: Operation) -> bool:
+def has_misplaced_value(op: Operation) -> bool:
     if "value" not in getattr(op.details, "missing", ()):
         return False
     f, argument = op.input

@@ -24,6 +24,7 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from linearizability._reasons import holds, sentences, violated
+from linearizability.formats.fields import NODE
 from linearizability.history import FAIL, OK, Operation, by_end
 from linearizability.limits import ticking
 from linearizability.model import INITIAL
@@ -63,6 +64,7 @@ class _Miscount(NamedTuple):
 class EventualCounter(Counter):
     name = "eventual-counter"
     guarantee = EVENTUAL_CONSISTENCY
+    reads_fields = (NODE,)
     allows_stale_reads = True
     names_failed_writes = False  # a sum does not show which adds it includes
 
@@ -87,7 +89,8 @@ class EventualCounter(Counter):
         if wrong:
             decision = self._violation(history, wrong)
         else:
-            decision = self._missing_evidence(history, adds, undecided, tick) or self._confirmation(history, len(stale))
+            missing = self._missing_evidence(history, adds, undecided, tick) or history.silent_nodes()
+            decision = missing or self._confirmation(history, len(stale))
         if decision.verdict is Verdict.UNKNOWN:
             return decision
 

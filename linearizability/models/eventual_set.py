@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 
 from linearizability._reasons import holds, sentences, violated
 from linearizability.fast_paths.grow_only_set import Repeated
+from linearizability.formats.fields import NODE
 from linearizability.history import FAIL, OK, Operation, by_call, by_end
 from linearizability.limits import ITEMS_PER_TICK, ticking
 from linearizability.model import INITIAL, WHOLE
@@ -63,6 +64,7 @@ class _Violation(NamedTuple):
 class EventualSet(Set):
     name = "eventual-set"
     guarantee = EVENTUAL_CONSISTENCY
+    reads_fields = (NODE,)
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         return {WHOLE: [_normalize(op) for op in operations]}
@@ -97,6 +99,8 @@ class EventualSet(Set):
             return Decision(Verdict.UNKNOWN, sentences(NO_FINAL_READ, summary))
         elif _absences(history, history.beside_last_read(), tick):
             return Decision(Verdict.UNKNOWN, sentences(NOT_CONVERGED, summary))
+        elif silent := history.silent_nodes():
+            return silent
         else:
             reason = holds(self.guarantee, "the final reads have every acknowledged element", summary)
             decision = Decision(Verdict.VALID, reason, warnings=history.coverage_warnings())

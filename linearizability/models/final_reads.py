@@ -7,19 +7,24 @@ called after every acknowledged add had returned.
 A lost add looks like a slow one until a read reflects it. So a valid verdict needs *closing* reads that reflect every
 acknowledged add: the final reads or, if none is marked, the last read, whenever it was called. Reads that overlap
 an unmarked last read must not be stale either, since it is chance which of them was called last.
+
+Each node that was asked for a final read must have answered one.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple
 
 from linearizability._reasons import sentences
+from linearizability.formats.fields import NODE
 from linearizability.history import OK, UNKNOWN, Operation, rewrite
 from linearizability.limits import ticking
 from linearizability.model import INITIAL
 from linearizability.models.operation_parsing import FINAL_READ, parse_request
+from linearizability.values import as_key
+from linearizability.verdict import Decision, Verdict
 
 EVENTUAL_CONSISTENCY = "eventual consistency"
 
@@ -52,6 +57,7 @@ class AddsAndReads(NamedTuple):
     reads: list[Operation]
     final: set[int]
     marked: int
+    unanswered: Sequence[Operation] = ()  # those of the marked reads that got no reply
 
     def final_reads(self) -> list[Operation]:
         return [read for read in self.reads if read.index in self.final]
@@ -73,15 +79,28 @@ class AddsAndReads(NamedTuple):
 
     def coverage_warnings(self) -> tuple[str, ...]:
         """Return what a valid verdict does not cover."""
-        warnings = []
-        if not any(op.outcome is OK for op in self.adds):
-            warnings.append(ONLY_SEEN)
-        if len(self.final) < self.marked:
-            warnings.append(
-                f"only {len(self.final):,} of {self.marked:,} final reads were answered. "
-                "A node that answered none was not checked for lost adds"
-            )
-        return tuple(warnings)
+        return () if any(op.outcome is OK for op in self.adds) else (ONLY_SEEN,)
+
+    def silent_nodes(self) -> Decision | None:
+        """Return the unknown verdict if a node that was asked for a final read has answered none."""
+        answered = {node for read in self.final_reads() for node in (("process", read.process), _node_of(read))}
+        silent = [read for read in self.unanswered if _node_of(read) not in answered]
+        if not silent:
+            return None
+        fault = (
+            f"only {len(self.final):,} of {self.marked:,} final reads were answered, so the node of operation "
+            f"{silent[0].index} was not checked for lost adds"
+        )
+        advice = f"Repeat each final read until it is answered, by the same process or with the same field {NODE!r}"
+        return Decision(Verdict.UNKNOWN, sentences(fault, advice))
+
+
+def _node_of(read: Operation) -> Hashable:
+    """Return the node that a read went to, as a field of its records or of its last value names it; or its process."""
+    details = read.details or {}
+    completion = details.get("value")
+    node = details.get(NODE, completion.get(NODE) if isinstance(completion, dict) else None)
+    return ("process", read.process) if node is None else (NODE, as_key(node))
 
 
 def as_plain_read(op: Operation, adds: tuple[str, ...] = ("add",)) -> Operation:
@@ -97,6 +116,7 @@ def adds_and_reads(
     adds = []
     reads = []
     marked = set()
+    unanswered = []
     for recorded in ticking(operations, tick):
         op = normalize(recorded)
         if op.input[0] == "add":
@@ -107,12 +127,14 @@ def adds_and_reads(
         if op.outcome is OK and op.output is not UNKNOWN:
             reads.append(op)
             tick()  # a read may be long
+        elif op.index in marked:
+            unanswered.append(op)
 
     if marked:
         final = marked.intersection(op.index for op in reads)
     else:
         final = {op.index for op in reads[-1:] if op.call > _last_acknowledgment(adds)}
-    return AddsAndReads(adds, reads, final, len(marked))
+    return AddsAndReads(adds, reads, final, len(marked), unanswered)
 
 
 def _last_acknowledgment(adds: Sequence[Operation]) -> float:

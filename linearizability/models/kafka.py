@@ -60,6 +60,8 @@ class Kafka(Model[None]):
     @gc_paused()
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
         calls = [parse_call(op) for op in ticking(sorted(operations, key=by_call), tick)]
+        if unread := _unread_results(calls):
+            return unread
         logs = Logs(calls, tick)
         check_send_order(logs)
         check_poll_order(logs)
@@ -74,8 +76,7 @@ class Kafka(Model[None]):
         examples += [found.allowed[anomaly] for anomaly in allowed]
 
         decision = self._violation(found, forbidden) if forbidden else self._confirm(delivery)
-        warnings = (*decision.warnings, *_unread_results(calls))
-        return replace(decision, allowed_anomalies=allowed, examples=tuple(examples), warnings=warnings)
+        return replace(decision, allowed_anomalies=allowed, examples=tuple(examples))
 
     def _violation(self, found: Anomalies, forbidden: Sequence[str]) -> Decision:
         first = found.forbidden[forbidden[0]]
@@ -122,12 +123,13 @@ class Kafka(Model[None]):
         return Decision(Verdict.VALID, reason, warnings=(warning,))
 
 
-def _unread_results(calls: Sequence[Call]) -> list[str]:
+def _unread_results(calls: Sequence[Call]) -> Decision | None:
+    """Return the unknown verdict if results were ignored. They may contradict other calls, or explain them."""
     unread = [call.op for call in calls if call.has_unread_results]
     if not unread:
-        return []
-    warning = (
-        f"the value of {len(unread):,} of the info and fail records does not fit its request and was not read, "
-        f"first in operation {unread[0].index}. {EXPECTED_REPLY}"
+        return None
+    fault = (
+        f"the value of {len(unread):,} of the info and fail records does not fit its request, first in operation "
+        f"{unread[0].index}"
     )
-    return [warning]
+    return Decision(Verdict.UNKNOWN, sentences(fault, EXPECTED_REPLY))

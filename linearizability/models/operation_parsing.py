@@ -18,12 +18,10 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from linearizability.formats.fields import FINAL_READ as FINAL_READ
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.key_places import ABSENT, KEY_ONLY, STORE
 from linearizability.values import Keyword, as_key, equal, literal
-
-FINAL_READ = "final-read"
-"""A read after the system has converged. To a linearizable set or counter, it is a read like any other."""
 
 KV_OPERATIONS = ("get", "put", "append", "cas")
 MAP_OPERATIONS = ("get", "put", "delete", "cas", "put_if_absent")

@@ -24,7 +24,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any
 
-from linearizability.checker import check
+from linearizability.checker import check_part
 from linearizability.explaining.explanation import NO_ORDER
 from linearizability.explaining.finding import Finding, partition_suffix, prefix_partition
 from linearizability.fast_check import Contradiction
@@ -206,7 +206,7 @@ class Watcher:
         """Check ``operations`` for linearizability, with a search budget that grows with their number."""
         options.setdefault("max_configurations", BASE_CONFIGURATIONS + CONFIGURATIONS_PER_OPERATION * len(operations))
         deadline_s = math.inf if self._deadline_s is None else self._deadline_s  # with None the clock is never read
-        return check(model, operations, deadline_s=deadline_s, clock=self._search_clock, allow_vacuous=True, **options)
+        return check_part(model, operations, deadline_s=deadline_s, clock=self._search_clock, **options)
 
     def _settled(self, history: History | None) -> list[Operation]:
         """Return the operations, with those that returned at the latest instant turned back into pending ones."""

@@ -19,21 +19,21 @@ from typing import Any, TypeAlias
 from linearizability import formats
 from linearizability.causes.failed_writes import name_failed_writes
 from linearizability.causes.value_sources import name_sources
-from linearizability.checker import DECIDING_METHODS, check, run_trial
+from linearizability.checker import DECIDING_METHODS, check, check_part, confirm_verdict, run_trial
 from linearizability.contracts.subclass_overrides import online_of, own_methods
 from linearizability.formats import FORMATS, HEAD_BYTES, FormatName, recognised, unknown_format
 from linearizability.formats.fields import key_as_detail
 from linearizability.formats.files import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS
 from linearizability.formats.reader import RecordReader
 from linearizability.history import CheckError, History, HistoryError, Operation
-from linearizability.limits import Limits
+from linearizability.limits import MAX_CONFIGURATIONS, Limits
 from linearizability.misreading.misread_warnings import add_warnings
 from linearizability.misreading.recorded_keys import is_one_object
 from linearizability.model import Model, ModelError, initial_operations, name_of
 from linearizability.models.keyed import Keyed
 from linearizability.online.check_scheduler import Watcher
 from linearizability.values import equal
-from linearizability.verdict import Result, Verdict
+from linearizability.verdict import Result, Verdict, reason_of
 
 POLL_S = 0.1
 """The polling interval while the file does not grow."""
@@ -41,10 +41,7 @@ POLL_S = 0.1
 IDLE_POLLS = 6
 """Polls without growth until the recorder counts as idle: half a second, longer than ``watcher.PAUSE_S``."""
 
-MONITOR_METHODS = ("online", "new_monitor")
-"""Their verdicts are final, also if ``step`` disagrees."""
-
-FOLLOWING_METHODS = ("projections", "about", *MONITOR_METHODS)
+FOLLOWING_METHODS = ("projections", "about", "online", "new_monitor")
 """The methods of a model on which following relies more than a check does."""
 
 AUDIT_DEADLINE_S = 0.5
@@ -165,6 +162,10 @@ def _explained(model: Model[Any], recorded: History, watcher: Watcher, initial: 
     operations = [*initial_operations(model, initial, recorded.operations), *recorded.operations, *recorded.failed]
     if own_methods(model, (*DECIDING_METHODS, *FOLLOWING_METHODS)):
         result = _audited(model, operations, result)
+    if result.verdict is not Verdict.INVALID:
+        return result
+
+    confirm_verdict(model, [*recorded.operations, *recorded.failed], initial, limits, result)
     if not result.invalid_partition:  # otherwise it comes from ``check``, which has named the sources
         result = name_sources(model, operations, result)
     result = replace(result, invalid_partition=())  # that check may have seen only a window of the history
@@ -172,16 +173,23 @@ def _explained(model: Model[Any], recorded: History, watcher: Watcher, initial: 
 
 
 def _audited(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
-    """Add the warnings of a brief check, which tests the user's methods. It may raise ``ModelError``."""
-    checked = check(model, operations, deadline_s=AUDIT_DEADLINE_S, explain=False, allow_vacuous=True)
-    warnings = (*result.warnings, *checked.warnings)
+    """Apply what a brief check finds out about the user's methods. It may raise ``ModelError``."""
+    checked = check_part(
+        model,
+        operations,
+        deadline_s=AUDIT_DEADLINE_S,
+        clock=time.monotonic,
+        max_configurations=MAX_CONFIGURATIONS,
+        explain=False,
+    )
+    if reason_of(checked).parts.blames_model:
+        return checked
     if checked.verdict is Verdict.VALID:
         methods = " or ".join(own_methods(model, FOLLOWING_METHODS) or ["step"])
-        mistake = f"the history is valid without --follow, so the {methods} of model {name_of(model)!r} is wrong"
-        if not own_methods(model, MONITOR_METHODS):
-            raise ModelError(mistake)
-        warnings += (mistake,)
-    return replace(result, warnings=tuple(dict.fromkeys(warnings)))
+        raise ModelError(
+            f"the history is valid without --follow, so the {methods} of model {name_of(model)!r} is wrong"
+        )
+    return replace(result, warnings=tuple(dict.fromkeys((*result.warnings, *checked.warnings))))
 
 
 class _Stop(BaseException):

@@ -1,6 +1,6 @@
 """Finds the folder of a run from the path that a user gives.
 
-    store/                      a store: the run that ``latest`` points to, or else the newest
+    store/                      a store: the newest run, which ``latest`` usually points to
       latest -> echo/20250101T120000.000Z
       echo/                     a test's folder: likewise
         20250101T120000.000Z/   a run
@@ -45,11 +45,10 @@ STAMP = re.compile(r"\d{8}T\d{6}(?:\.\d+)?(?:Z|[+-]\d{4})")
 
 
 class Location(NamedTuple):
-    """A run's folder, with sentences on how it was found and on what the user may have meant instead."""
+    """A run's folder, with sentences on how it was found."""
 
     folder: Path
     notes: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
 
 
 def locate(path: Path) -> Location | None:
@@ -65,7 +64,17 @@ def locate(path: Path) -> Location | None:
         return None
     if not _is_run(folder):
         return _in_store(folder)
-    return Location(folder, warnings=_newer_run(folder, path.parent) if path.name == LATEST else ())
+    return (_newer_run(folder, path.parent) if path.name == LATEST else None) or Location(folder)
+
+
+def reject_outdated(file: Path) -> None:
+    """Raise ``HistoryError`` for a file in a link ``latest`` that is out of date. The newest run may lack that file."""
+    folder = _follow(file.parent) if file.parent.name == LATEST else None
+    if folder is not None and (newer := _newer_run(folder, file.parent.parent)):
+        fault = f"{file.parent} is out of date, since {newer.folder} is newer"
+        raise HistoryError(
+            fault, source=str(file), advice=f"Name the folder {file.parent}, or a file in a run's folder"
+        )
 
 
 def run_of(file: Path) -> Location | None:
@@ -101,7 +110,7 @@ def _in_store(store: Path) -> Location:
     latest = _follow(store / LATEST)
     if latest is not None and _is_run(latest):
         note = f"chose the run that {store / LATEST} points to"
-        return Location(latest, (note,), _newer_run(latest, store))
+        return _newer_run(latest, store) or Location(latest, (note,))
 
     newest = _newest_run(store)
     if newest is None:
@@ -110,13 +119,13 @@ def _in_store(store: Path) -> Location:
     return Location(newest, (f"chose the newest run in {store}, which has no working link {LATEST}",))
 
 
-def _newer_run(run: Path, store: Path) -> tuple[str, ...]:
-    """Return a warning if ``latest`` is out of date. Jepsen leaves it unchanged when a run crashes."""
+def _newer_run(run: Path, store: Path) -> Location | None:
+    """Return the newest run if ``latest`` is out of date. Jepsen leaves it unchanged when a run crashes."""
     started = _start_time(run)
     newest = _newest_run(store)
     if started is None or newest is None or (_start_time(newest) or started) <= started:
-        return ()
-    return (f"{newest} is newer than the run that {LATEST} points to, and was not checked",)
+        return None
+    return Location(newest, (f"chose the newest run in {store}, since {LATEST} points to an older one",))
 
 
 def _newest_run(store: Path) -> Path | None:

@@ -81,7 +81,7 @@ def read_run(
         advice = "Expected history.edn, history.txt, jepsen.log or history.jsonl. Jepsen's binary files cannot be read"
         raise HistoryError("the run has no history", source=str(folder), advice=advice)
 
-    run = SavedRun(folder, History(str(files[0]), ()), notes=location.notes, warnings=location.warnings)
+    run = SavedRun(folder, History(str(files[0]), ()), notes=location.notes)
     if replay := saved_file(folder, REPLAY):
         run = replace(run, options=_check_options(replay), notes=(*run.notes, ONLY_HISTORY))
         run = replace(run, has_load=_model_name(run).endswith(LOAD_MODEL))

@@ -7,17 +7,15 @@ dictionary lookup. Operations share a class only if no model can distinguish the
 is checked before each call of ``step`` and after each state that it yields.
 
 ``step`` must return a collection of states, and two mistakes look like one: a string, and Porcupine's ``(ok, state)``
-pair, which would make every reply legal. Either can be intended (a coin flip has the states ``(False, True)``), so a
-result is rejected only in these cases:
+pair, which would make every reply legal. A string of several characters is always rejected. A pair can be intended (a
+coin flip has the states ``(False, True)``), so it is rejected only in these cases:
 
 * A boolean is not a state if the other states are numbers or collections, unless the request or reply contains one.
-* If every step of the order found returns such a pair, and reading them as ``(ok, state)`` forbids that order, the
-  model is rejected, unless some state is a boolean or None. In that case there is a warning.
+* Every step of the order found returns such a pair, and reading them as ``(ok, state)`` forbids that order.
 """
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, TypeGuard
 
@@ -182,9 +180,7 @@ def validate_step_result(model: Model[Any], known: Sequence[Any], input: Any, ou
     if not isinstance(result, Iterable):
         raise _invalid_result(model, input, result, "which is not a collection of states")
     if isinstance(result, str | bytes) and len(result) > 1:
-        if any(isinstance(state, str | bytes) and len(state) != 1 for state in known):
-            raise _invalid_result(model, input, result, "which is not a collection of states")
-        _warn(model, "a string, and each of its characters counts as a possible state")
+        raise _invalid_result(model, input, result, "which is not a collection of states")
     if (
         _is_pair(result)
         and NUMBERS_AND_COLLECTIONS.issuperset(map(type, (*known, result[1])))
@@ -200,23 +196,18 @@ def note_boolean_state(error: Exception, initial: Any, states: Iterable[Any]) ->
 
 
 def reject_ok_state_pairs(model: Model[Any], order: Sequence[Operation]) -> None:
-    """Raise ``ModelError`` if ``order`` passed only because ``step`` wrongly returns (ok, state); warn if unsure."""
+    """Raise ``ModelError`` if ``order`` may have passed only because ``step`` returns (ok, state)."""
     state = model.init()
-    states = [state]
     rejected: tuple[Any, Any] | None = None
     for op in order:
         result = model.step(state, op.input, op.output)
         if not _is_pair(result):
             return
         is_allowed, state = result
-        states.append(state)
         if not is_allowed and rejected is None:
             rejected = op.input, result
-    if rejected is None:
-        return
-    if not any(state is None or type(state) is bool for state in states):
+    if rejected is not None:
         raise _invalid_result(model, *rejected, "and a pair at every other step: that looks like (ok, state)")
-    _warn(model, "a pair like (ok, state) at every step, and both count as possible states")
 
 
 def _is_pair(result: object) -> TypeGuard[tuple[bool, Any]]:
@@ -233,7 +224,3 @@ def _contains_boolean(value: Any) -> bool:
 
 def _invalid_result(model: Model[Any], input: Any, result: Any, why: str) -> ModelError:
     return ModelError(f"the step of model {name_of(model)!r} returned {result!r} for {input!r}, {why}. {ADVICE}")
-
-
-def _warn(model: Model[Any], what: str) -> None:
-    warnings.warn(f"the step of model {name_of(model)!r} returns {what}. {ADVICE}", stacklevel=2)

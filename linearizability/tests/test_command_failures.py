@@ -120,7 +120,7 @@ def test_a_refusal_of_the_whole_history_names_a_line(tmp_path, capsys):
 
 
 def test_warnings_are_in_the_text_and_in_json(tmp_path, capsys):
-    assert main([edn(tmp_path, ("add", "1", "7")), "--model", "counter", "--json"]) == 0
+    assert main([edn(tmp_path, ("add", "1", '"v7"')), "--model", "counter", "--json"]) == 0
     printed = capsys.readouterr()
     (warning,) = json.loads(printed.out)["warnings"]
     assert f"warning: {warning}" in printed.err

@@ -191,13 +191,14 @@ def test_a_guarantee_without_init_and_step_keeps_its_verdict():
         (Jobs(), ("a", "ok"), "take", None),
     ],
 )
-def test_reads_before_any_update_do_not_make_up_for_many_lost_ones(model, update, read, unchanged):
-    operations = calls((read, unchanged), (read, unchanged), update, *[(read, Outcome.FAIL)] * MANY_CALLS)
-    assert check(model, operations).verdict == "unknown"
+def test_reads_before_any_update_do_not_make_up_for_lost_ones(model, update, read, unchanged):
+    result = check(model, calls((read, unchanged), (read, unchanged), update, (read, Outcome.FAIL)))
+    assert result.verdict == "unknown"
+    assert "no read was answered after an update" in result.reason
 
-    result = check(model, operations[:-1])
-    assert result.verdict == "valid"
-    assert "no read was answered after an update" in result.warnings[-1]
+    early = calls(*[(read, Outcome.FAIL)] * MANY_CALLS, (read, unchanged), update)
+    assert check(model, early).verdict == "unknown"
+    assert check(model, early[1:]).verdict == "valid"
 
 
 class Swap(Register):
@@ -214,13 +215,24 @@ def test_checked_replies_to_updates_count_as_reads(model):
     assert check(find("register"), operations).verdict == "unknown"
 
 
-def test_keys_without_an_answered_read_are_counted_in_a_warning():
-    writes = [(("write", [key, 4]), None) for key in "ab"]
-    operations = calls(*writes, (("read", ["b", None]), Outcome.FAIL), (("read", ["a", None]), ["a", 4]))
-    result = check(Keyed(Register(), "0"), operations)
-    assert result.verdict == "valid"
-    assert "1 of 2 partitions, such as key 'b'" in result.warnings[0]
-    assert check(Keyed(Register(), "0"), operations[:-1]).verdict == "unknown"
+@pytest.mark.parametrize("outcome", [Outcome.FAIL, Outcome.UNKNOWN, Outcome.OK])
+@pytest.mark.parametrize("level", ["", "sequential"])
+def test_a_key_that_answered_no_read_after_its_update_gives_unknown(level, outcome):
+    def verdict(*steps):
+        result = check(Keyed(find("register", level=level), "0"), calls(*steps))
+        assert ("1 of 2 partitions, such as key 'b'" in result.reason) == (result.verdict == "unknown")
+        return result.verdict, result.warnings
+
+    update = [(("write", ["a", 4]), None), (("read", ["a", None]), ["a", 4])]
+    write = (("write", ["b", 4]), None)
+    lost = (("read", ["b", None]), outcome)
+    answered = (("read", ["b", None]), ["b", 4])
+    assert verdict(*update, write, lost) == ("unknown", ())
+    assert verdict(lost, write, *update, lost) == ("unknown", ())
+    assert verdict(*update, write, lost, answered) == ("valid", ())
+    assert verdict(*update, lost, write) == ("valid", ())
+    assert verdict(write, *update, (("read", ["a", None]), outcome)) == ("valid", ())
+    assert verdict(write, *update, (("write", ["b", 5]), Outcome.UNKNOWN)) == ("valid", ())
 
 
 def test_following_a_history_without_an_answered_read_ends_unknown(tmp_path):

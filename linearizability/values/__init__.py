@@ -31,29 +31,57 @@ Item = TypeVar("Item")
 MAX_DESCRIPTION_CHARACTERS = 160
 """Longer descriptions lose their middle, since the ends of queues, logs and strings matter most."""
 
-VISIBLE_CHARACTERS = MAX_DESCRIPTION_CHARACTERS // 4
+DESCRIPTION_END_CHARACTERS = 60
+VALUE_END_CHARACTERS = 40
+"""What remains at each end. A list keeps at least half of that."""
+
+VISIBLE_CHARACTERS = VALUE_END_CHARACTERS // 2
 """A difference this close to either end of a description is easy to see in its shortened form."""
 
 CONTEXT_CHARACTERS = 20
 
+MAX_VALUE_CHARACTERS = 1_000
+"""A longer value is shortened wherever it is shown, so much that the description of its operation is short."""
+
 
 def shorten(text: str) -> str:
     """Put a description on one line, and elide its middle if it is long."""
-    text = " ".join(text.split())
-    if len(text) <= MAX_DESCRIPTION_CHARACTERS:
-        return text
-    half = MAX_DESCRIPTION_CHARACTERS // 2
-    first = text[:half]
-    last = text[-half:]
-    if ", " in first[half // 2 :] and ", " in last[: half // 2]:  # a list: cut between elements, never in a number
+    line = " ".join(text.split())
+    if isinstance(text, Elided) or len(line) <= MAX_DESCRIPTION_CHARACTERS:
+        return line
+    return elide(line, DESCRIPTION_END_CHARACTERS)
+
+
+class Elided(str):
+    """A text without its middle. ``whole`` is the original."""
+
+    whole: str
+
+
+def elide(text: str, kept: int) -> Elided:
+    """Keep this many characters at each end of a text. Its length and a checksum tell it from similar ones."""
+    from zlib import crc32
+
+    first = text[:kept]
+    last = text[-kept:]
+    if ", " in first[kept // 2 :] and ", " in last[: kept // 2]:  # a list: cut between elements, never in a number
         first = first[: first.rindex(", ") + 1]
         last = last[last.index(", ") + 2 :]
-    return f"{first} ... {last}"
+    checksum = crc32(text.encode(errors="surrogatepass"))
+    elided = Elided(f"{first} ... ({len(text):,} characters, crc {checksum:08x}) ... {last}")
+    elided.whole = text
+    return elided
+
+
+def whole_text(text: str) -> str:
+    """Undo ``elide``."""
+    return text.whole if isinstance(text, Elided) else text
 
 
 def elided_difference(text: str, others: Iterable[str]) -> tuple[str, str] | None:
     """Quote where a description first differs from the most similar other one, if ``shorten`` may hide that place."""
-    same, other = max(((_common_length(text, each), each) for each in others), default=(0, ""))
+    text = whole_text(text)
+    same, other = max(((_common_length(text, each), each) for each in map(whole_text, others)), default=(0, ""))
     length = min(len(text), len(other))
     if length <= MAX_DESCRIPTION_CHARACTERS or not VISIBLE_CHARACTERS < same < length - VISIBLE_CHARACTERS:
         return None
@@ -133,7 +161,7 @@ class Tagged:
     value: Any
 
     def __repr__(self) -> str:
-        return f"#{self.tag} {literal(self.value)}"
+        return f"#{self.tag} {_whole_literal(self.value)}"
 
 
 PLAIN = frozenset((str, int, type(None), Unknown))
@@ -213,11 +241,19 @@ def as_integer(value: Any) -> Any:
     return int(value) if is_whole else value
 
 
-def literal(value: Any, in_map: bool = False) -> str:
-    """Format a value for messages: null, true, lists and maps as in JSON, keywords and sets as in EDN."""
-    part = partial(literal, in_map=in_map or isinstance(value, dict))
+def literal(value: Any) -> str:
+    """Format a value for messages: null, true, lists and maps as in JSON, keywords and sets as in EDN.
+
+    A long value loses its middle.
+    """
+    text = _whole_literal(value)
+    return text if len(text) <= MAX_VALUE_CHARACTERS else elide(text, VALUE_END_CHARACTERS)
+
+
+def _whole_literal(value: Any, in_map: bool = False) -> str:
+    part = partial(_whole_literal, in_map=in_map or isinstance(value, dict))
     if isinstance(value, ByContent):
-        return literal(value.value, in_map)
+        return _whole_literal(value.value, in_map)
     if value is None or type(value) in (bool, float):
         return json.dumps(value)
     if in_map and type(value) is str:
@@ -250,7 +286,7 @@ def field_name(key: Any) -> str:
     """Return a key as a JSON field name, which must be a string."""
     if isinstance(key, Keyword):
         return key.name
-    return key if isinstance(key, str) else literal(as_integer(key))
+    return key if isinstance(key, str) else _whole_literal(as_integer(key))
 
 
 def class_key(value: Any) -> Hashable:
@@ -352,7 +388,7 @@ class Value(ByContent):
         self._hash = hash(key)
 
     def __repr__(self) -> str:
-        return literal(self.value)
+        return _whole_literal(self.value)
 
 
 def scalars(value: Any) -> Iterator[Any]:

@@ -1,6 +1,7 @@
 """Names the replies of a valid history that are right only given something that the history does not record.
 
-Such a reply is still a violation if the history rules its excuse out:
+Only the replay of the run's log can confirm such a reply, so without that the verdict on the file is unknown. The reply
+is a violation if the history rules its excuse out:
 
 * A user count must not be below the history's own count, differ in a retry, or come before the directory opens.
 * ``registration-closed`` must not come before the directory opens.
@@ -27,7 +28,10 @@ from harness.chat.oracle.requests import Request
 from harness.chat.oracle.state import State
 from harness.chat.oracle.step import path_of, specified_reply, successors
 from harness.chat.oracle.wording import name_call
+from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE
+from linearizability._reasons import sentences
 from linearizability.limits import ticking
+from linearizability.verdict import Result, Verdict, no_verdict_reason, with_progress
 from spec import chat as spec
 
 USER_COUNT = "a user count that is right only if clients outside the history created users"
@@ -46,6 +50,21 @@ MAX_NAMED_CALLS = 3
 class ExcuseWarning(str):
     """A warning about replies that the history alone cannot check. The replay of a run's log removes it."""
 
+    is_by_old_rules = False
+
+
+def unless_excused(result: Result, *, allows_old_rules: bool) -> Result:
+    """Return an unknown result instead of a valid one that rests on an excuse which no log has confirmed."""
+    excuses = [text for text in result.warnings if isinstance(text, ExcuseWarning)]
+    unconfirmed = [text for text in excuses if not (allows_old_rules and text.is_by_old_rules)]
+    if result.verdict is not Verdict.VALID or not unconfirmed:
+        return result
+
+    fault = "the history is valid only with the excused replies, which it cannot confirm by itself"
+    reason = no_verdict_reason(sentences(fault, f"Check it beside the {REQUESTS_FILE} and {LOG_FILE} of its run"))
+    unknown = Result(Verdict.UNKNOWN, result.model, result.operations, result.seconds, reason=reason)
+    return with_progress(replace(unknown, warnings=result.warnings))
+
 
 def warnings_of(excused: Mapping[str, Sequence[Call]]) -> tuple[str, ...]:
     """Return a warning for each excuse that has calls."""
@@ -57,7 +76,9 @@ def warnings_of(excused: Mapping[str, Sequence[Call]]) -> tuple[str, ...]:
         names = ", ".join(map(name_call, sorted(calls, key=call_order)[:MAX_NAMED_CALLS]))
         if len(calls) > MAX_NAMED_CALLS:
             names += f" and {len(calls) - MAX_NAMED_CALLS:,} more"
-        warnings.append(ExcuseWarning(f"excused {excuse} ({names})"))
+        warning = ExcuseWarning(f"excused {excuse} ({names})")
+        warning.is_by_old_rules = excuse not in (USER_COUNT, CLOSED_REGISTRATION, EXPIRED_RESPONSE)
+        warnings.append(warning)
     return tuple(warnings)
 
 

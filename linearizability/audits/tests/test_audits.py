@@ -143,16 +143,68 @@ def test_an_equality_that_omits_a_field_is_an_error():
         check(register(init=lambda self: same(None), step=step), [STALE[0], STALE[2]])
 
 
+def doubt(model, operations):
+    """Return the reason of a verdict, which must be unknown."""
+    result = check(model, operations)
+    assert (result.verdict, result.core) == ("unknown", ())
+    assert "invalid" not in {part.verdict for part in result.partitions}
+    return result.reason
+
+
 @pytest.mark.parametrize(
-    ("methods", "warning"),
+    ("state", "reply"),
     [
-        ({"init": lambda self: (1, (2,))}, "a list never equals a tuple"),
-        ({"Partition": lambda *_: []}, "Name it partition"),
-        ({"partition": lambda self, given: {0: [replace(op, ret=99) for op in given]}}, "changes the times"),
+        ((1, (2,)), [1, [2]]),
+        ((1, [2]), [1, [2]]),
+        ([1, (2,)], [1, [2]]),
+        ([1, [2]], (1, (2,))),
+        ({"items": (1,)}, {"items": [1]}),
     ],
 )
-def test_a_likely_slip_gets_a_warning(methods, warning):
-    assert warning in check(register(**methods), sequential([("read", None, [1, [2]])])).warnings[0]
+def test_a_list_that_is_compared_with_a_tuple_gives_unknown(state, reply):
+    model = register(init=lambda self: state)
+    assert "a list never equals a tuple" in doubt(model, sequential([("read", None, reply)]))
+    assert check(model, sequential([("read", None, [7])])).verdict == "invalid"
+
+
+def test_a_list_in_a_request_that_is_compared_with_a_tuple_gives_unknown():
+    model = register(init=lambda self: (1,), step=lambda self, state, input, output: [state] * (input[1] == state))
+    assert "a list never equals a tuple" in doubt(model, sequential([("expect", [1], None)]))
+    assert check(model, sequential([("expect", [2], None)])).verdict == "invalid"
+
+
+def test_only_the_method_of_porcupine_that_decides_costs_the_verdict():
+    assert "Name it partition" in doubt(register(Partition=lambda *_: []), STALE)
+
+    result = check(register(DescribeState=lambda *_: ""), STALE)
+    assert result.verdict == "invalid"
+    assert "Name it describe_state" in result.warnings[0]
+
+
+def moving(**changes):
+    """Return a register whose partition method changes operation 1."""
+    return register(
+        partition=lambda self, given: {0: [replace(op, **changes) if op.index == 1 else op for op in given]}
+    )
+
+
+@pytest.mark.parametrize(
+    ("changes", "operations", "verdict"),
+    [
+        ({"call": -1}, STALE, "unknown"),
+        ({"ret": 99}, STALE, "unknown"),
+        ({"ret": None, "outcome": Outcome.UNKNOWN}, STALE, "unknown"),
+        ({"outcome": Outcome.UNKNOWN}, STALE, "unknown"),
+        ({"call": 11}, REORDERED, "unknown"),
+        ({"ret": 3, "outcome": Outcome.OK}, [*LOST[:2], replace(LOST[2], output=1)], "unknown"),
+        ({"call": 2, "ret": 10}, REORDERED, "valid"),
+        ({"call": -1, "ret": 99}, [*STALE[:2], replace(STALE[2], output=3)], "invalid"),
+    ],
+)
+def test_a_moved_call_costs_the_verdict_only_if_it_can_have_caused_it(changes, operations, verdict):
+    result = check(moving(**changes), operations)
+    assert result.verdict == verdict
+    assert ("changes the times or the outcome of operation 1" in result.reason) == (verdict == "unknown")
 
 
 def is_read(self, input):
@@ -173,28 +225,54 @@ def test_the_hook_that_rules_out_a_valid_order_is_named():
         check(model, [*writes, Operation(8, 8, 12, 13, ("read", None), 5), Operation(9, 9, 20, 30, ("read", None), 7)])
 
 
-def test_a_step_that_forgets_lost_replies_gets_a_warning():
+def test_a_step_that_forgets_lost_replies_gives_unknown():
     model = register(step=lambda *given: [] if given[3] is UNKNOWN else Register.step(*given))
-    assert "if its output is UNKNOWN" in check(model, LOST).warnings[0]
-    assert "whose output is UNKNOWN" in check(model, LOST[1:]).warnings[0]
-    assert not check(model, STALE).warnings
-    assert not check(Register(), [*LOST[:2], replace(LOST[2], output=3)]).warnings
+    assert "if its output is UNKNOWN" in doubt(model, LOST)
+    assert "whose output is UNKNOWN" in doubt(model, LOST[1:])
+    assert check(model, STALE).verdict == "invalid"
+    assert check(Register(), [*LOST[:2], replace(LOST[2], output=3)]).verdict == "invalid"
 
 
 @pytest.mark.parametrize("method", ["fast_check", "fast_whole"])
-def test_a_fast_check_that_contradicts_the_step_gets_a_warning(method):
+def test_a_fast_check_that_contradicts_the_step_gives_unknown(method):
     model = register(**{method: lambda *_: FastResult(Verdict.INVALID, "own")})
-    assert f"the {method} of model 'Own' rejects" in check(model, REORDERED).warnings[0]
-    assert not check(model, STALE).warnings
+    assert f"the {method} of model 'Own' rejects" in doubt(model, REORDERED)
+    assert check(model, STALE).verdict == "invalid"
+
+
+def dropping(index, rewrite=lambda op: op, **methods):
+    return register(partition=lambda self, given: {0: [rewrite(op) for op in given if op.index != index]}, **methods)
 
 
 @pytest.mark.parametrize("wrap", [lambda model: model, lambda model: Keyed(model, "key")])
 def test_dropped_operations_do_not_count_as_explained(wrap):
-    model = wrap(register(partition=lambda self, operations: {0: operations[::2]}, reads_fields=["key"]))
-    result = check(model, [replace(op, key="x") for op in STALE])
-    assert (result.verdict, result.operations) == ("valid", 2)
-    assert "all 2 operations that the model kept (of 3)" in result.reason
+    result = check(wrap(dropping(1, reads_fields=["key"])), [replace(op, key="x") for op in STALE])
+    assert (result.verdict, result.operations) == ("unknown", 2)
+    assert "drops calls that could change the verdict" in result.reason
     assert "drops 1 of 3 operations, such as operation 1" in result.warnings[0]
+
+
+def test_a_dropped_call_costs_the_verdict_only_if_it_can_have_caused_it():
+    unseen = [*LOST[:2], replace(LOST[2], output=1)]
+    garbage = [*LOST[:2], replace(LOST[2], output=3)]
+    copying = dropping(1, lambda op: replace(op, input=(*op.input, "copy")))
+    assert "drops calls" in doubt(dropping(1), LOST)
+    assert "drops calls" in doubt(dropping(2), STALE)
+    assert "drops calls" in doubt(copying, garbage)
+    assert check(dropping(1), garbage).verdict == "invalid"
+    assert "all 2 operations that the model kept (of 3)" in check(dropping(1), unseen).reason
+
+    twice = sequential([("write", 1, None), ("read", None, 1), ("read", None, 2)])
+    copying = dropping(1, lambda op: replace(op, input=(*op.input, "copy")), is_read_only=is_read)
+    assert check(copying, twice).verdict == "invalid"
+
+
+def test_following_gives_no_verdict_that_a_mistake_in_the_model_may_have_caused(tmp_path):
+    def stop(seconds):
+        raise KeyboardInterrupt
+
+    _, result, _ = follow(register(Partition=lambda *_: []), history(tmp_path, 2, 1), sleep=stop)
+    assert result.verdict == "unknown"
 
 
 def test_a_partition_that_drops_everything_is_unknown():

@@ -74,7 +74,9 @@ def test_a_violation_is_explained_only_on_request(capsys, monkeypatch):
 
 @pytest.mark.parametrize("options", [[], ["--explain"]])
 def test_warnings_follow_the_line_of_their_history(options, capsys):
-    Path("warned").write_text("{:process 0 :type :invoke :f :add :value 1}\n{:process 0 :type :ok :f :add :value 7}\n")
+    Path("warned").write_text(
+        "{:process 0 :type :invoke :f :add :value 1}\n{:process 0 :type :ok :f :add :value 1 :by 7}\n"
+    )
     main(["warned", "unknown", "--model", "counter", *options])
     assert capsys.readouterr().out.splitlines()[1].lstrip().startswith("warning: ")
 

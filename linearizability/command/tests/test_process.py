@@ -14,7 +14,7 @@ from linearizability.__main__ import main
 from linearizability.models.keyed import Keyed
 from linearizability.tests.command_line import history
 
-MAX_OWN_MODULES = 85
+MAX_OWN_MODULES = 86
 
 UNUSED_LIBRARIES = "typer importlib.metadata importlib.resources xml hashlib shutil"
 UNUSED_MODULES = "online log transactions report.page report.html_document formats.edn models.queue models.kafka"

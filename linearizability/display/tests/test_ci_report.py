@@ -75,8 +75,8 @@ def test_a_parent_that_is_a_file_is_reported_as_such(tmp_path):
 
 
 def test_a_warning_follows_the_verdict_of_a_valid_check(run, tmp_path):
-    add = '{"process": 0, "type": "%s", "f": "add", "value": %d}\n'
-    (tmp_path / "h.jsonl").write_text(add % ("invoke", 1) + add % ("ok", 7))
+    add = '{"process": 0, "type": "%s", "f": "add", "value": %s}\n'
+    (tmp_path / "h.jsonl").write_text(add % ("invoke", 1) + add % ("ok", '"v7"'))
     done = run(
         tmp_path / "h.jsonl", "--model", "counter", "--junit", tmp_path / "r.xml", "--markdown", tmp_path / "r.md"
     )

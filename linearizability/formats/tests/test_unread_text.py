@@ -66,7 +66,8 @@ def test_other_messages_of_the_same_logger_are_skipped(read):
 )
 def test_an_extra_column_of_a_log_is_named_in_a_warning(prefix, completion, field, read):
     history = read("0\t:invoke\t:cas\t[nil 2]", completion, prefix=prefix)
-    assert field in " ".join(check(find("cas-register"), history.operations).warnings)
+    initial = 1 if ":fail" in completion else None  # which makes the history valid
+    assert field in " ".join(check(find("cas-register"), history.operations, initial=initial).warnings)
 
 
 def call(f, request, reply, kind="ok", more=""):

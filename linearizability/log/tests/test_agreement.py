@@ -16,6 +16,7 @@ from linearizability.log.check import METHOD, check_log
 from linearizability.log.diagnosis import prefix_through
 from linearizability.log.tests.corners import CORNERS
 from linearizability.log.tests.seeded_histories import history
+from linearizability.misreading.other_readings import AmbiguousHistory
 from linearizability.models.log import Log
 from linearizability.search import ENGINES
 from linearizability.search.minimal_core import until
@@ -101,18 +102,24 @@ def test_the_log_check_agrees_on_more_histories(part: int) -> None:
 @pytest.mark.long
 def test_the_general_explanation_also_uses_only_the_prefix() -> None:
     """Its prefix keeps the replies of pending operations, so it never ends later than that of the log check."""
-    model = Log()
+
+    def searched(operations):
+        try:
+            return check(Log(), operations, fast=False, explain=False)
+        except AmbiguousHistory as error:  # its positions may count from 0
+            return error.as_recorded
+
     compared = 0
     for seed in range(1_000):
         operations = history(seed)
         fast = check_log(operations, no_tick)
         if fast is None or fast.contradiction is None or fast.contradiction.offending is None:
             continue
-        general = check(model, operations, fast=False, explain=False).offending
+        general = searched(operations).offending
         assert general is not None
         assert general.ret is not None
         assert general.ret <= (fast.contradiction.offending.ret or 0)
-        assert check(model, until(operations, general), fast=False, explain=False).verdict is Verdict.INVALID
+        assert searched(until(operations, general)).verdict is Verdict.INVALID
         compared += 1
     assert compared > 100
 

@@ -70,22 +70,6 @@ def test_correct_histories_of_similar_shape_pass(name, calls):
     assert (result.verdict, result.warnings) == (Verdict.VALID, ())
 
 
-@pytest.mark.parametrize(
-    ("name", "calls", "verdict", "message"),
-    [
-        ("register", [(("write", [1, 5]), None), (("read", [1, None]), [1, 5])], Verdict.VALID, "--partition 0"),
-        ("mutex", [(("acquire", "a"), None), (("acquire", "b"), None)], Verdict.INVALID, "--partition"),
-        ("fenced-lock", [(("acquire", "a"), 1), (("acquire", "b"), 2)], Verdict.INVALID, "--partition"),
-        ("unique-ids", [(("generate", "a"), 1), (("generate", "b"), 1)], Verdict.INVALID, "--partition"),
-        ("log", [(("append", "a"), 0)], Verdict.INVALID, "positions from 1"),
-    ],
-)
-def test_a_possible_misreading_gets_a_warning(name, calls, verdict, message):
-    result = check(find(name), sequence(*calls))
-    assert result.verdict is verdict
-    assert message in "".join(result.warnings)
-
-
 class Revisions(Model):
     def init(self):
         return 0
@@ -95,15 +79,15 @@ class Revisions(Model):
 
 
 @pytest.mark.parametrize("place", ["key", "id", 0])
-def test_a_users_model_gets_a_warning_about_keys(place):
+def test_a_users_model_is_not_blamed_for_keys_that_it_ignores(place):
     def history(keys, replies):
         requests = [("bump", {place: key} if place else [key, None]) for key in keys]
         replies = replies if place else [*zip(keys, replies, strict=True)]
         return sequence(*zip(requests, replies, strict=True))
 
-    result = check(Revisions(), history("aba", [1, 1, 2]))
-    assert result.verdict is Verdict.INVALID
-    assert f"--partition {place} " in result.warnings[0]
+    with pytest.raises(HistoryError, match=f"valid if each request has a key.* --partition {place} "):
+        check(Revisions(), history("aba", [1, 1, 2]))
+    assert check(Revisions(), history("aba", [1, 1, 1])).verdict is Verdict.INVALID
     assert check(Keyed(Revisions(), str(place)), history("aba", [1, 1, 2])).verdict is Verdict.VALID
 
     assert not check(Revisions(), history("aba", [1, 2, 3])).warnings

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from linearizability import Model, Verdict, check, formats, models
+from linearizability import HistoryError, Model, Verdict, check, formats, models
 from linearizability.command import Arguments, run
 from linearizability.online.follow import StopReason, follow
 from linearizability.report import write_report
@@ -163,7 +163,7 @@ def test_inconsistent_keys_are_refused(checked, changed):
     assert "'key'" in messages
 
 
-def test_own_model_gets_the_input_as_recorded_and_a_warning(checked, tmp_path):
+def test_own_model_gets_the_input_as_recorded_and_no_verdict_that_depends_on_the_keys(checked, tmp_path):
     class Last(Model):
         def init(self):
             return None
@@ -173,9 +173,9 @@ def test_own_model_gets_the_input_as_recorded_and_a_warning(checked, tmp_path):
 
     checked(two_keys("old"))
     operations = formats.read(tmp_path / "history").operations
-    result = check(Last(), operations)
-    assert result.verdict is Verdict.VALID
-    assert "'key' was not read" in result.warnings[0]
+    with pytest.raises(HistoryError, match="invalid if 'key' names an object and valid if not"):
+        check(Last(), operations)
+    assert "'key' was not read" in check(Last(), operations[:3]).warnings[0]
 
     Last.reads_fields = ("key",)
     assert not check(Last(), operations).warnings
@@ -193,12 +193,12 @@ def test_renamed_field_is_refused_with_both_names(checked, old, new, options):
 
 
 @pytest.mark.parametrize("options", [{}, {"model": "register", "follow": True}])
-def test_clocks_of_single_clients_that_contradict_the_lines_only_warn(checked, options):
+def test_a_clock_that_would_change_the_verdict_is_refused(checked, options):
     records = calls(("write", 1, 1), ("read", None, 1))
     records = [record | {"client_ms": n - 40 * record["process"]} for n, record in enumerate(records)]
     verdict, messages = checked([*records, END_OF_RUN], **options)
-    assert verdict == "valid"
-    assert "'client_ms' was not read" in messages
+    assert verdict == "refused"
+    assert "invalid if the times are those in 'client_ms'" in messages
     assert "record it as 'time'" in messages
 
 
@@ -214,9 +214,9 @@ def test_request_ids_under_the_name_key_only_warn(checked, options):
     assert "'key' was not read" in messages
 
 
-def test_clock_in_two_fields_gets_a_warning(checked):
+def test_clock_in_two_fields_is_found(checked):
     records = [renamed([each], "time", "start" if each["type"] == "invoke" else "end")[0] for each in MISSED_WRITE]
-    assert "the fields 'start', 'end' were not read" in checked(records)[1]
+    assert "invalid if the times are those in 'start' and 'end'" in checked(records)[1]
 
 
 def test_reply_beside_a_null_value_is_refused(checked):
@@ -333,6 +333,8 @@ def test_no_change_of_fields_makes_a_history_valid_without_naming_the_field(chec
         assert verdict != "valid" or f"'{field}'" in messages or f"--partition {field}" in messages, records
 
 
-def test_reply_that_may_lack_its_key_gets_a_warning(checked):
+def test_reply_that_may_lack_its_key_is_refused(checked):
     records = calls(*[("add", [0, n], None) for n in range(3)], ("read", [0, None], [0, 1, 2]))
-    assert "taken for the key" in checked(records, model="set", partition="0")[1]
+    verdict, messages = checked(records, model="set", partition="0")
+    assert verdict == "refused"
+    assert "taken for the key" in messages

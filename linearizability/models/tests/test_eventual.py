@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
+from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check, formats
 from linearizability.__main__ import main
 from linearizability.models import find
 from linearizability.models.final_reads import ASSUMED_FINAL
@@ -110,7 +110,7 @@ def test_a_broadcast_may_be_delivered_twice_but_not_lost() -> None:
         ([add(0), add(3, INFO), final(0)], "unknown", "unknown"),
         ([add(3, INFO), final(3)], "valid", "valid"),
         ([final(0)], "unknown", "unknown"),
-        ([add(3), read(3), final(UNKNOWN, INFO)], "unknown", "valid"),
+        ([add(3), read(3), final(UNKNOWN, INFO)], "unknown", "unknown"),
     ],
 )
 def test_counter_examples_have_their_known_verdicts(calls: list[Call], eventual: str, bounded: str) -> None:
@@ -234,7 +234,6 @@ def test_a_valid_verdict_warns_of_what_it_does_not_cover():
         return " ".join(result.warnings)
 
     assert "the final reads differ: [2, 7]" in warning(add(2), add(5, INFO), final(7), final(2))
-    assert "only 1 of 2 final reads" in warning(add(2), final(2), final(UNKNOWN, INFO))
     assert "no add was acknowledged" in warning(add(2, INFO), final(2))
 
 
@@ -294,6 +293,41 @@ def beside_last(operations):
     return [op for op in late if not op.precedes(finals[0])]
 
 
+def all_answer(operations) -> bool:
+    """Return whether each process that made a final read got an answer to one."""
+    finals = [op for op in operations if op.input[0] == "final-read"]
+    return {op.process for op in finals} == {
+        op.process for op in finals if op.outcome is OK and op.output is not UNKNOWN
+    }
+
+
+@pytest.mark.parametrize(("name", "reply"), [("eventual-set", [1]), ("eventual-counter", 1), ("counter-bounds", 1)])
+@pytest.mark.parametrize(
+    ("lost", "answered", "verdict"),
+    [
+        ({"process": 1}, {"process": 2}, "unknown"),
+        ({"process": 1}, {"process": 1}, "valid"),
+        ({"process": 1}, {"process": 1, "node": "a"}, "valid"),
+        ({"process": 1, "node": "a"}, {"process": 2, "node": "a"}, "valid"),
+        ({"process": 1, "node": "a"}, {"process": 1, "node": "b"}, "unknown"),
+        ({"process": 1, "value": {"node": 1}}, {"process": 2, "value": {"node": 1}}, "valid"),
+        ({"process": 1, "value": {"node": 1}}, {"process": 1, "value": {"node": 2}}, "unknown"),
+    ],
+)
+def test_each_node_must_answer_a_final_read(name, reply, lost, answered, verdict, tmp_path: Path) -> None:
+    records = [{"process": 0, "type": kind, "f": "add", "value": 1} for kind in ("invoke", "ok")]
+    for kind, fields in (("fail", lost), ("ok", answered)):
+        wrapped = {"request": None, "reply": reply, **fields.get("value", {})}
+        records.append(fields | {"type": "invoke", "f": "final-read", "value": None})
+        records.append(fields | {"type": kind, "f": "final-read", "value": wrapped})
+    (tmp_path / "history.jsonl").write_text("".join(json.dumps(record) + "\n" for record in records))
+
+    history = formats.read(tmp_path / "history.jsonl")
+    result = check(find(name), history.operations + history.failed)
+    assert (result.verdict, result.warnings) == (verdict, ())
+    assert ("only 1 of 2 final reads" in result.reason) == (verdict == "unknown")
+
+
 @pytest.mark.long
 def test_the_set_agrees_with_its_definition() -> None:
     rng, seen = random.Random(1), Counter[str]()
@@ -318,7 +352,9 @@ def test_the_set_agrees_with_its_definition() -> None:
             expected["phantom"] += any(all(op.precedes(each) for each in own) for op in showing)
             expected["duplicate-element"] += any(op.output.count(element) > 1 for op in reads)
         result = check(find("eventual-set"), operations)
-        verdict = "invalid" if +expected else "valid" if is_complete and has_effect else "unknown"
+        verdict = (
+            "invalid" if +expected else "valid" if is_complete and has_effect and all_answer(operations) else "unknown"
+        )
         assert (result.verdict, result.anomalies) == (verdict, +expected), operations
         seen[result.anomaly or verdict] += 1
     assert len(seen) == 5
@@ -356,8 +392,8 @@ def test_the_counter_agrees_with_the_sums_of_all_subsets(name: str) -> None:
                 for op in closing[-1:]
             )
             is_complete &= all(op.output in possible_sums(adds, op, acknowledged) for op in beside_last(operations))
-        result = check(find(name), operations)
-        verdict = "invalid" if +expected else "valid" if is_complete else "unknown"
+        result = check(find(name), operations, allow_vacuous=True)
+        verdict = "invalid" if +expected else "valid" if is_complete and all_answer(operations) else "unknown"
         assert (result.verdict, result.anomalies) == (verdict, +expected), operations
         seen[result.anomaly or verdict] += 1
     assert len(seen) == 5

@@ -301,19 +301,18 @@ def test_an_empty_result_after_a_timeout_is_no_final_poll():
 
 
 @pytest.mark.parametrize(
-    ("value", "verdict", "warnings"),
+    ("value", "verdict"),
     [
-        ([["send", "k", [1, "a"]]], Verdict.INVALID, 0),
-        ([["send", "k", [1, "a"]], ["poll"]], Verdict.INVALID, 0),
-        ([["send", "k", [1, "other"]], ["poll"]], Verdict.VALID, 1),
-        (["timeout", 5], Verdict.VALID, 0),
-        (None, Verdict.VALID, 0),
+        ([["send", "k", [1, "a"]]], Verdict.INVALID),
+        ([["send", "k", [1, "a"]], ["poll"]], Verdict.INVALID),
+        ([["send", "k", [1, "other"]], ["poll"]], Verdict.UNKNOWN),
+        (["timeout", 5], Verdict.VALID),
+        (None, Verdict.VALID),
     ],
 )
-def test_the_steps_of_an_info_record_are_read_or_cause_a_warning(value, verdict, warnings):
+def test_the_steps_of_an_info_record_are_read_or_cost_the_verdict(value, verdict):
     result = checked(with_fields(by(0, txn(send(*A), poll()), Outcome.UNKNOWN), {"value": value}), by(1, poll(A)))
     assert result.verdict is verdict
-    assert len(result.warnings) == warnings
 
 
 @pytest.mark.parametrize(("anomaly", "second"), [("internal-nonmonotonic-poll", A), ("internal-poll-skip", C)])

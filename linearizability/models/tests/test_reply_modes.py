@@ -1,10 +1,12 @@
-"""Tests ``--replies``: example verdicts, the warning without it, and agreement with brute force."""
+"""Tests ``--replies``: example verdicts, ignored replies, and agreement with brute force."""
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from linearizability import ModelError, Verdict, check
+from linearizability import HistoryError, ModelError, Verdict, check
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.monitors.tests.support import assert_no_false_alarm
@@ -54,24 +56,62 @@ def test_replies_are_checked(name, meaning, before, requested, right, wrong):
 
 
 @pytest.mark.parametrize(
-    ("name", "requested", "reply", "option"),
+    ("name", "requested", "right", "wrong", "option"),
     [
-        ("counter", ("add", 1), 2, "--replies new-value"),
-        ("counter", ("add", 1), 0, "--replies old-value"),
-        ("register", ("write", 1), 6, "--replies old-value"),
-        ("set", ("add", 1), True, "--replies changed"),
-        ("map", ("delete", "k"), 1, "--replies changed"),
-        ("queue", ("enqueue", "a"), 3, "--replies new-length"),
-        ("bank", PAY, 9, "--replies new-value"),
-        ("mutex", ("acquire", None), 4, "--model fenced-lock"),
+        ("counter", ("add", 2), [2, 4, 6], [2, 4, 4], "--replies new-value"),
+        ("counter", ("add", 2), [0, 2, 4], [0, 0, 4], "--replies old-value"),
+        ("counter", ("add", 2), [0, 2, 4], [0, 2, "2"], "--replies old-value"),
+        ("register", ("write", 1), [None, 1, 1], [None, 1, 6], "--replies old-value"),
+        ("register", ("write", [1]), [None, (1,)], [None, (6,)], "--replies old-value"),
+        ("kv", ("append", ["k", "v1"]), ["v1", "v1v1"], ["v1", "v1v2"], "--replies new-value"),
+        ("set", ("add", 1), [True, False], [True, True], "--replies changed"),
+        ("map", ("put", ["k", "a"]), [1], [1, 1], "--replies changed"),
+        ("map", ("delete", "k"), [None], ["v1"], "--replies old-value"),
+        ("queue", ("enqueue", "a"), [1, 2], [1, 1], "--replies new-length"),
+        ("bank", PAY, [], [9, 9], "--replies new-value"),
     ],
 )
-def test_ignored_replies_get_a_warning(name, requested, reply, option):
-    (warning,) = check(find(name), sequence((requested, reply))).warnings
-    assert option in warning
-    assert check(find(name, replies="ack"), sequence((requested, reply))).warnings == ()
-    keyed = sequence(((requested[0], ["x", requested[1]]), ["x", reply]))
-    assert check(Keyed(find(name), "0"), keyed).warnings == (warning,)
+def test_ignored_replies_must_be_right_in_some_meaning(name, requested, right, wrong, option):
+    def results(replies, meaning=""):
+        yield check(find(name, replies=meaning), sequence(*[(requested, reply) for reply in replies]))
+        keyed = [((requested[0], ["x", requested[1]]), ["x", reply]) for reply in replies]
+        yield check(Keyed(find(name, replies=meaning), "0"), sequence(*keyed))
+
+    for result in [*results(right or wrong, "" if right else "ack"), *results(wrong, "ack")]:
+        assert (result.verdict, result.warnings) == ("valid", ())
+    with pytest.raises(HistoryError, match=f"not checked.*{option}"):
+        next(results(wrong))
+    with pytest.raises(HistoryError, match=f"not checked.*{option}"):
+        check(Keyed(find(name), "key"), [replace(op, key="x") for op in sequence(*[(requested, r) for r in wrong])])
+
+
+def test_the_tokens_of_a_mutex_must_be_those_of_a_fenced_lock():
+    def rounds(*tokens):
+        return sequence(*[call for n in tokens for call in [(("acquire", None), n), (("release", n), None)]])
+
+    assert check(find("mutex"), rounds(1, 2)).verdict == "valid"
+    with pytest.raises(HistoryError, match="--model fenced-lock"):
+        check(find("mutex"), rounds(2, 1))
+
+
+def test_a_reply_that_the_chosen_meaning_cannot_read_is_refused():
+    with pytest.raises(HistoryError, match="Record what --replies new-value expects"):
+        check(find("counter", replies="new-value"), sequence((("add", 1), "7")))
+
+
+@pytest.mark.parametrize(
+    ("model", "calls", "verdict"),
+    [
+        (find("register"), [(("write", 1), "v17")], "valid"),
+        (find("map"), [(("put", ["k", 5]), "v17")], "valid"),
+        (find("register", level="sequential"), [(("write", 1), 7), (("read", None), 1)], "valid"),
+        (find("counter"), [(("add", 1), 7), (("read", None), 2)], "invalid"),
+    ],
+)
+def test_replies_that_cannot_change_the_verdict_get_a_warning(model, calls, verdict):
+    result = check(model, sequence(*calls))
+    assert result.verdict == verdict
+    assert "1 reply to an update was not checked" in result.warnings[0]
 
 
 @pytest.mark.parametrize("reply", [None, True, "OK", "a", ["k", "a"]])

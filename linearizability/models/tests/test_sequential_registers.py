@@ -120,7 +120,7 @@ def compare(seeds):
         if start is not None and layout in ("kv", "map"):
             initial = dict.fromkeys(keys, "0" if layout == "kv" else 0)
 
-        result = check(model_for(layout), operations_of(calls, layout), initial=initial)
+        result = check(model_for(layout), operations_of(calls, layout), initial=initial, allow_vacuous=True)
         allowed = ["valid" if is_sequentially_consistent(calls, start) else "invalid"]
         if allowed == ["valid"] and {call[1] for call in calls if call[4] == "ok"} != {"r", "w"}:
             allowed.append("unknown")

@@ -30,7 +30,7 @@ VERDICTS = [
     ("set", [(("remove", 1), False), (("read", None), [])], VALID),
     ("mutex", [(("acquire", None), False)], INVALID),
     ("mutex", [(("acquire", None), True), (("release", None), False), (("acquire", None), True)], INVALID),
-    ("mutex", [(("release", None), False), (("acquire", None), 33)], VALID),
+    ("mutex", [(("release", None), False), (("acquire", None), "session-33")], VALID),
     # A set holds an element once, and a group a member
     ("set", [(ADD, None), (("read", None), [1, 1])], INVALID),
     ("set", [(ADD, None), (("remove", 2), None), (("read", None), [1, 1])], INVALID),
@@ -134,7 +134,9 @@ IDENTIFIERS = [
 @pytest.mark.parametrize("output", IDENTIFIERS, ids=repr)
 @pytest.mark.parametrize("model", UPDATES)
 def test_an_identifier_acknowledges_an_update(model, output):
-    assert check(find(model), sequence((UPDATES[model], output))).verdict is VALID
+    assert check(find(model, replies="ack"), sequence((UPDATES[model], output))).verdict is VALID
+    if model != "kv":  # there a string may be a value
+        assert check(find(model), sequence((UPDATES[model], output))).verdict is VALID
     if model == "mutex":
         rounds = [(UPDATES[model], output), (("release", None), output)] * 2
         assert check(find(model), sequence(*rounds)).verdict is VALID

@@ -9,6 +9,7 @@ import pytest
 from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.objects import SUBJECTS
 from linearizability import UNKNOWN, History, Operation, Outcome, Verdict
+from linearizability.checker import check_part
 from linearizability.models import find
 from linearizability.online import check_scheduler
 from linearizability.online.tests.recordings import events
@@ -49,7 +50,7 @@ class Follower:
         self.work = 0
         self.reported = {}
         self.watch = check_scheduler.Watcher(find(name), None, lambda: self.now_s, None)
-        returned, check = Frontier.returned, check_scheduler.check
+        returned = Frontier.returned
 
         def counting_returns(frontier, op):
             self.work += 1
@@ -57,10 +58,10 @@ class Follower:
 
         def counting_operations(model, operations, **options):
             self.work += len(operations)
-            return check(model, operations, **options)
+            return check_part(model, operations, **options)
 
         monkeypatch.setattr(Frontier, "returned", counting_returns)
-        monkeypatch.setattr(check_scheduler, "check", counting_operations)
+        monkeypatch.setattr(check_scheduler, "check_part", counting_operations)
 
     def feed(self, op):
         self.reported[op.index] = op

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from linearizability import HistoryError, Model, Operation, Outcome, Verdict, check, formats
+from linearizability.checker import check_part
 from linearizability.history import UNKNOWN
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
@@ -252,9 +253,9 @@ def test_checks_take_at_most_half_of_the_time(tmp_path: Path, monkeypatch: pytes
     def slow(*arguments: Any, **options: Any) -> Any:
         began.append(recording.now_s)
         recording.now_s += 5.0
-        return check(*arguments, **options)
+        return check_part(*arguments, **options)
 
-    monkeypatch.setattr("linearizability.online.check_scheduler.check", slow)
+    monkeypatch.setattr("linearizability.online.check_scheduler.check_part", slow)
     recording.followed(find("unique-ids"))
     pauses = [later - earlier - 5.0 for earlier, later in pairwise(began)]
     assert len(pauses) > 5

@@ -70,11 +70,18 @@ def test_a_store_without_links_stands_for_its_newest_run(store):
 
 
 @pytest.mark.parametrize("path", ["latest", "."])
-def test_a_run_that_is_newer_than_latest_is_named(store, path):
+def test_the_newest_run_is_checked_if_latest_is_out_of_date(store, path):
     symlink(store / "latest", f"echo/{EARLIER}")
     result = checked(store / path)
-    assert result["code"] == 0
-    assert STAMP in result["warnings"][0]
+    assert result["code"] == 1
+    assert STAMP in result["run"]
+    assert "latest points to an older one" in result["notes"][0]
+
+
+@pytest.mark.parametrize(("target", "code"), [(EARLIER, 2), (STAMP, 1)])
+def test_a_file_in_latest_is_refused_only_if_that_is_out_of_date(store, target, code):
+    symlink(store / "latest", f"echo/{target}")
+    assert checked(store / "latest" / "history.edn", "--model", "echo")["code"] == code
 
 
 @pytest.mark.parametrize("make", [symlink, text_file, lambda link, _: None, lambda link, _: symlink(link, "latest")])

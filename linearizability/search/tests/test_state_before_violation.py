@@ -259,7 +259,7 @@ def test_a_reason_names_the_offending_reply_or_none_but_never_just_the_last(monk
 
 def test_a_long_list_is_cut_between_its_values() -> None:
     values = list(range(1_000, 1_100))
-    before, after = shorten(repr(values)).split(" ... ")
+    before, _, after = shorten(repr(values)).split(" ... ")
     assert {int(number) for number in f"{before}{after}".strip("[]").split(",")} < set(values)
 
 

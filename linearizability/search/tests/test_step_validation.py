@@ -85,18 +85,21 @@ def test_a_boolean_may_be_one_of_two_states(initial, step, update, reads, engine
 
 
 MAYBE_MEANT = {
-    "a coin, or (ok, state)": (False, lambda state, input, output: (False, True), "a pair like"),
-    "a register that was never written": (None, lambda state, input, output: (output == state, state), "a pair like"),
-    "the state, or one of its characters": ("a", lambda state, input, output: "bc", "a string"),
+    "a coin, or (ok, state)": (False, lambda state, input, output: (False, True), "a pair at every"),
+    "a register that was never written": (
+        None,
+        lambda state, input, output: (output == state, state),
+        "a pair at every",
+    ),
+    "the state, or one of its characters": ("a", lambda state, input, output: "bc", "not a collection"),
 }
 
 
 @pytest.mark.parametrize("name", MAYBE_MEANT)
-def test_an_ambiguous_step_result_is_accepted_with_a_warning(name):
+def test_an_ambiguous_step_result_is_an_error(name):
     initial, step, text = MAYBE_MEANT[name]
-    with pytest.warns(UserWarning, match=rf"the step of model 'mine' returns {text}.* Return a list of the states"):
-        result = check(FixedResult(initial, step), sequence((("flip", None), 1), (("flip", None), 2)))
-    assert result.verdict is Verdict.VALID
+    with pytest.raises(ModelError, match=rf"the step of model 'mine' returned .*{text}.* Return a list of the states"):
+        check(FixedResult(initial, step), sequence((("flip", None), 1), (("flip", None), 2)))
 
 
 @pytest.mark.parametrize("engine", ENGINES)

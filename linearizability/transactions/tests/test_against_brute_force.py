@@ -27,7 +27,7 @@ def compare(name: str, histories: Iterable[list[Operation]]) -> Counter[str]:
         satisfied = satisfied_levels(history)
         for level in NAMES:
             model, where = find(name, level=level), (number, level)
-            result = check(model, history, witness=True, max_bytes=None)
+            result = check(model, history, witness=True, max_bytes=None, allow_vacuous=True)
             seen[f"{level} {result.verdict}"] += 1
             seen.update(list(result.anomalies))
             seen["by search"] += bool(result.cases)
