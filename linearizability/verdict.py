@@ -26,7 +26,7 @@ class Verdict(enum.StrEnum):
     INVALID = "invalid"
     """No such order exists, or the guarantee is violated."""
     UNKNOWN = "unknown"
-    """The check reached a limit, or there was nothing to check."""
+    """The check reached a limit, doubted the model, or had too little to check."""
 
 
 class ExitCode(enum.IntEnum):
@@ -157,7 +157,7 @@ class Result:
     core_is_of_state: bool = False
     """Whether ``core`` is instead the offending operation and the calls that led to the state before it."""
     warnings: tuple[str, ...] = ()
-    """What the model ignored or may have misread."""
+    """What the check did not cover, and other advice."""
     guarantee: str = ""
     """The model's ``guarantee``. The next three attributes are set only if it has one."""
     anomalies: Mapping[str, int] = field(default_factory=dict, hash=False)

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from harness.report.recorded_run import ReportError, read_verdict
 from harness.run.checker_process import check_history, load_model
 from harness.run.recorder import Recorder
 from linearizability import Verdict
@@ -51,6 +52,24 @@ def test_an_unreadable_history_is_unknown(tmp_path):
     history.write_text('{"process": 0, "type": "ok", "f": "read", "value": 1}\n')
     found = check_history(history, 60, "register")
     assert (found.verdict, found.is_unreadable) == ("unknown", True)
+
+
+def test_replies_that_may_be_wrong_results_give_unknown_with_advice_for_a_run(tmp_path):
+    calls = [("write", 1, "ok", 7), ("read", None, "ok", 1)]
+    found = checked(tmp_path, calls)
+    assert (found.verdict, found.is_unreadable) == ("unknown", False)
+    assert "`check_options`" in found.parts[1]
+    assert checked(tmp_path, calls, replies="ack").verdict == "valid"
+
+
+def test_the_words_of_a_model_reach_the_run_as_plain_text(tmp_path, monkeypatch):
+    monkeypatch.setattr(Keyed, "check_recording", lambda self, _, result, __: replace(result, reason="\x1b[2J\ud83d"))
+    assert checked(tmp_path, [("write", 1, "ok", None)]).reason == r"\x1b[2J\ud83d"
+
+
+def test_a_run_without_a_verdict_is_advised_to_check_its_folder(tmp_path):
+    with pytest.raises(ReportError, match=f"run `telegraft check {tmp_path}`"):
+        read_verdict(tmp_path / "verdict.json")
 
 
 def test_a_read_of_a_failed_transaction_is_invalid_at_its_level(tmp_path):

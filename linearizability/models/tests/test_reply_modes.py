@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from linearizability import HistoryError, ModelError, Verdict, check
@@ -72,17 +70,19 @@ def test_replies_are_checked(name, meaning, before, requested, right, wrong):
     ],
 )
 def test_ignored_replies_must_be_right_in_some_meaning(name, requested, right, wrong, option):
+    def keyed(replies):
+        return [((requested[0], ["x", requested[1]]), ["x", reply]) for reply in replies]
+
     def results(replies, meaning=""):
         yield check(find(name, replies=meaning), sequence(*[(requested, reply) for reply in replies]))
-        keyed = [((requested[0], ["x", requested[1]]), ["x", reply]) for reply in replies]
-        yield check(Keyed(find(name, replies=meaning), "0"), sequence(*keyed))
+        yield check(Keyed(find(name, replies=meaning), "0"), sequence(*keyed(replies)))
 
     for result in [*results(right or wrong, "" if right else "ack"), *results(wrong, "ack")]:
         assert (result.verdict, result.warnings) == ("valid", ())
     with pytest.raises(HistoryError, match=f"not checked.*{option}"):
         next(results(wrong))
     with pytest.raises(HistoryError, match=f"not checked.*{option}"):
-        check(Keyed(find(name), "key"), [replace(op, key="x") for op in sequence(*[(requested, r) for r in wrong])])
+        check(Keyed(find(name), "0"), sequence(*keyed(wrong)))
 
 
 def test_the_tokens_of_a_mutex_must_be_those_of_a_fenced_lock():

@@ -10,7 +10,7 @@ from harness.chat.oracle import excuses
 from harness.chat.oracle.commands import MANAGE
 from harness.chat.oracle.decision import refute_relaxed
 from harness.chat.oracle.evidence import Evidence
-from harness.chat.oracle.history_records import OPEN_DIRECTORY, reply_record
+from harness.chat.oracle.history_records import OPEN_DIRECTORY, Decoder, reply_record
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from harness.chat.oracle.tests.chat_histories import PRIVATE, changed, perturbed, request_record, simulate
 from harness.chat.oracle.tests.chat_script import judged
@@ -72,6 +72,24 @@ def excused(operations, **options):
     result = judged(operations, **options)
     assert result.verdict == "valid", result.reason
     return [text.removeprefix("excused ") for text in result.warnings if isinstance(text, excuses.ExcuseWarning)]
+
+
+@pytest.mark.parametrize(
+    ("excuse", "allows_old_rules", "verdict"),
+    [
+        (excuses.TOLD_LENGTH, True, "valid"),
+        (excuses.TOLD_LENGTH, False, "unknown"),
+        (excuses.USER_COUNT, True, "unknown"),
+        (excuses.CLOSED_REGISTRATION, True, "unknown"),
+        (excuses.EXPIRED_RESPONSE, True, "unknown"),
+    ],
+)
+def test_a_file_is_not_valid_by_an_excuse_that_nothing_confirms(excuse, allows_old_rules, verdict):
+    operations = played(PEEK)
+    warnings = excuses.warnings_of({excuse: [Decoder().call(operations[-1])]})
+    result = replace(judged(operations), warnings=warnings)
+    assert excuses.unless_excused(result, allows_old_rules=allows_old_rules).verdict == verdict
+    assert excuses.unless_excused(replace(result, verdict="invalid"), allows_old_rules=False).verdict == "invalid"
 
 
 def assert_invalid(operations):

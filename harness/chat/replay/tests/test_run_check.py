@@ -429,7 +429,9 @@ def test_closed_accounts_outside_the_history_leave_it_valid(tmp_path):
     history = tmp_path / "history.jsonl"
     (tmp_path / "alone").mkdir()
     (tmp_path / "alone" / history.name).write_bytes(history.read_bytes())
-    assert checked(tmp_path / "alone").warnings[0].startswith("excused a user count")
+    alone = checked(tmp_path / "alone")
+    assert alone.verdict == "unknown"
+    assert alone.warnings[0].startswith("excused a user count")
 
     history.write_bytes(history.read_bytes().replace(b'"open_directory":true', b'"open_directory":false'))
     assert checked(tmp_path).verdict == "invalid"
