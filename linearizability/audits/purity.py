@@ -134,7 +134,7 @@ class WatchedReplay:
         for state in states:
             if self._is_legal(state, stuck):
                 self.inconsistent = stuck if is_refused else self.inconsistent
-            elif any(self._is_legal(state, other) for other in _with_other_sequences(stuck)):
+            elif self._is_legal(state, replace(stuck, input=_lenient(stuck.input), output=_lenient(stuck.output))):
                 fault = f"refuses operation {stuck.index} only because a list never equals a tuple"
                 self._doubt("sequence", f"{fault}. Convert one of them before you compare them")
             for op in nearest:
@@ -184,32 +184,37 @@ def _changes(state: Any, successors: Sequence[Any]) -> bool:
     return any(not is_unchanged(state, after) and contents(after) != contents(state) for after in successors)
 
 
-def _with_other_sequences(op: Operation) -> list[Operation]:
-    """Return an operation with lists for tuples, or tuples for lists, in its reply or in its argument."""
-    others = [replace(op, output=output) for output in _other_sequences(op.output)]
-    if type(op.input) is tuple and len(op.input) == 2:
-        f, argument = op.input
-        others += [replace(op, input=(f, other)) for other in _other_sequences(argument)]
-    return others
+class _Lenient:
+    """Makes a list or a tuple equal to both types. Converting it instead would make it differ from its own type."""
+
+    def __getitem__(self, place: Any) -> Any:
+        part = super().__getitem__(place)  # type: ignore[misc]
+        return _lenient(part) if type(place) is slice else part
+
+    def __eq__(self: Any, other: object) -> bool:
+        return isinstance(other, list | tuple) and list(self) == list(other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __hash__(self: Any) -> int:
+        return hash(tuple(self))
 
 
-def _other_sequences(value: Any) -> list[Any]:
-    """Return a value with lists or with tuples: at its top level, below that, and at every level."""
-    if type(value) not in (list, tuple, dict):
-        return []
-    others = []
-    for kind in (list, tuple):
-        converted = _converted(value, kind)
-        others.append(converted)
-        if type(value) is not dict:
-            others += [kind(value), type(value)(converted)]
-    return others
+class _LenientList(_Lenient, list[Any]):  # type: ignore[misc]
+    pass
 
 
-def _converted(value: Any, kind: type) -> Any:
+class _LenientTuple(_Lenient, tuple[Any, ...]):
+    pass
+
+
+def _lenient(value: Any) -> Any:
     if type(value) is dict:
-        return {name: _converted(field, kind) for name, field in value.items()}
-    return kind(_converted(part, kind) for part in value) if type(value) in (list, tuple) else value
+        return {name: _lenient(field) for name, field in value.items()}
+    if type(value) is list:
+        return _LenientList(map(_lenient, value))
+    return _LenientTuple(map(_lenient, value)) if type(value) is tuple else value
 
 
 def _kind(op: Operation) -> object:

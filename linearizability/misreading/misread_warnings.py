@@ -53,19 +53,14 @@ def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Res
     warnings = [*field_warnings(model, operations), *result.warnings]
     if result.verdict is Verdict.INVALID and isinstance(model, Keyed):
         _reject_replies_without_key(model, operations)
-    if result.verdict is not Verdict.UNKNOWN and (base := built_in_base(model)) is not None:
+    base = None if isinstance(model, Keyed) else built_in_base(model)
+    if result.verdict is not Verdict.UNKNOWN and base is not None:
         warnings += _warnings(model, base, operations, result.verdict)
     return replace(result, warnings=tuple(dict.fromkeys(warnings))) if warnings else result
 
 
 def _warnings(model: Model[Any], base: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> list[str]:
     warnings = []
-    ignored = ignored_replies(model, operations)
-    if ignored and (verdict is Verdict.INVALID or not ignored.may_be_results):  # else see ``other_readings``
-        warnings.append(f"{ignored.description}. {ignored.advice}")
-    if isinstance(model, Keyed):
-        return warnings
-
     operations = [op for op in operations if op.outcome is not FAIL]
     if base.name in KEY_VALUE_MODELS:
         reject_misread_keys(operations, KEY_VALUE_MODELS[base.name])

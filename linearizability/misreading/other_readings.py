@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, Self, TypeAlias
 
 from linearizability.contracts.subclass_overrides import own_methods
 from linearizability.formats.fields import CAUSES
@@ -54,29 +54,36 @@ class AmbiguousHistory(HistoryError):
 
     as_recorded: Result
 
+    @classmethod
+    def instead_of(cls, result: Result, fault: str, advice: str) -> Self:
+        error = cls(fault, advice=advice)
+        error.as_recorded = result
+        return error
+
 
 class IgnoredReplies(AmbiguousHistory):
     """The history is valid only if some replies mean nothing."""
 
 
-def find_ambiguity(
-    model: Model[Any], operations: Sequence[Operation], verdict: Verdict, judge: Judge
-) -> AmbiguousHistory | None:
-    """Return an error if ``verdict``, which is valid or invalid, depends on what the recorder has meant."""
+def confirm_readings(model: Model[Any], operations: Sequence[Operation], result: Result, judge: Judge) -> Result:
+    """Return a valid or invalid result, with a warning about ignored replies. May raise ``AmbiguousHistory``."""
+    verdict = result.verdict
     for reading in _readings(model, operations, verdict):
         other = _verdict(judge, reading.model, reading.operations)
         if other not in (verdict, None):
             claim = "may not be" if other is Verdict.UNKNOWN else other
             fault = f"the history is {verdict} as recorded, but {claim} if {reading.condition}"
-            return AmbiguousHistory(fault, advice=reading.advice)
+            raise AmbiguousHistory.instead_of(result, fault, reading.advice)
 
-    # A checked reply only rules more orders out.
-    ignored = ignored_replies(model, operations) if verdict is Verdict.VALID else None
-    if ignored is None or not ignored.may_be_results:
-        return None
+    ignored = ignored_replies(model, operations)
+    if ignored is None:
+        return result
+    if verdict is Verdict.INVALID or not ignored.may_be_results:  # a checked reply only rules more orders out
+        return replace(result, warnings=(*result.warnings, f"{ignored.description}. {ignored.advice}"))
     if any(_verdict(judge, reader, operations) is verdict for reader in ignored.readers):
-        return None  # the replies are all right in that meaning
-    return IgnoredReplies(f"{ignored.description}, and the verdict depends on what they mean", advice=ignored.advice)
+        return result  # the replies are all right in that meaning
+    fault = f"{ignored.description}, and the verdict depends on what they mean"
+    raise IgnoredReplies.instead_of(result, fault, ignored.advice)
 
 
 def _verdict(judge: Judge, model: Model[Any], operations: Sequence[Operation]) -> Verdict | None:
@@ -90,8 +97,9 @@ def _verdict(judge: Judge, model: Model[Any], operations: Sequence[Operation]) -
 
 
 def _readings(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> Iterator[Reading]:
-    if any(op.details is not None for op in operations):
-        yield from _by_other_fields(model, operations, verdict)
+    if detailed := [op for op in operations if op.details is not None]:
+        yield from _by_clocks(model, operations)
+        yield from _by_other_fields(model, operations, detailed, verdict)
     if isinstance(model, Keyed):
         return
 
@@ -105,7 +113,7 @@ def _readings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
         yield _by_keys(model, operations, keys)
 
 
-def _by_other_fields(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> Iterator[Reading]:
+def _by_clocks(model: Model[Any], operations: Sequence[Operation]) -> Iterator[Reading]:
     from linearizability.misreading.unread_clocks import unread_clocks
 
     for clock in unread_clocks(operations, model.reads_fields):
@@ -115,14 +123,20 @@ def _by_other_fields(model: Model[Any], operations: Sequence[Operation], verdict
         )
         yield Reading(model, clock.operations, f"the times are those in {clock.fields}", advice)
 
-    if misplaced := next(filter(has_misplaced_value, operations), None):
+
+def _by_other_fields(
+    model: Model[Any], operations: Sequence[Operation], detailed: Sequence[Operation], verdict: Verdict
+) -> Iterator[Reading]:
+    if misplaced := next(filter(has_misplaced_value, detailed), None):
         condition = f"the 'value' of operation {misplaced.index} ({misplaced.input[0]}) belongs in its other record"
         advice = "Record an argument in the invoke record and a reply in the ok record, and null where there is none"
         yield Reading(model, [_with_value_moved(model, op) for op in operations], condition, advice)
 
+    if verdict is not Verdict.INVALID or detailed[0].known_order is not Order.REAL_TIME:
+        return
     causes = [name for name in CAUSES if name not in model.reads_fields]
-    doubtful = {op.index for op in operations if op.outcome is OK and op.details and any(map(op.details.get, causes))}
-    if doubtful and verdict is Verdict.INVALID and all(op.known_order is Order.REAL_TIME for op in operations):
+    doubtful = {op.index for op in detailed if op.outcome is OK and op.details and any(map(op.details.get, causes))}
+    if doubtful:
         condition = f"ok calls with an error, such as operation {min(doubtful)}, have an unknown outcome"
         advice = "Record such a call as fail or info. If it has succeeded, remove the error"
         uncertain = [without_reply(op) if op.index in doubtful else op for op in operations]

@@ -10,10 +10,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
-from itertools import pairwise, product
+from itertools import product
+from operator import attrgetter
 from typing import Any, NamedTuple
 
-from linearizability.history import Details, Operation, Order, Process, by_call
+from linearizability.history import Operation, Order, Process
 from linearizability.model import INITIAL
 from linearizability.values import Tagged, literal
 
@@ -30,37 +31,46 @@ class Clock(NamedTuple):
 
 def unread_clocks(operations: Sequence[Operation], known: Collection[str]) -> Iterator[Clock]:
     """Yield each clock that is not among the ``known`` fields, and by which the events have another order."""
-    if not all(_has_untimed_fields(op) or op.process is INITIAL for op in operations):
-        return
-    calls = sorted((op for op in operations if op.process is not INITIAL), key=by_call)
-    ended = [op for op in calls if op.ret is not None]
-    if not ended:
+    first = next(op for op in operations if op.process is not INITIAL)
+    if first.known_order is not Order.REAL_TIME or not _columns([_at_call(first)], known):  # as in most histories
         return
 
-    starts = _columns([_details(op).at_call for op in calls], known)
-    ends = _columns([_details(op) for op in ended], known)
+    calls = sorted([op for op in operations if op.process is not INITIAL], key=attrgetter("call"))
+    ended = [op for op in calls if op.ret is not None]
+    starts = _columns(list(map(_at_call, calls)), known)
+    ends = _columns([op.details or {} for op in ended], known)
+    lines = [op.call for op in calls] + [op.ret or 0 for op in ended]
+    in_line_order = sorted(range(len(lines)), key=lines.__getitem__)
+
     for start, end in product(starts, ends):
+        if end != start and end in starts:  # no call knows when it will end
+            continue
+        instants = list(map((starts[start] + ends[end]).__getitem__, in_line_order))
+        if instants == sorted(instants):
+            continue
+
         called = {op.index: instant for op, instant in zip(calls, starts[start], strict=True)}
         returned = {op.index: instant for op, instant in zip(ended, ends[end], strict=True)}
-        if _is_clock(calls, called, returned) and _contradicts_lines(calls, called, returned):
+        if _is_clock(calls, called, returned):
             fields = " and ".join(map(literal, dict.fromkeys((start, end))))
             yield Clock(fields, _retimed(operations, called, returned))
 
 
-def _has_untimed_fields(op: Operation) -> bool:
-    return isinstance(op.details, Details) and bool(op.details.at_call) and op.known_order is Order.REAL_TIME
-
-
-def _details(op: Operation) -> Details:
-    assert isinstance(op.details, Details)
-    return op.details
+def _at_call(op: Operation) -> Mapping[Any, Any]:
+    return getattr(op.details, "at_call", {})
 
 
 def _columns(records: Sequence[Mapping[Any, Any]], known: Collection[str]) -> dict[Any, list[Any]]:
     """Return the instants of each field in which all records have one."""
-    names = [name for name, content in records[0].items() if name not in known and _instant(content) is not None]
-    columns = {name: [_instant(record.get(name)) for record in records] for name in names[:MAX_FIELDS]}
-    return {name: instants for name, instants in columns.items() if None not in instants}
+    first = records[0] if records else {}
+    names = [name for name, content in first.items() if name not in known and _instant(content) is not None]
+    columns = {}
+    for name in names[:MAX_FIELDS]:
+        contents = [record.get(name) for record in records]
+        instants = contents if set(map(type, contents)) == {int} else list(map(_instant, contents))
+        if None not in instants:
+            columns[name] = instants
+    return columns
 
 
 def _instant(content: Any) -> Any:
@@ -90,12 +100,6 @@ def _is_clock(calls: Sequence[Operation], called: Mapping[int, Any], returned: M
 
     # A field that is the same in both records of each call numbers the calls, or their clients.
     return any(called[index] < end for index, end in returned.items())
-
-
-def _contradicts_lines(calls: Sequence[Operation], called: Mapping[int, Any], returned: Mapping[int, Any]) -> bool:
-    events = [(op.call, called[op.index]) for op in calls]
-    events += [(op.ret, returned[op.index]) for op in calls if op.ret is not None]
-    return any(later < earlier for (_, earlier), (_, later) in pairwise(sorted(events)))
 
 
 def _retimed(

@@ -165,7 +165,7 @@ def _explained(model: Model[Any], recorded: History, watcher: Watcher, initial: 
     if result.verdict is not Verdict.INVALID:
         return result
 
-    confirm_verdict(model, [*recorded.operations, *recorded.failed], initial, limits, result)
+    result = confirm_verdict(model, [*recorded.operations, *recorded.failed], initial, limits, result)
     if not result.invalid_partition:  # otherwise it comes from ``check``, which has named the sources
         result = name_sources(model, operations, result)
     result = replace(result, invalid_partition=())  # that check may have seen only a window of the history

@@ -173,6 +173,21 @@ def test_a_list_in_a_request_that_is_compared_with_a_tuple_gives_unknown():
     assert check(model, sequential([("expect", [2], None)])).verdict == "invalid"
 
 
+def test_a_slice_of_a_list_that_is_compared_with_a_tuple_gives_unknown():
+    model = register(
+        init=lambda self: (1,), step=lambda self, state, input, output: [] if output[:1] != state else [state]
+    )
+    assert "a list never equals a tuple" in doubt(model, sequential([("read", None, [1, 2])]))
+
+
+def test_a_list_that_must_differ_from_an_earlier_one_is_still_a_violation():
+    def step(self, state, input, output):
+        return [] if output in state else [(*state, output)]
+
+    repeated = sequential([("generate", None, [1, 2]), ("generate", None, [1, 2])])
+    assert check(register(init=lambda self: (), step=step), repeated).verdict == "invalid"
+
+
 def test_only_the_method_of_porcupine_that_decides_costs_the_verdict():
     assert "Name it partition" in doubt(register(Partition=lambda *_: []), STALE)
 

@@ -70,6 +70,11 @@ def test_a_field_that_runs_backwards_within_a_process_is_no_clock(checked):
     assert checked(stamped(records, 30, 40, 10, 20), model="register")[0] == "valid"
 
 
+def test_two_numbers_that_a_call_has_from_its_start_are_no_clock(checked):
+    records = [record | {"client": -record["process"], "port": 8000} for record in READ_FIRST[1]]
+    assert checked(records, model="register")[0] == "invalid"
+
+
 def test_a_clock_does_not_matter_beside_time_or_if_the_model_knows_it(checked, tmp_path):
     records = stamped(READ_FIRST[None], 30, 40, 10, 20)
     assert checked([record | {"time": n} for n, record in enumerate(records)], model="register")[0] == "valid"
