@@ -175,6 +175,10 @@ def test_the_reads_of_a_users_model_are_inferred(model):
     assert check(model, calls(*puts, ("take", Outcome.FAIL), ("take", "a"))).verdict == "valid"
 
 
+def test_a_request_may_be_an_empty_tuple():
+    assert check(Jobs(), calls(("take", None), ((), Outcome.FAIL))).verdict == "valid"
+
+
 def test_a_guarantee_without_init_and_step_keeps_its_verdict():
     class Stepless(LenientJobs):
         init = step = None

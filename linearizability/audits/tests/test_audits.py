@@ -188,6 +188,30 @@ def test_a_list_that_must_differ_from_an_earlier_one_is_still_a_violation():
     assert check(register(init=lambda self: (), step=step), repeated).verdict == "invalid"
 
 
+def test_a_slip_in_the_first_steps_of_a_long_order_is_noticed():
+    model = register(step=lambda *given: [] if given[3] is UNKNOWN else Register.step(*given))
+    beginning = sequential([("write", 1, None), *[("read", None, 1)] * 40])
+    ending = [replace(op, index=op.index + 50, call=op.call + 100, ret=op.ret and op.ret + 100) for op in LOST[1:]]
+    assert "if its output is UNKNOWN" in doubt(model, beginning + ending)
+
+
+class Memo:
+    """A state that fills a cache when it is read."""
+
+    def __init__(self, value):
+        self.value = value
+        self.text = None
+
+
+def test_a_state_that_only_fills_a_cache_keeps_a_violation():
+    def step(self, state, input, output):
+        state.text = str(state.value)
+        return [Memo(input[1])] if input[0] == "write" else [state] * (output == state.value)
+
+    result = check(register(init=lambda self: Memo(None), step=step), STALE)
+    assert (result.verdict, result.warnings) == ("invalid", ())
+
+
 def test_only_the_method_of_porcupine_that_decides_costs_the_verdict():
     assert "Name it partition" in doubt(register(Partition=lambda *_: []), STALE)
 

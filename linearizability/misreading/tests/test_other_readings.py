@@ -1,6 +1,7 @@
 """A verdict is given only if it holds in each reading that the records suggest."""
 
 import json
+import time
 from dataclasses import replace
 
 import pytest
@@ -75,6 +76,16 @@ def test_two_numbers_that_a_call_has_from_its_start_are_no_clock(checked):
     assert checked(records, model="register")[0] == "invalid"
 
 
+def test_dates_keep_their_time_zones_and_have_utc_without_one(checked, monkeypatch):
+    times = ("12:00:30", "12:00:40", "13:00:10+01:00", "13:00:20+01:00")
+    with monkeypatch.context() as patch:
+        patch.setenv("TZ", "EAST-9")
+        time.tzset()
+        verdict, _ = checked(stamped(READ_FIRST[None], *times, form="2027-01-01T{}".format), model="register")
+    time.tzset()
+    assert verdict == "refused"
+
+
 def test_a_clock_does_not_matter_beside_time_or_if_the_model_knows_it(checked, tmp_path):
     records = stamped(READ_FIRST[None], 30, 40, 10, 20)
     assert checked([record | {"time": n} for n, record in enumerate(records)], model="register")[0] == "valid"
@@ -138,6 +149,12 @@ def test_a_weaker_model_is_not_chosen_because_it_ignores_replies(checked, replie
     assert checked(calls(*[("add", 1, reply) for reply in replies], ("read", None, 3)))[0] == verdict
 
 
+def test_an_error_changes_nothing_in_a_history_without_invocations(checked):
+    records = calls(("write", 1, 1), ("write", 2, 2, {"error": "slow"}), ("read", None, 1))
+    completions = [record | {"process": 0} for record in records[1::2]]
+    assert checked(completions, model="register", level="sequential")[0] == "invalid"
+
+
 def acquire(name, reply=None):
     return ("acquire", name), reply
 
@@ -172,6 +189,7 @@ def test_a_history_that_is_valid_in_another_reading_is_refused(name, steps, advi
         ("register", [(("write", [1, 5]), None), (("read", [1, None]), [1, 5])], "valid"),
         ("log", appends(0, 1, 1), "invalid"),
         ("log", appends(0), "invalid"),
+        ("mutex", [acquire("ann"), acquire("bob", False)], "valid"),
     ],
 )
 def test_a_verdict_that_holds_in_each_reading_has_no_warning(name, steps, verdict):
