@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import replace
 
 from linearizability._reasons import holds, sentences, without_period
@@ -29,7 +29,9 @@ from linearizability.transactions.levels import (
     weakest_violated,
 )
 from linearizability.transactions.sentences import show
+from linearizability.transactions.steps import READ, function_of, is_answered, request_of
 from linearizability.vacuity import require
+from linearizability.values import as_key
 from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
 
 NEEDED_ORDER = {PLAIN: Order.NONE, SESSION: Order.PROCESS, STRONG: Order.REAL_TIME}
@@ -62,6 +64,11 @@ def decide_level(level: Level, operations: Sequence[Operation], infer: Infer) ->
     decision = decide(analysis, level, operations)
     if decision.verdict is not Verdict.VALID:
         return decision
+    if unread := _without_final_answer(inference):
+        fault = (
+            f"no final read of {inference.key_name(unread[0])} was answered, so its {inference.writes_noun} may be lost"
+        )
+        return Decision(Verdict.UNKNOWN, sentences(fault, "Repeat each final read until it succeeds"))
     warnings = _durability_warnings(inference, level)
     if not inference.has_observed_writes:
         warnings.append(inference.describe_unobserved())
@@ -162,6 +169,16 @@ def _no_violation(analysis: Analysis, level: Level, operations: Sequence[Operati
     reason = holds(level.noun, "one serial order of the committed transactions explains every read; replayed")
     serial = tuple(map(operations.__getitem__, analysis.schedule.commit_order()))
     return Decision(Verdict.VALID, reason, order=serial)
+
+
+def _without_final_answer(inference: Inference) -> list[Hashable]:
+    """Return the keys that have final reads, but none with a reply."""
+    is_read: dict[Hashable, bool] = {}
+    for op in inference.operations:
+        for function, name, *_ in request_of(op) if op.is_final else ():
+            if function_of(function) == READ:
+                is_read[as_key(name)] = is_read.get(as_key(name), False) or is_answered(op)
+    return [key for key, has_answer in is_read.items() if not has_answer]
 
 
 def _durability_warnings(inference: Inference, level: Level) -> list[str]:

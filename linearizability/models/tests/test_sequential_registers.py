@@ -17,6 +17,7 @@ import pytest
 from linearizability import UNKNOWN, HistoryError, ModelError, Operation, Outcome, check
 from linearizability.command.arguments import Arguments
 from linearizability.command.runner import run
+from linearizability.history import without_reply
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 
@@ -281,3 +282,10 @@ def test_jepsen_run_that_names_the_level_gets_advice(tmp_path, capsys):
     assert run(Arguments(tmp_path)) == 1
     assert "add --level sequential" in "".join(capsys.readouterr())
     assert run(Arguments(tmp_path, level="sequential")) == 0
+
+
+def test_a_final_read_without_a_reply_gives_no_verdict():
+    *writes, read = operations_of(STALE[:3], "one")
+    unanswered = replace(without_reply(read), index=3, process=9, is_final=True)
+    result = check(model_for("one"), [*writes, read, unanswered])
+    assert (result.verdict, "no final read of the register" in result.reason) == ("unknown", True)

@@ -28,7 +28,7 @@ def history(text: str, order: str = "") -> list[Operation]:
             ["append", word[0], int(word[2:])] if word[1] == "+" else ["r", word[0], [*map(int, word[2:])]]
             for word in part.rstrip(" !?.").split()
         ]
-        call, outcome = 2 * index if order else 0, OUTCOMES.get(part.strip()[-1], Outcome.OK)
+        call, outcome = 2 * index if order else 0, OUTCOMES.get(part.strip(" .")[-1], Outcome.OK)
         op = transaction(index, steps, call, call + 1, 0 if order == "process" else index, outcome)
         operations.append(replace(op, is_final=part.strip().endswith(".")))
     return operations

@@ -64,3 +64,11 @@ def test_the_excerpt_of_a_loss_is_a_loss_too():
     model = ListAppend("serializable")
     excerpt = model.excerpt(check(model, operations).core, operations)
     assert check(model, excerpt).anomaly == "lost-write"
+
+
+@BOTH
+@pytest.mark.parametrize(
+    ("ending", "verdict"), [("y= ?.", "unknown"), ("y= !.", "unknown"), ("y= ?. | y=2 .", "valid")]
+)
+def test_a_key_needs_an_answer_to_one_of_its_final_reads(checked, ending, verdict):
+    assert checked(f"x+1 | y+2 | x=1 . | {ending}", "serializable", "realtime").verdict == verdict

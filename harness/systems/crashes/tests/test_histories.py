@@ -17,7 +17,8 @@ def call(f, key, *, at_ns=0, value=None, reply=None):
     request = Request(f, key, value).recorded
     values = {"invoke": request, "ok": {"request": request, "reply": reply, "node": 1}}
     records = [
-        {"index": 0, "time": at_ns, "process": 7, "type": kind, "f": f, "value": values[kind]} for kind in values
+        {"index": index, "time": at_ns, "process": 7, "type": kind, "f": f, "value": values[kind]}
+        for index, kind in enumerate(values)
     ]
     return "".join(f"{json.dumps(record)}\n" for record in records)
 
