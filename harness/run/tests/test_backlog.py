@@ -72,3 +72,9 @@ def test_reads_are_gaining_exactly_as_long_as_the_last_gain_is_recent(reads, unt
         backlog.note_read("a", 1, value, now_s)
     assert backlog.is_gaining(100, until_s)
     assert not backlog.is_gaining(100, until_s + 0.01)
+
+
+def test_a_first_read_that_has_all_adds_is_a_gain():
+    backlog = counter_with()
+    backlog.note_read("a", 1, 15, 60)
+    assert backlog.is_gaining(0, 60)

@@ -110,6 +110,36 @@ def test_a_family_needs_no_retry_while_a_final_read_can_still_test_it(before, af
     assert (ledger.may_test("pause"), ledger.may_test("kill")) == (expected, False)
 
 
+def test_a_fault_counts_as_missed_until_it_is_known_to_have_taken_effect():
+    ledger = FaultLedger()
+    assert ledger.outcome(ledger.start("crash-images", "a search that never began")) == "missed"
+
+
+class Tickets(Workload):
+    model = "tickets"
+    reads = ()
+
+    def __init__(self, *operations):
+        self.operations = operations
+
+    def generate(self, client): ...
+
+
+@pytest.mark.parametrize(
+    ("operations", "final_read", "f", "reply", "expected"),
+    [
+        (("add",), None, "add", None, ["add"]),
+        (("add",), None, "add", 7, ["read", "add"]),
+        (("sell", "count"), Request("count", "x"), "sell", 7, ["add"]),
+        (("sell", "count"), Request("count", "x"), "count", 7, ["read"]),
+        (("sell",), Request("sell", "x"), "sell", 7, ["read", "add"]),
+    ],
+)
+def test_an_update_is_also_a_read_only_if_nothing_else_shows_the_state(operations, final_read, f, reply, expected):
+    effects = OperationEffects(Tickets(*operations), final_read)
+    assert [kind for kind, _ in effects(f, {"key": "x"}, reply)] == expected
+
+
 class OneNode(Table):
     """Serves while its node is up, from ``serves_from_s`` on."""
 

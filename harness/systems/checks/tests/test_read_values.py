@@ -56,6 +56,7 @@ def reads_of(tmp_path, model, read, *, swaps=True):
         (lambda own, last, n: last, "of another key", False),
         (lambda own, last, n: 42, "foreign", True),
         (lambda own, last, n: None, "nothing", True),
+        (lambda own, last, n: "", "nothing", True),
     ],
 )
 def test_kind_of_most_reads(tmp_path, model, read, kind, misses_all):

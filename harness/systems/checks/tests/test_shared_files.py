@@ -172,6 +172,14 @@ async def test_file_that_untraced_nodes_hold_open_is_found_and_is_outside(tmp_pa
     assert nodes.files.outside == {f"{tmp_path}/store.log": 1}
 
 
+async def test_open_file_that_holds_no_data_cannot_have_that_of_an_earlier_run(tmp_path):
+    async with started(tmp_path, *DATA["sqlite"], is_traced=False) as nodes:
+        files = DataFiles(nodes.files.context)
+        files.scratch = [f"{tmp_path}/*"]
+        files.scan()
+    assert files.outside == {}
+
+
 async def test_file_that_each_start_reads_and_writes_is_no_evidence(tmp_path):
     async with started(tmp_path, "read(); write('a')", "pass") as nodes:
         assert await nodes.data_files(nodes.start) == {}
