@@ -110,7 +110,8 @@ def test_report_gives_the_lines_of_a_cut_log_their_own_times(log, small_bound):
         assert [(line.at, int(line.text)) for line in read_lines(log, growth, span)] == [(n, n) for n in numbers]
 
 
-def test_logged_messages_share_the_bound(log, small_bound):
+def test_logged_messages_share_the_bound(log, small_bound, monkeypatch):
+    monkeypatch.setattr(logging.root, "handlers", [])  # pytest could not encode its own copy
     with logging_to(log):
         for number in range(50):
             logging.getLogger("load").warning("call %d \ud83d", number)
