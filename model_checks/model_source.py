@@ -13,6 +13,7 @@ from model_checks.counterexamples.notation import NotationError, Vocabulary
 from model_checks.counterexamples.path_file import MODEL_FILE, default_constants
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.explorer.callbacks import FUNCTIONS, check_functions
+from model_checks.explorer.derived_functions import with_derived_functions
 from model_checks.explorer.transition_system import ExplorerError
 
 MISSPELLED = {"false": "False", "none": "None", "null": "None"}
@@ -21,7 +22,7 @@ MISSPELLED = {"false": "False", "none": "None", "null": "None"}
 
 def load_model(file: Path, constants_text: str | None = None) -> ModelInstance:
     """Run the file and return its model, with the given constants or else its own. Raises ``ExplorerError``."""
-    module = _run(file)
+    module = with_derived_functions(_run(file))
     missing = [name for name in FUNCTIONS if not callable(getattr(module, name, None))]
     if missing:
         hint = ". In a finite model, within returns None" if missing == ["within"] else ""

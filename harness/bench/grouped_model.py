@@ -1,21 +1,20 @@
-"""The two-phase commit of ``user_model``, with the groups that let the explorer cache its steps."""
+"""The two-phase commit of ``user_model``, defined only by groups, which let the explorer cache its steps."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
 
-from harness.bench.user_model import Action, State, actions, initial, properties, step, within
+from harness.bench.user_model import Action, State, initial, properties
 from spec.language import Group
 
-__all__ = ["actions", "initial", "properties", "step", "within"]
+__all__ = ["initial", "properties"]
 
 Parts = tuple[Any, ...]
 
 VOTES_SENT, VOTES_COUNTED, DECISION, FIRST_PHASE = range(4)
 
 COORDINATOR = "coordinator"
-OF_PARTICIPANTS = ("Vote", "Refuse", "Learn")
 
 
 def split(size: int, state: State) -> Parts:
@@ -32,14 +31,29 @@ def groups(size: int) -> list[Group]:
 
 
 def group_steps(size: int, group: Group, parts: Parts) -> Iterator[tuple[Action, Parts]]:
-    """The group's actions ignore the other parts, so those of the initial state can stand in for them."""
-    known = dict(enumerate(split(size, next(initial(size))))) | dict(zip(group.parts, parts, strict=True))
-    state = join(size, tuple(known.values()))
-    for action in actions(size, state):
-        owner = str(action.participant) if action.name in OF_PARTICIPANTS else COORDINATOR
-        if owner == group.name:
-            after = split(size, step(size, state, action))
-            yield action, tuple(after[position] for position in group.parts)
+    if group.name == COORDINATOR:
+        return _coordinator_steps(size, *parts)
+    return _participant_steps(int(group.name), *parts)
+
+
+def _coordinator_steps(
+    size: int, sent: frozenset[int], counted: frozenset[int], decision: str
+) -> Iterator[tuple[Action, Parts]]:
+    if decision:
+        return
+    for participant in sorted(sent):
+        yield Action("Count", participant), (sent, counted | {participant}, decision)
+    yield Action("Abort"), (sent, counted, "Abort")
+    if len(counted) == size:
+        yield Action("Commit"), (sent, counted, "Commit")
+
+
+def _participant_steps(number: int, sent: frozenset[int], decision: str, phase: str) -> Iterator[tuple[Action, Parts]]:
+    if phase == "Work":
+        yield Action("Vote", number), (sent | {number}, decision, "Wait")
+        yield Action("Refuse", number), (sent, decision, "Abort")
+    if decision:
+        yield Action("Learn", number), (sent, decision, decision)
 
 
 def part_within(size: int, position: int, part: Any) -> None:

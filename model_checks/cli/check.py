@@ -366,6 +366,7 @@ def report_lines(model: ModelInstance, result: Result, trace: Trace | None) -> l
             if status.checked.name == result.violated:
                 return [
                     f"{result.verdict}: {_failure_sentence(trace, status)}",
+                    *_exceeded_lines(result),
                     *warning_lines(result),
                     *_counterexample_lines(trace, status),
                     "",
@@ -405,6 +406,11 @@ def _search_line(model: ModelInstance, result: Result) -> str:
         f"{result.word}: {result.distinct:,} {orbits}, {result.generated:,} generated, depth {result.depth}, "
         f"{result.seconds:.2f} s ({model.profile} with {constants_text(model.constants)})"
     )
+
+
+def _exceeded_lines(result: Result) -> Iterator[str]:
+    if result.exceeded_bound is not None:
+        yield visible(f"{result.reason}; a bound ends the search, but does not make a state unreachable")
 
 
 def _undecided_lines(result: Result, trace: Trace) -> Iterator[str]:

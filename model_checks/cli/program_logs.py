@@ -17,9 +17,9 @@ from model_checks.ci_options import would_overwrite_input
 from model_checks.cli.common import CiReports, CommandError, status_line, write_file
 from model_checks.cli.saved_paths import running_model
 from model_checks.conformance.program_logs import report
+from model_checks.conformance.program_logs.log_folders import find_logs
 from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.reader import find_logs
-from model_checks.conformance.program_logs.validation import LogResult, audited, validate
+from model_checks.conformance.program_logs.validation import LogResult, audited, validate, with_unchecked
 from model_checks.counterexamples.page import render
 from model_checks.counterexamples.text import path_lines
 from model_checks.model_source import load_model
@@ -32,11 +32,11 @@ def check_logs(
     if page is not None and (page in files or would_overwrite_input(page)):
         raise CommandError(f"--html would overwrite {page}; give it a path of its own")
 
-    logs, skipped = find_logs(files)
+    logs, skipped, unchecked = find_logs(files)
     with running_model(source), status_line() as show:
         model = LogModel(load_model(source, constants))
         results = [validate(model, file, show) for file in logs]
-        results = [audited(model, result) for result in results]
+        results = with_unchecked(model, [audited(model, result) for result in results], unchecked)
         checks = {result.file: _check_result(model, result, ci) for result in results}
         page_problem = ""
         if page is not None:

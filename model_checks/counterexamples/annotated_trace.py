@@ -15,6 +15,7 @@ from model_checks.counterexamples.notation import action_text
 from model_checks.counterexamples.property_results import Outcome, Status, evaluate_properties, violations
 from model_checks.counterexamples.spec_introspection import Narration
 from model_checks.counterexamples.state_diff import Change, difference
+from model_checks.explorer.derived_functions import with_derived_functions
 from model_checks.explorer.result import Behavior, Path, Verdict, to_behavior
 from spec.language import Liveness
 
@@ -83,6 +84,7 @@ class Trace:
 
 def build_trace(specification: Any, constants: Any, path: Path, name: str) -> Trace:
     """Return the annotated trace of a path. ``name`` is displayed as the name of the model."""
+    specification = with_derived_functions(specification)
     unrolled = to_behavior(path)
     narration = Narration(specification, constants, unrolled.states[0])
     statuses = tuple(evaluate_properties(specification, constants, unrolled))

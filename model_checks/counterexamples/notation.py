@@ -25,6 +25,7 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, S
 from enum import Enum
 from functools import lru_cache
 from math import isfinite
+from operator import attrgetter
 from types import ModuleType
 from typing import Any
 
@@ -172,22 +173,24 @@ def text_of(
     value: Any,
     select_fields: Callable[[Any], Mapping[str, Any] | None] = written_fields,
     other: Callable[[Any], str] = _object_text,
+    class_name: Callable[[type], str] = attrgetter("__name__"),
 ) -> str:
     """Format a specification value as ``repr``-like text that is the same in every process and can be parsed back."""
     if isinstance(value, Enum):
-        return other(value)
+        return class_name(type(value)).removesuffix(type(value).__name__) + other(value)
     if isinstance(value, str):
         return str(value) if _is_word(value) else repr(str(value))
     fields = select_fields(value)
     if fields is not None:
         kind = type(value).__name__
         shown = ((name, inner) for name, inner in fields.items() if (name, inner) != (TAG, kind))
-        return f"{kind}({', '.join(f'{name}={text_of(inner, select_fields, other)}' for name, inner in shown)})"
+        texts = [f"{name}={text_of(inner, select_fields, other, class_name)}" for name, inner in shown]
+        return f"{class_name(type(value))}({', '.join(texts)})"
     if isinstance(value, tuple):
-        texts = [text_of(inner, select_fields, other) for inner in value]
+        texts = [text_of(inner, select_fields, other, class_name) for inner in value]
         return f"({texts[0]},)" if len(value) == 1 else f"({', '.join(texts)})"
     if isinstance(value, frozenset | set):
-        return f"{{{', '.join(sorted(text_of(inner, select_fields, other) for inner in value))}}}"
+        return f"{{{', '.join(sorted(text_of(inner, select_fields, other, class_name) for inner in value))}}}"
     return other(value)
 
 
@@ -264,10 +267,10 @@ def _positional_field(fields: Mapping[str, Any]) -> str | None:
     return None
 
 
-def action_text(action: Any, *, elided: Any = None) -> str:
+def action_text(action: Any, *, elided: Any = None, text: Callable[[Any], str] = text_of) -> str:
     """Format an action as ``BecomeLeader(2)``, or as its name alone. The ``elided`` parameter is shown as ``...``."""
     parameters = action_parameters(action).values()
-    values = ["..." if elided is not None and value is elided else text_of(value) for value in parameters]
+    values = ["..." if elided is not None and value is elided else text(value) for value in parameters]
     name = action_name(action)
     name = name if _is_word(name) else repr(name)
     return f"{name}({', '.join(values)})" if values else name

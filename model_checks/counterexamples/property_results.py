@@ -75,13 +75,25 @@ KINDS: dict[type, str] = {
 def evaluate_properties(specification: Any, constants: Any, path: Behavior) -> list[Status]:
     """Return the status of every property at the end of the path."""
     properties = strict_properties(specification.properties(constants))
-    found = [_status(specification, constants, checked, path) for checked in properties]
+    found = [_status_where_defined(specification, constants, checked, path) for checked in properties]
     return [
         status._replace(details=describe_violation(specification, constants, status.checked, path, status.since))
         if status.outcome is Outcome.VIOLATED
         else status
         for status in found
     ]
+
+
+def _status_where_defined(specification: Any, constants: Any, checked: Property, path: Behavior) -> Status:
+    """A counterexample may end beyond a bound, where the other properties need not have a value."""
+    try:
+        return _status(specification, constants, checked, path)
+    except Exception:
+        if path.loop is not None or specification.within(constants, path.states[-1]) is None:
+            raise
+    if not path.actions:
+        return Status(checked, Outcome.NOT_EVALUATED)
+    return _status(specification, constants, checked, path._replace(states=path.states[:-1], actions=path.actions[:-1]))
 
 
 def _status(specification: Any, constants: Any, checked: Property, path: Behavior) -> Status:

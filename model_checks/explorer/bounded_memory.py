@@ -129,6 +129,8 @@ class BoundedMemory(BaseSearch):
             if self.stopped is not None:
                 break
             level = self._next_level(level)
+            if self.report_first(self.beyond.take_findings()):
+                break
             if self.stopped is None:
                 self._observe(keys)
             self._report_progress(len(level))
@@ -145,7 +147,7 @@ class BoundedMemory(BaseSearch):
             if count_done % STATES_PER_CLOCK_CHECK == 0 and self.clock.is_over:
                 self.stopped = self.clock.stop_reason
                 return next_level
-            for action, after, bound in system.steps(key):
+            for action, after, bound in system.steps(key, self.beyond.on_cut):
                 name = action_name(action)
                 generated[name] += 1
                 if bound is not None:

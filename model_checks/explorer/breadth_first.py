@@ -101,8 +101,9 @@ class BreadthFirst(BaseSearch):
         known = set(self.checker.reached)
         level = Level()
         try:
-            reached = self.system.expand(self.frontier, self.communicator.agree, check)
+            reached = self.system.expand(self.frontier, self.communicator.agree, check, self.beyond.on_cut)
             level.deadlocks, level.violations = self.checker.ends(self.frontier)
+            level.violations += self.beyond.take_findings()
             if self.checker.checks_steps:
                 level.violations += self.checker.steps(self.frontier)
             self.observer.expanded(self.frontier, reached, check)

@@ -30,6 +30,7 @@ from model_checks.explorer.specification import Group, Part, State
 from model_checks.explorer.symmetry import Orbits
 from model_checks.explorer.transition_system import (
     Agree,
+    CutHandler,
     DeadlineCheck,
     ExplorerError,
     Successor,
@@ -84,13 +85,14 @@ class CachedMoves:
 class MoveTable:
     """The cached steps of one group of actions, keyed by the bits of the packed state that those actions read."""
 
-    __slots__ = ("group", "mask", "moves", "shifts")
+    __slots__ = ("cut_moves", "group", "mask", "moves", "shifts")
 
     def __init__(self, group: Group) -> None:
         self.group = group
         self.shifts = tuple((position, position * WIDTH) for position in group.parts)
         self.mask = sum(ID_MASK << shift for _, shift in self.shifts)
         self.moves: dict[int, tuple[Move, ...]] = {}
+        self.cut_moves: dict[int, list[Move]] = {}  # those of them that exceed a bound, if any
 
 
 class Pass(NamedTuple):
@@ -114,6 +116,27 @@ def plan_passes(tables: Sequence[MoveTable]) -> list[Pass]:
     return list(by_host.values())
 
 
+def checked_group(group: Group, positions: int) -> Group:
+    """Return the group, or raise ``ExplorerError`` if a state with that many parts does not have its parts."""
+    parts = group.parts
+    if not isinstance(parts, Collection) or len(set(parts).intersection(range(positions))) != len(parts):
+        expected = f"a tuple of distinct positions from 0 to {positions - 1}"
+        raise ExplorerError(f"the group {group.name} has the parts {parts}; expected {expected}")
+    return group
+
+
+def steps_of_group(
+    specification: Any, constants: Any, group: Group, parts: tuple[Part, ...]
+) -> list[tuple[Any, tuple[Part, ...]]]:
+    """Return the result of ``group_steps``, or raise ``ExplorerError`` if it is malformed."""
+    steps = list(specification.group_steps(constants, group, parts))
+    for action, after in steps:
+        if not isinstance(after, Sized) or len(after) != len(parts):
+            expected = f"a tuple with the {len(parts)} parts of the group {group.name}"
+            raise ExplorerError(f"group_steps gave {after!r} for {action_name(action)}; expected {expected}")
+    return steps
+
+
 class GroupedSystem:
     """The transition system of a ``Grouped`` specification, with states packed into integers."""
 
@@ -123,8 +146,11 @@ class GroupedSystem:
         self.specification = specification
         self.constants = constants
         self.is_symmetric = symmetry
-        states, self._cut_at_start = initial_states(specification, constants)
+        initial = initial_states(specification, constants)
+        states = initial.inside
         self._initial_states = states
+        self.initial_beyond_bounds = initial.beyond
+        self._cut_at_start = initial.cut
         self.positions = len(specification.split(constants, states[0])) if states else 0
         positions = range(self.positions)
         self._ids: list[dict[Part, int]] = [{} for _ in positions]
@@ -132,19 +158,11 @@ class GroupedSystem:
         self._bounds: list[list[str | None]] = [[] for _ in positions]  # by id: the bound that the part exceeds
         self._fingerprints: list[list[int]] = [[] for _ in positions]  # by id; -1 until computed
         groups = specification.groups(constants) if states else []
-        self._tables = [MoveTable(self._checked(group)) for group in groups]
+        self._tables = [MoveTable(checked_group(group, self.positions)) for group in groups]
         self._passes = plan_passes(self._tables)
-        self.on_miss: Callable[[int], None] = lambda key: None  # hears of each state whose steps are not all cached
         self._shifted_parts = [(parts, position * WIDTH) for position, parts in enumerate(self._parts)]
         self._orbits = Orbits(specification, constants, WIDTH, self._ids, self._assign_id) if symmetry else None
         self.servers = self._count_servers(states[0]) if states else 0
-
-    def _checked(self, group: Group) -> Group:
-        parts = group.parts
-        if not isinstance(parts, Collection) or len(set(parts) & set(range(self.positions))) != len(parts):
-            expected = f"a tuple of distinct positions from 0 to {self.positions - 1}"
-            raise ExplorerError(f"the group {group.name} has the parts {parts}; expected {expected}")
-        return group
 
     def _count_servers(self, state: State) -> int:
         """Return the number of servers, or 0 unless ``split`` puts them first, as per-server checking requires."""
@@ -194,15 +212,28 @@ class GroupedSystem:
             self._intern(position, part)
         return sum(self._ids[position][part] << position * WIDTH for position, part in enumerate(parts))
 
-    def steps(self, key: int) -> list[Successor]:
+    def steps(self, key: int, on_cut: CutHandler | None = None) -> list[Successor]:
         found = []
         for table in self._tables:
             for action, difference, bound in self._moves(table, key):
                 found.append(Successor(action, key + difference if bound is None else None, bound))
+        if on_cut is not None:
+            self.report_cuts([key], on_cut)
         return found
 
+    def report_cuts(self, keys: Collection[int], on_cut: CutHandler) -> None:
+        """Call ``on_cut`` for each step out of the bounds from these states, whose steps must have been taken."""
+        for table in self._tables:
+            for key in keys if table.cut_moves else ():
+                for move in table.cut_moves.get(key & table.mask, ()):
+                    on_cut(key, move.action, key + move.difference)
+
     def expand(
-        self, frontier: Collection[int], agree: Agree = agree_locally, check_deadline: DeadlineCheck = no_deadline
+        self,
+        frontier: Collection[int],
+        agree: Agree = agree_locally,
+        check_deadline: DeadlineCheck = no_deadline,
+        on_cut: CutHandler | None = None,
     ) -> dict[str, set[int]]:
         reached: dict[str, set[int]] = {}
         for one_pass in self._passes:
@@ -221,12 +252,12 @@ class GroupedSystem:
                         found = reached[name] = set()
                     for difference in differences:
                         found.update([state + difference for state in bucket])
+        if on_cut is not None:
+            self.report_cuts(frontier, on_cut)
         return reached
 
     def _fill_cache(self, one_pass: Pass, states: Sequence[int], agree: Agree) -> None:
         """Call the specification to compute and cache the steps of one pass from these packed states."""
-        for state in states:
-            self.on_miss(state)
         keys = [state & one_pass.mask for state in states]
         computed = []
         for table in one_pass.tables:
@@ -248,12 +279,7 @@ class GroupedSystem:
 
     def _group_steps(self, table: MoveTable, key: int) -> list[tuple[Any, tuple[Part, ...]]]:
         parts = tuple(self.part(position, key) for position, _ in table.shifts)
-        steps = list(self.specification.group_steps(self.constants, table.group, parts))
-        for action, after in steps:
-            if not isinstance(after, Sized) or len(after) != len(parts):
-                expected = f"a tuple with the {len(parts)} parts of the group {table.group.name}"
-                raise ExplorerError(f"group_steps gave {after!r} for {action_name(action)}; expected {expected}")
-        return steps
+        return steps_of_group(self.specification, self.constants, table.group, parts)
 
     def _compile_moves(
         self, table: MoveTable, key: int, outcomes: Iterable[tuple[Any, tuple[Part, ...]]]
@@ -267,13 +293,14 @@ class GroupedSystem:
                 difference += number - (key >> shift & ID_MASK) << shift
                 bound = bound or self._bounds[position][number]
             moves.append(Move(action, difference, bound))
+        if cut_moves := [move for move in moves if move.bound is not None]:
+            table.cut_moves[key] = cut_moves
         return tuple(moves)
 
     def _moves(self, table: MoveTable, state: int) -> tuple[Move, ...]:
         key = state & table.mask
         known = table.moves.get(key)
         if known is None:
-            self.on_miss(state)
             outcomes = self._group_steps(table, key)
             for _, after in outcomes:
                 for (position, _), part in zip(table.shifts, after, strict=True):

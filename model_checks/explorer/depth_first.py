@@ -32,7 +32,7 @@ class DepthFirst(PathSearch):
             elif step.bound is None and self._is_new(step.key):
                 if self._trail:
                     self.by_action[action_name(step.action)] += 1
-                steps = self.system.steps(step.key)
+                steps = self.system.steps(step.key, self.beyond.on_cut)
                 for each in steps:
                     self.tally.count(action_name(each.action), each.bound)
                 self._observe([step.key])

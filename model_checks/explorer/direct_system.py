@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection, Iterable
 from itertools import islice
 from typing import Any
 
@@ -14,6 +14,7 @@ from model_checks.explorer.specification import State, Symmetric
 from model_checks.explorer.state_orbits import StateOrbits
 from model_checks.explorer.transition_system import (
     Agree,
+    CutHandler,
     DeadlineCheck,
     ExplorerError,
     Key,
@@ -39,11 +40,12 @@ class DirectSystem:
         self.specification = specification
         self.constants = constants
         self._functions = self._on_keys(specification)
-        self._initial_keys, cut = initial_states(specification, constants, self.encode)
-        self._tally = Tally(cut=cut)
+        initial = initial_states(specification, constants, self.encode)
+        self._initial_keys = initial.inside
+        self.initial_beyond_bounds = initial.beyond
+        self._tally = Tally(cut=initial.cut)
         self._expanded: Collection[Key] = ()
         self._stuck: list[Key] = []  # among those, so that ``actions`` is not called again
-        self.on_cut: Callable[[Key, Key], None] = lambda key, after: None  # hears of each step out of the bounds
 
         self.is_symmetric = symmetry
         self.orbits: StateOrbits | None = None
@@ -65,7 +67,7 @@ class DirectSystem:
     def initial(self) -> list[Key]:
         return list(self._initial_keys)
 
-    def steps(self, key: Key) -> list[Successor]:
+    def steps(self, key: Key, on_cut: CutHandler | None = None) -> list[Successor]:
         functions = self._functions
         constants = self.constants
         found = []
@@ -76,24 +78,31 @@ class DirectSystem:
                 found.append(Successor(action, after, None))
             else:
                 found.append(Successor(action, None, bound_name(bound)))
-                self.on_cut(key, after)
+                if on_cut is not None:
+                    on_cut(key, action, after)
         return found
 
     def expand(
-        self, frontier: Collection[Key], agree: Agree = agree_locally, check_deadline: DeadlineCheck = no_deadline
+        self,
+        frontier: Collection[Key],
+        agree: Agree = agree_locally,
+        check_deadline: DeadlineCheck = no_deadline,
+        on_cut: CutHandler | None = None,
     ) -> dict[str, set[Key]]:
         reached: dict[str, set[Key]] = defaultdict(set)
         self._expanded = frontier
         self._stuck = []
         remaining = iter(frontier)
         while batch := list(islice(remaining, STATES_PER_BATCH)):
-            for name, successors in self._successors(batch, check_deadline).items():
+            for name, successors in self._successors(batch, check_deadline, on_cut).items():
                 self._tally.generated[name] += len(successors)
                 reached[name].update(successors)
         agree([])
         return dict(reached)
 
-    def _successors(self, keys: list[Key], check_deadline: DeadlineCheck) -> dict[str, list[Key]]:
+    def _successors(
+        self, keys: list[Key], check_deadline: DeadlineCheck, on_cut: CutHandler | None
+    ) -> dict[str, list[Key]]:
         """Return the results of the steps within the bounds, by action name. This is the inner loop of a search."""
         actions = self._functions.actions
         step = self._functions.step
@@ -113,7 +122,8 @@ class DirectSystem:
                     by_name[name].append(after)
                 else:
                     self._tally.count(name, bound_name(bound))
-                    self.on_cut(key, after)
+                    if on_cut is not None:
+                        on_cut(key, action, after)
             if name is None:
                 self._stuck.append(key)
         return by_name

@@ -4,13 +4,12 @@ A search assumes that states never change, that the model's functions depend onl
 states are interchangeable. A model that breaks one of these rules can seem valid after a fraction of its states.
 
 Examining a state costs many times as much as visiting it, so the audit takes a sample: the first states, some long
-paths, and those that ``audit.sampler`` picks during a search. Evidence is a ``Mistake``, and a suspicion is a warning.
-An exception of the model is left to the search, which may never get that far.
+paths, and those that ``audit.sampler`` picks during a search. Whatever could make a verdict wrong is a
+``Mistake``. An exception of the model is left to the search, which may never get that far.
 """
 
 from __future__ import annotations
 
-import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -21,12 +20,15 @@ from linearizability.named_tuples import exact
 from model_checks.counterexamples.notation import action_name, action_text
 from model_checks.counterexamples.snapshot import TOO_LARGE, snapshot
 from model_checks.explorer.audit.discarded_results import discarded_result
+from model_checks.explorer.audit.equal_states import hold_same_data
 from model_checks.explorer.audit.loop_variables import late_binding
 from model_checks.explorer.audit.mistake import Mistake
-from model_checks.explorer.audit.probe import MODEL_ERRORS, Answers, Probe, Step
+from model_checks.explorer.audit.probe import Answers, Probe, likeness
+from model_checks.explorer.audit.used_up_iterators import used_up_iterator
+from model_checks.explorer.encoding import has_encoding
 from model_checks.explorer.limits import never_interrupted
 from model_checks.explorer.named_tuples import confusable_classes, watching
-from model_checks.explorer.transition_system import all_initial_states
+from model_checks.explorer.transition_system import MODEL_ERRORS, all_initial_states
 from spec.language import Property
 
 SURVEYED_STEPS = 500
@@ -40,8 +42,12 @@ REPEATS_OF_RANDOM_STEP = 5000
 MAX_REPEATS = 20_000
 MAX_ACTION_NAMES = 50
 
+REPEATED_INITIAL_STATES = 24
+"""``initial`` is called again until it has given this many states."""
+
 NOT_REPEATABLE = "make each choice an action of its own, and keep all that changes in the state"
 IN_PLACE = "changes a state in place; build a new one from tuples, frozen sets and frozen dataclasses"
+RANDOM_INITIAL = "return every initial state"
 MERGED_CLASSES = "give each class a field with its name, or use frozen dataclasses"
 
 T = TypeVar("T")
@@ -61,15 +67,14 @@ def audit_model(specification: Any, constants: Any, properties: Sequence[Propert
 
 
 class Audit:
-    """Collects the first mistake or warning of each kind. Its methods raise none of the model's exceptions."""
+    """Collects the first mistake of each kind. Its methods raise none of the model's exceptions."""
 
     def __init__(self, probe: Probe, is_over: Callable[[], bool] = never_interrupted) -> None:
         self.probe = probe
         self.classes = confusable_classes(probe.specification, probe.constants)
         self.examined: dict[Any, Examined] = {}  # the first of all equal states
-        self.gap = ""  # what a valid verdict must say that it does not cover
         self._is_over = is_over
-        self._found: dict[str, Mistake | str] = {}
+        self._found: dict[str, Mistake] = {}
         self._queue: deque[Any] = deque()
         self._surveyed: set[tuple[str, Any]] = set()
         self._repeated_names: set[str] = set()
@@ -77,11 +82,7 @@ class Audit:
 
     @property
     def mistakes(self) -> list[Mistake]:
-        return [each for each in self._found.values() if isinstance(each, Mistake)]
-
-    @property
-    def warnings(self) -> list[str]:
-        return [each for each in self._found.values() if isinstance(each, str)]
+        return list(self._found.values())
 
     @property
     def is_erratic(self) -> bool:
@@ -93,24 +94,26 @@ class Audit:
         classes = {type(step.action) for each in examined for step in each.answers.steps}
         return {kind for kind in classes if not any(f"{kind.__name__}(" in each.text for each in examined)}
 
-    def found(self, kind: str) -> Mistake | str | None:
+    def found(self, kind: str) -> Mistake | None:
         return self._found.get(kind)
 
-    def note(self, kind: str, finding: Mistake | str | None) -> None:
+    def note(self, kind: str, finding: Mistake | None) -> None:
         if finding is not None and not self.is_erratic:  # whatever else an erratic model shows is a consequence
             self._found.setdefault(kind, finding)
 
     def start(self, properties: Iterable[Property], known_initial: Sequence[Any]) -> None:
         """Examine the properties, as the model yields them, and the states nearest to the initial ones."""
+        probe = self.probe
         with suppress(*MODEL_ERRORS):
             self.note("loop", late_binding(properties))
         with suppress(*MODEL_ERRORS):
-            self.note("discarded", discarded_result(self.probe.specification))
+            iterator = used_up_iterator(probe.specification, probe.constants, probe.properties, probe.namespaces)
+            self.note("iterator", iterator)
+        with suppress(*MODEL_ERRORS):
+            self.note("discarded", discarded_result(probe.namespaces))
         with suppress(*MODEL_ERRORS):
             states = self._initial_states() or known_initial  # ``initial`` may return an iterator that is used up
             initial = [state for state in states if self._bound(state) is None]
-            if self.probe.is_bounded:
-                self._look_beyond_bounds([Step("initial", state, self._bound(state)) for state in states])
             self._queue.extend(sorted(initial[:SURVEYED_STEPS], key=snapshot))
             self._survey(self._queue.popleft)
             self._repeat_states()
@@ -127,12 +130,13 @@ class Audit:
         """Examine one state and all steps from it."""
         with suppress(*MODEL_ERRORS):
             text = snapshot(state)
-            if text == TOO_LARGE:
-                self.note("size", "some states are too large to be examined for mistakes in the model")
+            if text == TOO_LARGE and not has_encoding(state):
+                reason = "a state is too large to be watched for changes in place, and may have mutable parts"
+                self.note("size", Mistake(f"{reason}; build it from tuples, frozen sets and frozen dataclasses"))
                 return Answers()
 
             whole_text = snapshot(state, uncompared=True)
-            max_steps = 1 + SURVEYED_CHARACTERS // len(text)
+            max_steps = 1 + SURVEYED_CHARACTERS // _size(text)
             taken = count()
 
             def after_step(action: Any) -> None:
@@ -144,7 +148,8 @@ class Audit:
             answers = self.probe.answers(state, after_step)
             draws = self.probe.random_state() != generator
             if (later_text := snapshot(state, uncompared=True)) != whole_text:
-                self.note("hidden", f"{whole_text} is changed in place to {later_text}, which is safe only for a cache")
+                reason = f"the model {IN_PLACE}, and keep a cache in a `functools.cached_property`"
+                self.note("hidden", Mistake(reason, (f"before: {whole_text}", f"after: {later_text}")))
 
             for step in answers.steps[:max_steps]:
                 self._repeat_step(state, step.action, step.after)
@@ -153,7 +158,6 @@ class Audit:
 
             self.note("merged", self.merged_classes(state))
             self._compare_with_equal_state(Examined(state, text, answers))
-            self._look_beyond_bounds(answers.steps)
             return answers
         return Answers()
 
@@ -170,7 +174,7 @@ class Audit:
             if self.is_erratic or self._is_over():
                 return
             again = self.probe.specification.step(self.probe.constants, state, action)
-            if exact(again) != exact(first) and snapshot(again) != snapshot(first):
+            if exact(again) != exact(first) and likeness(again) != likeness(first):
                 one, other = sorted(map(snapshot, (first, again)))
                 reason = f"the step {action_text(action)} has different results in the same state; {NOT_REPEATABLE}"
                 evidence = (f"state: {snapshot(state)}", f"one result: {one}", f"another: {other}")
@@ -210,12 +214,22 @@ class Audit:
         generator = self.probe.random_state()
         states, pair = self._watch(lambda: all_initial_states(specification, constants))
         if self.probe.random_state() != generator:
-            self.note("random", "`initial` draws random numbers, so other initial states may remain unchecked")
+            self.note("erratic", Mistake(f"`initial` draws random numbers; {RANDOM_INITIAL}", is_erratic=True))
+        self.note("erratic", self._other_initial_states(states))
         if pair:
             with watching(self.classes, lambda one, other: False):
                 if set(all_initial_states(specification, constants)) != set(states):
                     self.note("merged", Mistake(f"`initial` treats {pair} as equal; {MERGED_CLASSES}"))
         return states
+
+    def _other_initial_states(self, states: list[Any]) -> Mistake | None:
+        """Chance has more sources than the generators that the probe knows."""
+        for _ in range(0, REPEATED_INITIAL_STATES, max(len(states), 1)):
+            again = all_initial_states(self.probe.specification, self.probe.constants)
+            if again != states and (changed := set(map(snapshot, again)) ^ set(map(snapshot, states))):
+                reason = f"`initial` gives other states when it is called again; {RANDOM_INITIAL}"
+                return Mistake(reason, (f"only in one call: {min(changed)}",), is_erratic=True)
+        return None
 
     def _bound(self, state: Any) -> Any:
         """A survey stays within the bounds even for a log, because a property may be very slow far beyond them."""
@@ -236,7 +250,7 @@ class Audit:
             answers = self.examine(state)
             cost = max(len(answers.steps), 1)
             steps += cost
-            characters += cost * len(text)
+            characters += cost * _size(text)
             if not answers.violated:
                 ordered = sorted(answers.steps, key=lambda step: action_text(step.action))
                 self._queue.extend(step.after for step in ordered if self._bound(step.after) is None)
@@ -285,22 +299,12 @@ class Audit:
         other = snapshot(new.state, uncompared=True)
         if one == other:
             return
-        self.note("equal", f"the states {one} and {other} are equal in Python, so only one of them is checked")
-        if _as_integers(one) == _as_integers(other) or _is_alike(known.answers, new.answers):
-            return
-        if differences := known.answers.differences(new.answers):
+        if not _is_alike(known.answers, new.answers) and (differences := known.answers.differences(new.answers)):
             reason = "two states are equal in Python, but the model tells them apart; let `==` compare all that matters"
             self.note("unequal", Mistake(reason, (f"in {one}: {differences[0]}", f"in {other}: {differences[1]}")))
-
-    def _look_beyond_bounds(self, steps: list[Step]) -> None:
-        beyond = [step for step in steps if step.bound is not None]
-        for action, after, bound in sorted(beyond, key=lambda step: action_text(step.action)):
-            for name in sorted(self.probe.violated_invariants(after)):
-                warning = (
-                    f"{name} is violated just beyond the bound {bound}, where {action_text(action)} leads to "
-                    f"{snapshot(after)}; raise the bound to check that state"
-                )
-                self.note(f"beyond {name}", warning)
+        elif not hold_same_data(known.state, new.state):
+            reason = "two states with different data are equal in Python, so only one is checked; let `==` compare all"
+            self.note("equal", Mistake(f"{reason} fields, or remove the others", (f"one: {one}", f"other: {other}")))
 
     def _idleness(self, initial: list[Any]) -> Mistake | None:
         example = None
@@ -309,7 +313,7 @@ class Audit:
             if self._is_over() or answers.failures or any(exact(each.after) != exact(state) for each in answers.steps):
                 return None
             if any(snapshot(each.after) != snapshot(state) for each in answers.steps):
-                return None  # from 0 to False, which is only a warning
+                return None  # as from 0 to False
             if answers.steps and example is None:
                 example = (
                     f"{min(action_text(each.action) for each in answers.steps)} returns {snapshot(state)} as it is"
@@ -336,6 +340,6 @@ def _is_alike(one: Answers, other: Answers) -> bool:
     return {step.after for step in one.steps} == {step.after for step in other.steps}
 
 
-def _as_integers(text: str) -> str:
-    """Return a snapshot with 1 for both ``True`` and ``1.0``."""
-    return re.sub(r"\.0\b", "", text.replace("True", "1").replace("False", "0").replace("-0.0", "0"))
+def _size(text: str) -> int:
+    """Return what a state with this snapshot takes from a survey's budget."""
+    return SURVEYED_CHARACTERS if text == TOO_LARGE else len(text)

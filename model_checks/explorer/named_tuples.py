@@ -159,6 +159,11 @@ def _is_foreign(package: str) -> bool:
     return file is None or not any(folder.name == package and file.is_relative_to(folder) for folder in OUR_FOLDERS)
 
 
+def is_users_package(package: str) -> bool:
+    """Return whether a package has files, and belongs neither to us, nor to the standard library, nor is installed."""
+    return _location(package) is not None and _is_foreign(package) and not _is_installed(package)
+
+
 def _is_installed(package: str) -> bool:
     file = _location(package)
     return file is not None and not {"site-packages", "dist-packages"}.isdisjoint(file.parts)

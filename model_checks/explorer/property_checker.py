@@ -1,8 +1,8 @@
 """Evaluates properties on the states and steps that a search finds, avoiding repeated work.
 
 In a grouped system, ``EachServer`` is evaluated once per distinct server, ``EachPair`` once per distinct pair and
-``EachServerStep`` once per group key. States outside the bounds are not checked. A ``Sometimes`` is evaluated until it
-has held once.
+``EachServerStep`` once per group key. States outside the bounds are left to ``beyond_bounds``. A ``Sometimes`` is
+evaluated until it has held once.
 
 Of several violations, the first property is reported, then the state with the smallest encoding, so the result does not
 depend on the order of the search.
@@ -33,6 +33,7 @@ class Finding(NamedTuple):
     property_index: int
     key: Key
     action: Action | None = None
+    is_beyond_bound: bool = False  # a step from the state exceeds a bound, and shows the violation
 
 
 class PropertyChecker:
@@ -191,8 +192,9 @@ class PropertyChecker:
         """Return the violation to report (lowest property index, then smallest state encoding), or None."""
         return min(violations, key=self._order, default=None)
 
-    def _order(self, each: Finding) -> tuple[int, bytes, bytes]:
-        return each.property_index, order_key(self._system.decode(each.key)), order_key(each.action)
+    def _order(self, each: Finding) -> tuple[int, bool, bytes, bytes]:
+        state = self._system.decode(each.key)
+        return each.property_index, each.is_beyond_bound, order_key(state), order_key(each.action)
 
 
 def holds(each: Property, constants: Any, state: Any) -> bool:

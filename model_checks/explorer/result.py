@@ -3,7 +3,7 @@
 The verdict is ``valid`` only if the run was exhaustive (up to fingerprint collisions), took at least one step, reached
 every ``Sometimes``, decided every liveness property and found neither a violation nor a mistake in the model. It is
 ``invalid`` if there is a violation, and otherwise ``unknown``. The bounds of ``within`` are part of the model, so a run
-that cuts steps at them can still be exhaustive.
+that cuts steps at them can still be exhaustive. The invariants also apply to those steps; see ``beyond_bounds``.
 """
 
 from __future__ import annotations
@@ -120,6 +120,7 @@ class Result:
     evidence: tuple[str, ...] = ()  # the states or steps that show a mistake in the model, if that is the reason
     warnings: tuple[str, ...] = ()
     runs: tuple[Path, ...] = ()  # those of a simulation with ``keep_runs``
+    exceeded_bound: str | None = None  # by the last state of ``path``
 
     @property
     def word(self) -> str:

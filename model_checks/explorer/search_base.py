@@ -10,6 +10,7 @@ from itertools import islice
 from typing import Any, NamedTuple
 
 from linearizability.named_tuples import exact
+from model_checks.explorer.beyond_bounds import BeyondBounds
 from model_checks.explorer.encoding import has_encoding
 from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback
 from model_checks.explorer.path_reconstruction import smallest
@@ -48,6 +49,7 @@ class BaseSearch(ABC):
 
     system: System
     checker: PropertyChecker
+    beyond: BeyondBounds
     limits: Limits
     clock: Clock
     on_progress: ProgressCallback
@@ -79,10 +81,25 @@ class BaseSearch(ABC):
     def report_first(self, violations: Iterable[Finding]) -> bool:
         """Record the first violation with its path. Return False if there is none."""
         violation = self.checker.first_violation(violations)
-        if violation is not None:
+        if violation is None:
+            return False
+        if violation.is_beyond_bound:
+            self._report_beyond(violation)
+        else:
             self.violated = violation.property_index
             self.path = self.path_to(violation)
-        return violation is not None
+        return True
+
+    def _report_beyond(self, violation: Finding) -> None:
+        path = self.path_to(violation)
+        self.violated, self.path = self.beyond.extended(path) or (violation.property_index, path)
+
+    def report_initial_violation(self) -> bool:
+        """Record the violation of an initial state beyond a bound. Return False if there is none."""
+        found = self.beyond.initial_violation()
+        if found is not None:
+            self.violated, self.path = found
+        return found is not None
 
     def withdraw_violation(self) -> None:
         """Forget what ended the search, because a mistake in the model may have caused it."""
@@ -107,6 +124,7 @@ class BaseSearch(ABC):
         violations = list(checker.states(keys))
         if not violations and checker.checks_steps:
             violations += checker.steps(keys)
+        violations = violations or self.beyond.take_findings()
         if not violations and are_new:
             deadlocks, violations = checker.ends(keys)
             self.deadlocks += len(deadlocks)

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from model_checks.explorer.beyond_bounds import BeyondBounds
 from model_checks.explorer.bounded_memory import BoundedMemory
 from model_checks.explorer.breadth_first import BreadthFirst
 from model_checks.explorer.depth_first import DepthFirst
@@ -37,9 +38,11 @@ class SearchPlan:
     seed: int
     weights: Mapping[str, float]
     keep_runs: bool = False
+    looks_beyond_bounds: bool = True
 
     def prepare(self, system: System, properties: Sequence[Property]) -> BaseSearch:
-        inputs = (system, PropertyChecker(system, properties), self.limits, self.clock, self.on_progress)
+        beyond = BeyondBounds(system, properties if self.looks_beyond_bounds else ())
+        inputs = (system, PropertyChecker(system, properties), beyond, self.limits, self.clock, self.on_progress)
         if self.search == "simulation":
             return Simulation(*inputs)
         if self.search == "depth-first":
@@ -47,6 +50,8 @@ class SearchPlan:
         return BreadthFirst(*inputs) if self.limits.memory_bytes is None else BoundedMemory(*inputs)
 
     def run(self, search: BaseSearch) -> None:
+        if search.report_initial_violation():
+            return
         match search:
             case Simulation():
                 search.run(self.runs, self.seed, self.weights, keep_runs=self.keep_runs)

@@ -64,8 +64,8 @@ class Simulation(PathSearch):
         is_new = self._is_new(key)
         step = Successor(None, key, None)
         while not self._enter(step, is_new=is_new) and len(self._trail) < (self.limits.max_depth or STATES_PER_RUN):
-            drawn = self._draw(self.system.steps(step.key))
-            if drawn is None:
+            drawn = self._draw(self.system.steps(step.key, self.beyond.on_cut))
+            if self.report_first(self.beyond.take_findings()) or drawn is None:
                 return
             step = drawn
             is_new = self._is_new(step.key)

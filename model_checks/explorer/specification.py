@@ -1,7 +1,8 @@
 """Protocols that a specification implements for the explorer: five functions and optional extensions.
 
 ``Grouped`` splits a state into *parts* and the actions into *groups* that each touch only some parts, which lets the
-explorer cache steps (see ``compiled_steps``). ``within`` must then depend on single parts only.
+explorer cache steps (see ``compiled_steps``). ``within`` must then depend on single parts only. Such a model may omit
+``actions`` and ``step``, and also ``within``; see ``derived_functions``.
 
 ``Symmetric`` declares that permuting servers or values yields an equivalent state, so the explorer stores one state per
 orbit. The extensions affect speed, not verdicts; the audit compares them with the five plain functions.

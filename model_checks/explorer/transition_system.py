@@ -20,6 +20,8 @@ from model_checks.explorer.specification import Action, Specification, State
 MAX_PERMUTATIONS = 5040
 """7!. Every new part of a state is permuted in every way."""
 
+MODEL_ERRORS = (Exception, SystemExit)
+
 Key = Any
 """A hashable value that stands for a state."""
 
@@ -28,6 +30,9 @@ Agree = Callable[[list[tuple[int, Any]]], list[tuple[int, Any]]]
 
 DeadlineCheck = Callable[[], None]
 """Callback polled during long operations; it aborts them by raising."""
+
+CutHandler = Callable[[Key, Action, Key], None]
+"""Hears of each step out of the bounds: from which state, by which action, and to which state."""
 
 
 class ExplorerError(ValueError):
@@ -81,15 +86,20 @@ class System(Protocol):
     specification: Any
     constants: Any
     is_symmetric: bool  # keys stand for orbits
+    initial_beyond_bounds: list[State]
 
     def initial(self) -> list[Key]:
         """Return the distinct initial states within the bounds, without symmetry reduction."""
         ...
 
-    def steps(self, key: Key) -> list[Successor]: ...
+    def steps(self, key: Key, on_cut: CutHandler | None = None) -> list[Successor]: ...
 
     def expand(
-        self, frontier: Collection[Key], agree: Agree = agree_locally, check_deadline: DeadlineCheck = no_deadline
+        self,
+        frontier: Collection[Key],
+        agree: Agree = agree_locally,
+        check_deadline: DeadlineCheck = no_deadline,
+        on_cut: CutHandler | None = None,
     ) -> dict[str, set[Key]]:
         """Return the successor states of ``frontier``, grouped by action name. A state may be in several groups."""
         ...
@@ -107,6 +117,8 @@ class System(Protocol):
         ...
 
     def canonical(self, keys: set[Key]) -> set[Key]: ...
+
+    def encode(self, state: State) -> Key: ...
 
     def decode(self, key: Key) -> State: ...
 
@@ -143,16 +155,23 @@ def all_initial_states(specification: Specification, constants: Any) -> list[Sta
     return list(states)
 
 
+class InitialStates(NamedTuple):
+    inside: list[Key]  # the distinct ones within the bounds
+    beyond: list[State]
+    cut: Counter[str]  # how many exceed each bound
+
+
 def initial_states(
     specification: Specification, constants: Any, encode: Callable[[State], Key] = lambda state: state
-) -> tuple[list[Key], Counter[str]]:
-    """Return the initial states within the bounds, and how many others exceed each bound."""
+) -> InitialStates:
     cut: Counter[str] = Counter()
     inside: dict[Hashable, None] = {}
+    beyond = []
     for state in all_initial_states(specification, constants):
         bound = specification.within(constants, state)
         if bound is None:
             inside[encode(state)] = None
         else:
+            beyond.append(state)
             cut[bound_name(bound)] += 1
-    return list(inside), cut
+    return InitialStates(list(inside), beyond, cut)

@@ -1,8 +1,8 @@
 """Has the steps of a run checked against the model that ``protocol`` names.
 
 A violation in the history decides the verdict, whatever the log has. Each kill, power loss, exit or shutdown of a node
-may have lost one line, at that moment. An impossible step is only a doubt if such a line would explain it, or if the
-log was written through a buffer. An empty, damaged or overwritten log and a mistake in the model are doubts too.
+may have lost one line, at that moment. An impossible step is only a doubt if such a line would explain it. An empty,
+damaged or overwritten log, one that was written through a buffer, and a mistake in the model are doubts too.
 """
 
 from __future__ import annotations
@@ -72,6 +72,8 @@ async def check_steps(
     if check.verdict == "invalid":
         reason = f"{BUFFERED}. That may explain the step {check.reason}"
         return StepCheck("unknown", reason, steps=check.steps, summary=IN_BLOCKS)
+    if check.verdict == "valid":  # a lost line may be the impossible one
+        return StepCheck("unknown", BUFFERED, steps=check.steps, summary=IN_BLOCKS)
     check.warnings = [*check.warnings, BUFFERED]
     return check
 

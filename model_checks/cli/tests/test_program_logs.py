@@ -70,7 +70,7 @@ def trace(log, options="", addition=""):
         '{"action": "drawOff", "args": [2]}',
         '{"action": "DRAW_OFF", "args": 2}',
         '{"Action": "DrawOff", "Args": {"Liters": "2"}, "State": {"Level": 0}}',
-        '{"level": "INFO", "action": "draw-off", "liters": 2}',
+        '{"severity": "INFO", "action": "draw-off", "liters": 2}',
     ],
 )
 def test_each_spelling_is_accepted_and_gets_its_guard(line):
@@ -135,7 +135,8 @@ def test_malformed_line_is_an_error_that_names_it(line):
         ("MAX_TRACE_STATES = 5", 3, "line 1: more than 5 states"),
         ("MAX_SILENT_STEPS = -1", 2, "at least 0"),
         ("SILENT = 'Fill'", 2, "set of action names"),
-        ("SILENT = {'Fil'}", 1, "Fil (no such action was found)"),
+        ("SILENT = {'Fil'}", 3, "SILENT has Fil, while only Fill was found"),
+        ("SILENT = {'Leak'}", 1, "Leak (no such action was found)"),
         ("def step(*given): return 1 / 0", 3, "ZeroDivisionError"),
     ],
 )
@@ -215,9 +216,40 @@ def test_only_arguments_that_were_never_offered_point_to_the_constants(log, has_
     assert ("raise Disabled" in result.stdout) != has_hint
 
 
-def test_field_outside_the_state_object_is_reported_as_unchecked():
-    result = trace('{"action": "Fill", "Level": 7, "time": 1}')
-    assert 'ignored keys: Level (to check it, move it into "state"), time\n' in result.stdout
+@pytest.mark.parametrize(
+    ("keys", "setting", "exit_code"),
+    [
+        ('"Level": 7', "", 3),
+        ('"level": "INFO"', "", 3),
+        ('"level": 1, "time": 7', "", 0),
+        ('"level": "INFO", "state": {"level": "_"}', "", 0),
+        ('"level": 1, "state": {"level": 7}', "", 1),
+        ('"level": 7', "SPLIT_BY = 'level'", 0),
+        ('"level": 7, "tx": 1', "SPLIT_BY = 'tx'", 3),
+        ('"level": 1', "def initial(c): return [State(0), State(1)]", 3),
+    ],
+)
+def test_field_beside_the_action_must_have_the_value_of_the_model(keys, setting, exit_code):
+    result = trace(f'{{"action": "Fill(1)", {keys}}}', addition=setting)
+    assert result.exit_code == exit_code
+    assert ('Move it into "state"' in result.stdout) == (exit_code == 3)
+
+
+def test_writer_and_argument_are_no_fields_of_the_state():
+    model = """
+State = NamedTuple("State", [("node", int), ("liters", int)])
+def initial(c): yield State(0, 0)
+def actions(c, state): return [Action("Fill", 1)]
+def step(c, state, action): return State(0, 5)
+def within(c, state): return None
+"""
+    assert trace('{"action": "Fill", "liters": 1, "node": 2}', addition=model).exit_code == 0
+
+
+def test_field_beside_the_action_concerns_only_its_own_log():
+    Path("other.jsonl").write_text(FILL)
+    logs = json.loads(trace('{"action": "Fill", "level": 7}', "other.jsonl --json").stdout)["logs"]
+    assert [log["verdict"] for log in logs] == ["unknown", "valid"]
 
 
 def test_indented_json_is_refused_with_its_conversion():
@@ -271,18 +303,59 @@ def test_every_report_names_what_a_folder_skips_and_says_that_files_are_checked_
 
 
 @pytest.mark.parametrize(
-    ("setting", "exit_codes"),
+    ("name", "content", "exit_code"),
     [
-        ("SPLIT_BY = 'txn'", [3, 3]),
-        ("SPLIT_BY = ['tx']", [3, 3]),
-        ("SPLIT_BY = 3", [0, 3]),
-        ("SPLIT_BY = 'and'\nWORDS = 'a and b'.split(SPLIT_BY)", [0, 1]),
+        ("app.jsonl.1", FILL, 3),
+        ("app.jsonl.2.xz", "\xfd7zXZ", 3),
+        ("APP.JSONL", "torn", 3),
+        ("app.log", 'started\n{"time": 1, "Action": "Fill"}\n', 3),
+        ("night/later/app.jsonl", FILL, 3),
+        ("app.jsonl.1", "\n", 0),
+        ("README.md", f"Write {FILL}", 0),
+        ("__pycache__/tank.pyc", "code", 0),
+        (".git/app.jsonl", FILL, 0),
+        ("night/.cache/app.jsonl", FILL, 0),
     ],
 )
-def test_setting_that_splits_nothing_is_reported(setting, exit_codes):
-    results = [trace(line.replace("}", ', "tx": 1}'), addition=setting) for line in (FILL, DRAW)]
-    assert [result.exit_code for result in results] == exit_codes
-    assert all("SPLIT_BY is" in result.output for result in results)
+def test_folder_with_an_unchecked_log_is_unknown(name, content, exit_code):
+    Path("logs", name).parent.mkdir(parents=True)
+    Path("logs", name).write_text(content, "utf-8")
+    Path("logs/app.jsonl").write_text(FILL)
+    assert trace(FILL, "logs").exit_code == exit_code
+
+
+def test_subfolder_whose_logs_are_named_is_checked():
+    Path("logs/a/b").mkdir(parents=True)
+    for name in ("logs/app.jsonl", "logs/a/b/app.jsonl"):
+        Path(name).write_text(FILL)
+    assert trace(FILL, "logs logs/a/b").exit_code == 0
+
+
+@pytest.mark.parametrize(("older", "exit_code"), [("app.jsonl.1", 3), ("web.jsonl.1", 1), ("app/old.jsonl", 1)])
+def test_program_is_not_blamed_if_the_start_of_its_log_was_rotated_away(older, exit_code):
+    Path("logs", older).parent.mkdir(parents=True)
+    Path("logs", older).write_text(FILL * 2)
+    Path("logs/app.jsonl").write_text(DRAW)
+    assert trace(FILL, "logs").exit_code == exit_code
+
+
+@pytest.mark.parametrize(
+    ("setting", "message"),
+    [
+        ("SPLIT_BY = 'txn'", "no line has that field: did you mean tx?"),
+        ("SPLIT_BY = ['tx']", "expected the name of one field"),
+        ("SPLITBY = 'tx'", "SPLITBY has no effect; the setting is spelled SPLIT_BY"),
+    ],
+)
+def test_setting_without_effect_gives_no_verdict(setting, message):
+    for line in (FILL, DRAW):
+        result = trace(line.replace("}", ', "tx": 1}'), addition=setting)
+        assert result.exit_code == 3
+        assert message in result.stdout
+
+
+def test_name_that_the_model_uses_is_no_misspelled_setting():
+    assert trace(FILL, addition="def silent(): ...\nsilent()").exit_code == 0
 
 
 def test_runs_of_the_manual_drive_a_program_and_find_its_bug():
@@ -341,6 +414,22 @@ def properties(size):
     for level in (1, 2):
         yield Always(f"not {level}", "test", lambda c, state: state.level != level)
 """
+DISCARDS = "State(0)._replace(level=1)\n"
+NOT_TWO = "def properties(c): yield Always('not 2', '', lambda c, state: state.level != 2)\n"
+USED_UP = """
+def properties(c):
+    levels = iter(range(9))
+    yield Always("known", "", lambda c, state: {})
+    yield Always("not 2", "", lambda c, state: state.level != 2)
+"""
+GHOST = """
+from dataclasses import dataclass, field
+@dataclass(frozen=True)
+class State:
+    level: int
+    fills: int = field(default=0, compare=False)
+def step(size, state, action): return State(1, action.liters)
+"""
 IDLE = "def step(size, state, action): return state\n"
 
 
@@ -351,6 +440,12 @@ IDLE = "def step(size, state, action): return state\n"
         (FILL * 2, LOOP, 1, "warning: the properties from a loop"),
         (DRAW, LOOP, 1, "warning: the properties from a loop"),
         (FILL, IDLE, 3, "no step changes"),
+        (FILL, DISCARDS, 3, "discards the result"),
+        (FILL * 2, DISCARDS + NOT_TWO, 3, "discards the result"),
+        (FILL, USED_UP.format("0 in levels"), 3, "reads the iterator"),
+        (FILL * 2, USED_UP.format("0 in levels or True"), 1, "warning: 'known' reads the iterator"),
+        (DRAW, "import random\ndef initial(c): yield State(int(random.random()))", 3, "draws random numbers"),
+        (FILL, GHOST, 0, "warning: two states with different data"),
         (FILL * 2 + DRAW, IDLE, 3, "no step changes"),
     ],
 )

@@ -9,7 +9,14 @@ from typing import Any, NamedTuple
 
 from model_checks.conformance.program_logs.logged_step import LoggedStep, json_text
 from model_checks.conformance.program_logs.search import Candidate, Search
-from model_checks.conformance.program_logs.values import class_key, matches, names_other_class, record_fields, resolve
+from model_checks.conformance.program_logs.values import (
+    class_key,
+    distinct_text,
+    matches,
+    names_other_class,
+    record_fields,
+    resolve,
+)
 from model_checks.counterexamples.disabled_actions import Enablement, actions_near, explain_action
 from model_checks.counterexamples.notation import (
     NotationError,
@@ -18,7 +25,6 @@ from model_checks.counterexamples.notation import (
     action_text,
     fields_of,
     suggestion,
-    text_of,
     usage_of,
 )
 
@@ -63,7 +69,7 @@ def _differences(logged: Any, value: Any, place: str = "state") -> Iterator[str]
     fields = fields_of(value)
     if fields is None or not isinstance(logged, dict) or _is_of_other_class(logged, value):
         hint = _notation_hint(logged, value)
-        yield f"{place} is {json_text(logged)} in the log, but {text_of(value)} in the model{hint}"
+        yield f"{place} is {json_text(logged)} in the log, but {distinct_text(value, logged)} in the model{hint}"
         return
 
     for key, inner in logged.items():
@@ -110,10 +116,12 @@ def _disabled_action(search: Search, step: LoggedStep) -> Diagnosis:
 
     hint = _spelling_hint(action, examples)
     if not guards and not hint and action not in examples:
-        return Diagnosis(f"{action_text(action)} is not enabled: {UNKNOWN_ARGUMENTS}", candidates[0])
+        return Diagnosis(
+            f"{action_text(action, text=distinct_text)} is not enabled: {UNKNOWN_ARGUMENTS}", candidates[0]
+        )
 
     guard, shown = next(iter(guards.items()), (UNNAMED_GUARD, candidates[0]))
-    reason = f"{action_text(action)} is not enabled; the guard that failed: {guard}"
+    reason = f"{action_text(action, text=distinct_text)} is not enabled; the guard that failed: {guard}"
     return Diagnosis(reason + hint, shown, tuple(guards))
 
 

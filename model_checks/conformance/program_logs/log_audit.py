@@ -53,16 +53,25 @@ class LogAudit:
                 self._sample_state(state)
             self._examined_merges = self._merges
 
-    def against_invalid(self, *, is_violation: bool) -> list[Mistake]:
-        """Return the mistakes that may have caused a property's violation, or else the rejection of a line.
+    def against_valid(self) -> list[Mistake]:
+        """Return the mistakes that may have hidden a problem. A behavior that fits is one, whatever states equal it."""
+        return [each for each in self.findings.mistakes if each != self.findings.found("equal")]
 
-        Properties that share a loop variable test too little, but what they find is real.
+    def against_invalid(self, violated: str | None) -> list[Mistake]:
+        """Return the mistakes that may have caused the violation of a property, or else the rejection of a line.
+
+        Properties that share a loop variable test too little, but what they find is real. So is a violation in a model
+        that only merges states.
         """
+        findings = self.findings
         is_before_any_step = not self._uses
-        has_merged = self._merges or (is_before_any_step and self.findings.found("merged"))
-        if (is_violation or is_before_any_step) and not has_merged and not self.findings.is_erratic:
-            return []
-        return [each for each in self.findings.mistakes if each != self.findings.found("loop")]
+        has_merged = self._merges or (is_before_any_step and findings.found("merged"))
+        if (violated is not None or is_before_any_step) and not has_merged and not findings.is_erratic:
+            changes_steps = [findings.found(kind) for kind in ("discarded", "setting")]
+            candidates = [each for each in findings.mistakes if each in changes_steps or each.may_violate]
+        else:
+            candidates = [each for each in findings.mistakes if each != findings.found("loop")]
+        return [each for each in candidates if violated is None or violated in (each.may_violate or [violated])]
 
     def _sample_state(self, state: Any) -> None:
         if self._states_left:

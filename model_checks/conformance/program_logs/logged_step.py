@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from model_checks.conformance.program_logs.values import (
+    ANY,
     Unnamed,
     class_key,
     converted,
@@ -52,8 +53,8 @@ class LoggedStep(NamedTuple):
 
         # An action's name usually tells its class, but that of both ``Create(name="a")`` and ``Delete(name="a")`` is a.
         fields = None if action_name(action) == type(action).__qualname__ else fields_of(action)
-        if fields is not None and class_key(fields) not in self.named:
-            yield Unnamed(type(action), frozenset(fields))
+        if fields is not None and (name := self.named.get(class_key(fields))) != ANY:
+            yield Unnamed(type(action), frozenset(fields), name=name)
 
     def bindings(self, action: Any) -> Iterator[tuple[dict[str, Any], Mapping[str, Any]]]:
         """Yield each way to assign the arguments to the parameters of an action, together with those parameters.

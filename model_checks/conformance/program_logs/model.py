@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import ast
 import difflib
-import inspect
-from collections.abc import Collection, Iterable, Iterator
-from pathlib import Path
+from collections.abc import Collection, Iterable
 from typing import Any
 
 from linearizability.named_tuples import exact
 from model_checks.conformance.program_logs.log_audit import LogAudit
 from model_checks.conformance.program_logs.unnamed_classes import UnnamedClasses
+from model_checks.conformance.program_logs.values import folded
 from model_checks.counterexamples.disabled_actions import Survey
 from model_checks.counterexamples.notation import Vocabulary, action_name, suggestion
 from model_checks.counterexamples.property_results import holds
 from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.explorer.audit.probe import MODEL_ERRORS
+from model_checks.explorer.audit.mistake import Mistake
+from model_checks.explorer.audit.model_code import source_of
 from model_checks.explorer.callbacks import strict_properties
 from model_checks.explorer.specification import NamesActions
-from model_checks.explorer.transition_system import ExplorerError, all_initial_states
+from model_checks.explorer.transition_system import MODEL_ERRORS, ExplorerError, all_initial_states
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property, Terminal
 
 MAX_TRACE_STATES = 10_000
@@ -66,6 +66,7 @@ class LogModel:
             self.survey_error = error
         self.is_surveyed = survey.is_complete
         self.unnamed = UnnamedClasses(instance, survey)
+        self.stray_field: str | None = None  # the first in the current log; see ``stray_fields``
         self.learn(self.nearby)
         self.vocabulary = Vocabulary(self._specification, self.nearby)
 
@@ -73,24 +74,41 @@ class LogModel:
         self.bounds_silence = hasattr(self._specification, "MAX_SILENT_STEPS")
         self.max_silent_steps = self._limit("MAX_SILENT_STEPS", MAX_SILENT_STEPS, minimum=0)
         self.max_states = self._limit("MAX_TRACE_STATES", MAX_TRACE_STATES, minimum=1)
-        self.split_by = getattr(self._specification, "SPLIT_BY", None)  # of any type, since a model may own the name
+        self.split_by = getattr(self._specification, "SPLIT_BY", None)
+        self.audit.findings.note("setting", self._misspelled_setting())
 
-    def reads(self, name: str) -> bool:
-        """Return whether the model's code uses a global name, which may then be a constant of its own."""
-        try:
-            tree = ast.parse(Path(inspect.getfile(self._specification)).read_bytes())
-        except (OSError, TypeError, SyntaxError):
-            return False
-        names = (node for node in ast.walk(tree) if isinstance(node, ast.Name))
-        return any(node.id == name and isinstance(node.ctx, ast.Load) for node in names)
+    def start_log(self) -> None:
+        self.unnamed.start_log()
+        self.stray_field = None
 
-    def misspelled_settings(self) -> Iterator[str]:
-        """Yield a warning for each unused constant, such as ``SPLITBY``, that resembles a setting."""
+    def uncompared(self) -> list[str]:
+        """Return a sentence for each thing that the current log has, and that its check has left open."""
+        stray = [] if self.stray_field is None else [self.stray_field]
+        return [*stray, *self.unnamed.gaps()]
+
+    def misspelled_silent_name(self) -> str | None:
+        """Describe a name in ``SILENT`` that resembles an action. Others may belong to other constants."""
+        logged = {folded(name): name for name in sorted(self.names - self.silent)}
+        for name in sorted(self.silent - self.names):
+            if similar := difflib.get_close_matches(folded(name), logged, n=1):
+                advice = "correct it, remove it, or list it in action_names"
+                return f"SILENT has {name}, while only {logged[similar[0]]} was found among the actions; {advice}"
+        return None
+
+    def _misspelled_setting(self) -> Mistake | None:
+        """Find an unused constant, such as ``SPLITBY``, that resembles a setting."""
         unset = [setting for setting in SETTINGS if not hasattr(self._specification, setting)]
         for name in dir(self._specification):
             similar = difflib.get_close_matches(name.upper(), unset, n=1, cutoff=0.85)
-            if similar and not self.reads(name):
-                yield f"the model's {name} has no effect; the setting is spelled {similar[0]}"
+            if similar and not self._reads(name):
+                return Mistake(f"{name} has no effect; the setting is spelled {similar[0]}")
+        return None
+
+    def _reads(self, name: str) -> bool:
+        """Return whether the model's code uses a name, which is then one of its own."""
+        trees = (ast.parse(source_of(namespace)) for namespace in self.audit.findings.probe.namespaces)
+        nodes = (node for tree in trees for node in ast.walk(tree))
+        return any(isinstance(node, ast.Name) and node.id == name and isinstance(node.ctx, ast.Load) for node in nodes)
 
     def learn(self, actions: Iterable[Any]) -> None:
         """Note that the model has these actions."""

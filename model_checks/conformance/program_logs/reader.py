@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from functools import lru_cache
 from pathlib import Path
 from typing import Any
@@ -15,7 +14,6 @@ from model_checks.conformance.program_logs.logged_step import LoggedStep
 from model_checks.conformance.program_logs.values import ANY, resolve
 from model_checks.counterexamples.notation import NotationError, Vocabulary
 
-SUFFIXES = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 FORMAT = 'Write one object per line, such as {"action": "Tell", "args": [2]}'
 CACHED_ACTIONS = 4096
 
@@ -30,23 +28,6 @@ ActionParser = Callable[[str], tuple[str, tuple[Any, ...], dict[str, Any]]]
 
 class NoStep(NotationError):
     """A line may be another message of the program."""
-
-
-def find_logs(paths: Sequence[Path]) -> tuple[list[Path], list[Path]]:
-    """Replace each folder with the logs in it, and also return what else it holds.
-
-    A folder without any log stays, and fails when it is read.
-    """
-    logs = []
-    entries = []
-    for path in paths:
-        inside = sorted(path.glob("*"))
-        logs += [each for each in inside if each.name.endswith(SUFFIXES)] or [path]
-        entries += inside
-
-    checked = {os.path.realpath(path) for path in (*paths, *logs)}
-    skipped = [each for each in dict.fromkeys(entries) if os.path.realpath(each) not in checked]
-    return list(dict.fromkeys(logs)), skipped
 
 
 class LogReader:

@@ -11,11 +11,8 @@ from typing import Any
 from linearizability.report.formatting import visible
 from linearizability.verdict import Verdict
 from model_checks.conformance.program_logs.model import SURVEYED_STATES, LogModel
-from model_checks.conformance.program_logs.reader import SUFFIXES
 from model_checks.conformance.program_logs.validation import LogResult
-from model_checks.conformance.program_logs.values import resolve
 from model_checks.counterexamples.annotated_trace import Conclusion, Trace, build_trace
-from model_checks.counterexamples.notation import fields_of
 from model_checks.counterexamples.text import missed_lines
 from model_checks.explorer.result import Path
 from spec.language import Liveness, Sometimes, SometimesStep
@@ -55,13 +52,10 @@ def overall_reason(results: Sequence[LogResult]) -> str:
 
 
 def warning_lines(results: Sequence[LogResult], skipped: Sequence[File] = ()) -> list[str]:
-    """Return what belongs beside the verdict. ``skipped`` has the entries of folders that are no logs by their name."""
+    """Return what belongs beside the verdict. ``skipped`` has the entries of folders that were not checked."""
     lines = [f"warning: {visible(warning)}" for warning in _warnings(results)]
     if skipped:
-        # A long list is cut, so rotated logs come first.
-        ordered = sorted(skipped, key=lambda path: not any(suffix in path.name for suffix in SUFFIXES))
-        names = _listed(f"{path}/" if path.is_dir() else str(path) for path in ordered)
-        lines.append(f"skipped: {names} (pass other logs by name; join the files of a rotated log, oldest first)")
+        lines.append(f"skipped: {_listed(f'{path}/' if path.is_dir() else str(path) for path in skipped)}")
     return lines
 
 
@@ -91,9 +85,7 @@ def coverage_lines(model: LogModel, results: Sequence[LogResult]) -> list[str]:
     if (most := max(result.most_states for result in results)) > 1:
         lines.append(f"most states at once: {most:,}, with a limit of {model.max_states:,}")
     if ignored := {key for result in results for key in result.ignored_keys}:
-        fields = fields_of(model.initial[0]) or {}
-        keys = (f'{key} (to check it, move it into "state")' if resolve(key, fields) else key for key in ignored)
-        lines.append(f"ignored keys: {_listed(sorted(keys))}")
+        lines.append(f"ignored keys: {_listed(sorted(ignored))}")
     if unchecked := [each.name for each in model.properties if isinstance(each, NOT_CHECKED)]:
         lines.append(f"properties that a log cannot violate: {_listed(unchecked, '; ')}")
     return lines

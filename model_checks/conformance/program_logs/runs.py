@@ -13,7 +13,7 @@ from model_checks.conformance.program_logs.parts import Parts
 from model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates
 from model_checks.counterexamples.notation import action_text
 from model_checks.counterexamples.snapshot import snapshot
-from model_checks.explorer.audit.probe import MODEL_ERRORS
+from model_checks.explorer.transition_system import MODEL_ERRORS
 
 MAX_REMEMBERED_ENDS = 100_000
 """How many pairs of a shared line and a set of states are known to lead to no violation."""

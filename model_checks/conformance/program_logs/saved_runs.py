@@ -19,9 +19,8 @@ from model_checks.conformance.program_logs.values import as_logged, class_key
 from model_checks.counterexamples.disabled_actions import Survey
 from model_checks.counterexamples.notation import action_name, fields_of
 from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.explorer.audit.probe import MODEL_ERRORS
 from model_checks.explorer.result import Path
-from model_checks.explorer.transition_system import all_initial_states
+from model_checks.explorer.transition_system import MODEL_ERRORS, all_initial_states
 
 FILE_NAME = re.compile(r"run-\d{6,}\.jsonl")
 

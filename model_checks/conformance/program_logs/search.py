@@ -19,6 +19,7 @@ from linearizability.named_tuples import exact
 from model_checks.conformance.program_logs.logged_step import LoggedStep
 from model_checks.conformance.program_logs.lost_lines import Losses, LostLines, Needs, either
 from model_checks.conformance.program_logs.model import LogModel
+from model_checks.conformance.program_logs.stray_fields import stray_field
 from model_checks.conformance.program_logs.values import Unnamed, matches, resolve
 from model_checks.counterexamples.notation import action_name
 from spec.language import Property
@@ -84,6 +85,8 @@ class Search:
         taken = None
         for candidate, action, after, unnamed in self.successors(step):
             if matches(step.state, after, unnamed):
+                if step.others and self.model.stray_field is None:
+                    self.model.stray_field = stray_field(step, action, after, self.model.split_by, unnamed)
                 self.model.unnamed.note([*unnamed, *step.unnamed_in(action, after)], action, after)
                 self._add(found, self._extended(candidate, Move(action, after, step.line)))
                 taken = action

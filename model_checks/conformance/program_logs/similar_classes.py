@@ -115,7 +115,7 @@ class SimilarClasses:
         kind = unnamed.kind
         if kind in self._members:
             return any(matches(unnamed.member, member) for member in self._members.get(rival, ()))
-        if rival not in self._fields:
+        if rival not in self._fields or unnamed.name not in (None, *class_names(rival)):
             return False
 
         own = self._fields[kind]

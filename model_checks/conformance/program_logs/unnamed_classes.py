@@ -1,4 +1,4 @@
-"""Tells which classes a log has left open, so that a valid verdict says what it did not compare."""
+"""Tells which classes a log has left open, since a program that has the wrong one would go unnoticed."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 from model_checks.conformance.program_logs.logged_step import json_text
 from model_checks.conformance.program_logs.similar_classes import SimilarClasses
-from model_checks.conformance.program_logs.values import CLASS, Unnamed, class_names
+from model_checks.conformance.program_logs.values import ANY, CLASS, Unnamed, class_names
 from model_checks.counterexamples.disabled_actions import Survey
 from model_checks.counterexamples.notation import field_names
 from model_checks.counterexamples.spec_introspection import ModelInstance
@@ -19,7 +19,7 @@ MAX_SPELLINGS = 10_000
 
 
 class UnnamedClasses:
-    """Collects the logged values that name no class. One instance serves all logs of a model, in turn."""
+    """Collects the logged values that may fit several classes. One instance serves all logs of a model, in turn."""
 
     def __init__(self, instance: ModelInstance, survey: Survey) -> None:
         self._instance = instance
@@ -43,8 +43,8 @@ class UnnamedClasses:
     def start_log(self) -> None:
         self._in_this_log.clear()
 
-    def warnings(self) -> list[str]:
-        """Return a warning for each class whose logged values also fit another."""
+    def gaps(self) -> list[str]:
+        """Return a sentence for each class whose logged values also fit another."""
         if not self._in_this_log:
             return []
         similar = self._similar = self._similar or self._compare_classes()
@@ -52,7 +52,7 @@ class UnnamedClasses:
         rivals: dict[type, set[type]] = defaultdict(set)
         for unnamed in self._in_this_log:
             rivals[unnamed.kind] |= similar.also_fitting(unnamed)
-        return sorted({_warning(similar, kind, others) for kind, others in rivals.items() if others})
+        return sorted({_gap(similar, kind, others) for kind, others in rivals.items() if others})
 
     def _compare_classes(self) -> SimilarClasses:
         states = [*self._survey.states, *(state for _, state in self._examples.values())]
@@ -70,11 +70,11 @@ class UnnamedClasses:
         return similar
 
 
-def _warning(similar: SimilarClasses, kind: type, rivals: Iterable[type]) -> str:
+def _gap(similar: SimilarClasses, kind: type, rivals: Iterable[type]) -> str:
     name = similar.name_of(kind)
     others = " or ".join(sorted(set(map(similar.name_of, rivals))))
     example = f"{name}.{next(iter(kind)).name}" if issubclass(kind, Enum) else {CLASS: name}
     return (
         f"a class was not compared: where the model has {name}, the log also fits {others}; "
-        f"name the class in the log, as in {json_text(example)}"
+        f"name the class in the log, as in {json_text(example)}, or write {json_text(ANY)} in its place"
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
@@ -13,6 +13,7 @@ from typing import Any
 from linearizability.report.formatting import visible
 from linearizability.verdict import Verdict
 from model_checks.conformance.program_logs.diagnosis import diagnose
+from model_checks.conformance.program_logs.log_folders import is_rotated_from
 from model_checks.conformance.program_logs.logged_step import LoggedStep
 from model_checks.conformance.program_logs.lost_lines import Kill, LostLines
 from model_checks.conformance.program_logs.model import LogModel
@@ -20,11 +21,11 @@ from model_checks.conformance.program_logs.parts import Parts
 from model_checks.conformance.program_logs.reader import LogReader
 from model_checks.conformance.program_logs.runs import Ending, PartRuns, failure_text, follow
 from model_checks.conformance.program_logs.search import Candidate, Search
-from model_checks.conformance.program_logs.values import resolve
+from model_checks.conformance.program_logs.values import distinct_text, resolve
 from model_checks.conformance.program_logs.writers import Writers
 from model_checks.counterexamples.notation import NotationError, action_name, action_text, suggestion
-from model_checks.explorer.audit.probe import MODEL_ERRORS
 from model_checks.explorer.result import OUR_BUG
+from model_checks.explorer.transition_system import MODEL_ERRORS
 
 MAX_IGNORED_KEYS = 100
 PROGRESS_EVERY_STEPS = 1000
@@ -34,6 +35,8 @@ MAX_SPOOLED_BYTES = 8 << 20
 
 MAX_UNDECIDED_PARTS = 20
 """How many parts that give no verdict are diagnosed in the search for an invalid one."""
+
+ROTATION_ADVICE = "Join the files of a rotated log, oldest first"
 
 RESTART_ADVICE = (
     "After a restart, log what the node recovered, as a step that the model allows with or without that line"
@@ -68,7 +71,7 @@ def validate(
 ) -> LogResult:
     """Check a log up to its first problem that no line lost in one of the ``kills`` explains."""
     started_s = time.monotonic()
-    model.unnamed.start_log()
+    model.start_log()
     try:
         with model.audit.watching():
             result = _Validation(model, file, show_progress, kills).run()
@@ -82,21 +85,23 @@ def validate(
     if result.line is not None and not result.is_unusable:
         for move in result.shown.trail:
             model.audit.findings.examine(move.state)
-    result.warnings += [*model.audit.findings.warnings, *model.misspelled_settings()]
-    if result.verdict is Verdict.VALID:
-        result.warnings += model.unnamed.warnings()
+    if result.verdict is Verdict.VALID and (uncompared := model.uncompared()):
+        result.verdict = Verdict.UNKNOWN
+        result.reason = uncompared[0]
+        result.evidence = tuple(uncompared[1:])
+    if result.verdict is Verdict.INVALID and (misspelling := model.misspelled_silent_name()):
+        result.verdict = Verdict.UNKNOWN
+        result.reason += f"; but {misspelling}"
     result.seconds = time.monotonic() - started_s
     return audited(model, result)
 
 
 def audited(model: LogModel, result: LogResult) -> LogResult:
     """Withdraw a verdict that a mistake in the model undermines. A later log may reveal one."""
-    mistakes = model.audit.findings.mistakes
-    if result.verdict is Verdict.INVALID:
-        mistakes = model.audit.against_invalid(is_violation=result.violated is not None)
+    is_invalid = result.verdict is Verdict.INVALID
+    mistakes = model.audit.against_invalid(result.violated) if is_invalid else model.audit.against_valid()
     if not mistakes or result.is_unusable:
-        harmless = [each.reason for each in model.audit.findings.mistakes if each.reason not in result.warnings]
-        return replace(result, warnings=[*result.warnings, *harmless])
+        return replace(result, warnings=[each.reason for each in model.audit.findings.mistakes])
 
     first, *others = mistakes
     return replace(
@@ -110,7 +115,28 @@ def audited(model: LogModel, result: LogResult) -> LogResult:
         violated=None,
         guards=(),
         possible=None,
+        warnings=[],
     )
+
+
+def with_unchecked(model: LogModel, results: Sequence[LogResult], unchecked: Sequence[Path]) -> list[LogResult]:
+    """Add an unknown result for each unchecked log. A log whose older piece is among them may lack its beginning."""
+    found = []
+    for result in results:
+        piece = next((each for each in unchecked if is_rotated_from(each, result.file)), None)
+        if result.verdict is Verdict.INVALID and piece is not None:
+            reason = f"{result.reason}; but the run may have begun in {piece.name}. {ROTATION_ADVICE}"
+            found.append(replace(result, verdict=Verdict.UNKNOWN, reason=reason))
+        else:
+            found.append(result)
+
+    for path in unchecked:
+        if path.is_dir():
+            reason = "this subfolder has a log that was not checked. Name its folder too, or move it away"
+        else:
+            reason = f"this log was not checked. If it is a run of its own, name it too. {ROTATION_ADVICE}"
+        found.append(LogResult(path, Search(model).best(), reason=reason))
+    return found
 
 
 class _Validation:
@@ -127,10 +153,10 @@ class _Validation:
     def run(self) -> LogResult:
         split_by = self._model.split_by
         if split_by is None:
-            return self._whole(self._reader.steps)
+            return self._whole()
         if not isinstance(split_by, str):
             problem = f'SPLIT_BY is {split_by!r}; expected the name of one field, such as "transaction"'
-            return self._unsplit(self._reader.steps, problem)
+            return replace(self._totals, reason=problem)
 
         with SpooledTemporaryFile(MAX_SPOOLED_BYTES) as spool:
             parts = Parts(self._model, split_by, self._reader, spool)
@@ -140,9 +166,11 @@ class _Validation:
                 return self._concluded(None)
 
             hint = f": {suggestion(split_by, parts.keys)}" if parts.keys else ""
-            return self._unsplit(parts.shared_steps, f"SPLIT_BY is {split_by!r}, but no line has that field{hint}")
+            problem = f"SPLIT_BY is {split_by!r}, but no line has that field{hint}"
+            return self._concluded(replace(self._totals, reason=problem))
 
-    def _whole(self, steps: Callable[[], Iterable[LoggedStep]]) -> LogResult:
+    def _whole(self) -> LogResult:
+        steps = self._reader.steps
         ending = follow(Search(self._model), steps(), self._count)
         self._note_states(ending.search)
         if ending.step is None:
@@ -155,17 +183,6 @@ class _Validation:
         lost = LostLines(self._kills, Writers(self._model, steps()), ())
         lenient = follow(Search(self._model, lost), steps())
         return self._concluded(self._despite_kills(ending, lenient, is_excused=lenient.step is None))
-
-    def _unsplit(self, steps: Callable[[], Iterable[LoggedStep]], problem: str) -> LogResult:
-        """Check a log that ``SPLIT_BY`` cannot split. An older model may have a constant of that name."""
-        result = self._whole(steps)
-        setting = self._model.split_by
-        is_field_like = isinstance(setting, Collection) and any(map(str.isalpha, str(setting)))
-        is_harmless = result.verdict is Verdict.VALID and not is_field_like
-        if is_harmless or self._model.reads("SPLIT_BY"):
-            result.warnings.append(f"the log was checked as one run, because {problem}")
-            return result
-        return self._concluded(replace(self._totals, reason=problem))
 
     def _split(self, parts: Parts) -> LogResult:
         self._totals.parts = len(parts.offsets)
@@ -338,7 +355,7 @@ def _reject(search: Search, step: LoggedStep, result: LogResult) -> None:
     result.guards = diagnosis.guards
 
     enabled = (action for candidate in search.candidates for action in search.model.actions(candidate.state))
-    result.possible = sorted(set(map(action_text, enabled)))
+    result.possible = sorted({action_text(action, text=distinct_text) for action in enabled})
 
 
 def _note_bound(model: LogModel, result: LogResult, line: int) -> None:

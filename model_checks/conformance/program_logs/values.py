@@ -25,17 +25,29 @@ CLASS = "@class"
 
 
 class Unnamed(NamedTuple):
-    """A record or an enum's member of the model, which a logged value has matched without naming its class."""
+    """A record or an enum's member of the model, which a logged value has matched, though it may fit another."""
 
     kind: type
     fields: frozenset[str] | None = None  # those that were logged; None for an array
     member: Any = None  # as it was logged
+    name: str | None = None  # of a record's class, as it was logged; other classes may have it too
 
 
 def class_names(kind: type) -> tuple[str, ...]:
     """Return the names by which a log may refer to a class, from the shortest to the most exact."""
     scoped = kind.__qualname__.replace("<locals>.", "")
     return kind.__name__, scoped, f"{kind.__module__}.{scoped}"
+
+
+def distinct_text(value: Any, logged: Any = None) -> str:
+    """Format a value so that ``Commit.Done()`` differs from ``Abort.Done()``, and from a class in ``logged``."""
+    written = repr(logged)
+
+    def class_name(kind: type) -> str:
+        _, scoped, full = class_names(kind)
+        return full if f".{scoped}" in written else scoped
+
+    return text_of(value, class_name=class_name)
 
 
 def class_key(fields: Collection[str]) -> str:
@@ -168,8 +180,8 @@ def _member(logged: Any, kind: type[Enum]) -> Enum | None:
 def _matches_record(logged: Any, record: Any, fields: Mapping[str, Any], unnamed: list[Unnamed] | None) -> bool:
     if isinstance(logged, dict):
         return _matches_object(logged, type(record), fields, unnamed)
-    if (written := fields_of(logged)) is not None:
-        return type(logged) is type(record) and matches_fields(written, fields, unnamed)
+    if (written := fields_of(logged)) is not None:  # the text of an action has only the short name of a class
+        return _matches_object({**written, class_key(fields): type(logged).__name__}, type(record), fields, unnamed)
 
     if not _matches_in_order(logged, list(fields.values()), unnamed):
         return False
@@ -182,14 +194,11 @@ def _matches_object(
     logged: dict[str, Any], kind: type, fields: Mapping[str, Any], unnamed: list[Unnamed] | None
 ) -> bool:
     key = class_key(fields)
-    if key in logged:
-        given = {name: inner for name, inner in logged.items() if name != key}
-        return not names_other_class(logged, kind, fields) and matches_fields(given, fields, unnamed)
-
-    if not matches_fields(logged, fields, unnamed):
+    given = {name: inner for name, inner in logged.items() if name != key}
+    if names_other_class(logged, kind, fields) or not matches_fields(given, fields, unnamed):
         return False
-    if unnamed is not None:
-        unnamed.append(Unnamed(kind, frozenset(resolve(name, fields) or name for name in logged)))
+    if unnamed is not None and logged.get(key) != ANY:
+        unnamed.append(Unnamed(kind, frozenset(resolve(name, fields) or name for name in given), name=logged.get(key)))
     return True
 
 

@@ -96,15 +96,18 @@ class SymmetryCheck:
                     return Mistake(f"the steps or bounds are not symmetric; {ADVICE}", evidence)
         return None
 
-    def in_goal(self, name: str, state: Any) -> str | None:
-        """Return a warning if a goal may be met only in an image of a reachable state, which need not be reachable."""
+    def in_goal(self, name: str, state: Any) -> Mistake | None:
+        """Return a mistake if a goal may be met only in an image of a reachable state, which need not be reachable."""
         initial = set(self._system.initial())
         if all(initial.issuperset(self.some_images(key, TRIES_PER_IMAGE, 0)) for key in initial):
             return None
         images = map(self._system.decode, self._orbits.images(self._system.encode(state)))
         if len({name in self._probe.answers(image).met for image in images}) == 1:
             return None
-        return f"neither {name!r} nor the initial states are symmetric, so it may be unreachable; run without symmetry"
+        reason = (
+            f"neither {name!r} nor the initial states are symmetric, so it may be unreachable; run without symmetry"
+        )
+        return Mistake(reason, hides_states=False)
 
     def _successors(self, answers: Answers) -> set[Key]:
         return {self._system.encode(step.after) for step in answers.steps if step.bound is None}

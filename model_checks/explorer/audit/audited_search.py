@@ -16,19 +16,19 @@ from model_checks.counterexamples.snapshot import snapshot
 from model_checks.explorer.audit.asymmetry import ADVICE, SymmetryCheck
 from model_checks.explorer.audit.exception_path import with_path
 from model_checks.explorer.audit.mistake import Mistake
-from model_checks.explorer.audit.probe import MODEL_ERRORS, Probe
+from model_checks.explorer.audit.probe import Probe
 from model_checks.explorer.audit.sampler import ASYMMETRY, IMAGES_PER_ORBIT, Sampler
 from model_checks.explorer.audit.wrong_groups import (
-    ONLY_SAMPLED,
     WRONG_GROUPS,
-    GroupSampler,
+    GroupComparison,
     lost_initial_state,
-    unused_groups,
+    lost_part,
     wrong_steps_in,
 )
 from model_checks.explorer.bounded_memory import require_fingerprints
 from model_checks.explorer.breadth_first import BreadthFirst
 from model_checks.explorer.compiled_steps import GroupedSystem
+from model_checks.explorer.derived_functions import is_derived
 from model_checks.explorer.direct_system import DirectSystem, ExactSystem
 from model_checks.explorer.model_audit import IN_PLACE, SURVEYED_STEPS, Audit, changed_in_place
 from model_checks.explorer.named_tuples import (
@@ -42,7 +42,13 @@ from model_checks.explorer.named_tuples import (
 from model_checks.explorer.result import Path, to_behavior
 from model_checks.explorer.search_base import BaseSearch
 from model_checks.explorer.search_plan import SearchPlan
-from model_checks.explorer.transition_system import ExplorerError, System, all_initial_states, initial_states
+from model_checks.explorer.transition_system import (
+    MODEL_ERRORS,
+    ExplorerError,
+    System,
+    all_initial_states,
+    initial_states,
+)
 from spec.language import Property
 
 MAX_ERRATIC_STATES = 50_000
@@ -56,7 +62,7 @@ SAMPLES_PER_LEVEL = 16
 
 
 class AuditedSearch:
-    """One search. ``audit`` has its mistakes and warnings afterward."""
+    """One search. ``audit`` has its mistakes afterward."""
 
     def __init__(
         self, specification: Any, constants: Any, properties: Sequence[Property], plan: SearchPlan, *, symmetry: bool
@@ -82,9 +88,14 @@ class AuditedSearch:
         search, error = self._search_with_classes_apart(system)
         self._examine_groups(search)
         self._examine_samples(search)
+        if error is None:
+            self._require_distinct_actions(search)
+
         if error is not None:
             self._examine_stored_states(search)
             self._explain(error, search)
+        elif self._may_be_caused_by_a_mistake(search):
+            search.withdraw_violation()
         elif search.path is not None and (audit.mistakes or self._symmetry):
             self._confirm(search, search.path)
         elif search.violated is None and search.stopped is None:
@@ -109,7 +120,7 @@ class AuditedSearch:
         if isinstance(system, DirectSystem):
             search.observer = Sampler(system, self.audit)
         elif isinstance(system, GroupedSystem):
-            search.observer = GroupSampler(system)
+            search.observer = GroupComparison(system)
 
         # An object that a step changes in place is usually shared with an initial state.
         initial = [(snapshot(state), state) for state in map(system.decode, system.initial()[:SURVEYED_STEPS])]
@@ -125,33 +136,40 @@ class AuditedSearch:
         return search, None
 
     def _examine_groups(self, search: BaseSearch) -> None:
-        self.audit.note("unused groups", unused_groups(self._specification))
         system = search.system
-        if not isinstance(system, GroupedSystem) or not isinstance(search.observer, GroupSampler):
+        if not isinstance(system, GroupedSystem) or not isinstance(search.observer, GroupComparison):
             return
         with suppress(*MODEL_ERRORS):
-            is_complete = search.violated is None and search.stopped is None
-            if is_complete and not search.observer.compare_all(search.distinct):
-                self.audit.gap = ONLY_SAMPLED
             self.audit.note(WRONG_GROUPS, lost_initial_state(system))
-            for sample in search.observer.samples.values():
-                self.audit.note(WRONG_GROUPS, wrong_steps_in(system, sample.state))
+        with suppress(*MODEL_ERRORS):
+            self.audit.note(WRONG_GROUPS, search.observer.mistake())
 
             path = search.path or search.deadlock
-            on_path = [wrong_steps_in(system, state) for state in path.states] if path else []
-            if mistake := next(filter(None, on_path), None):
+            inside = [state for state in (path.states if path else ()) if self._is_inside(state)]
+            if mistake := next(filter(None, (wrong_steps_in(system, system.encode(state)) for state in inside)), None):
                 self.audit.note(WRONG_GROUPS, mistake)
                 if path and path.loop is not None:  # a missing step may be what makes the loop fair
                     search.withdraw_violation()
 
+    def _is_inside(self, state: Any) -> bool:
+        return self._specification.within(self._constants, state) is None
+
+    def _require_distinct_actions(self, search: BaseSearch) -> None:
+        """A search takes both of two steps with the same action, but a saved path or a log could name neither."""
+        if is_derived(self._specification.actions):
+            for state in (*self.audit.examined, *(search.path.states[:-1] if search.path else ())):
+                self._specification.actions(self._constants, state)
+
     def _examine_samples(self, search: BaseSearch) -> None:
         samples = search.observer.samples
-        for occasion in sorted(samples):
+        for occasion in sorted(samples.keys() - {WRONG_GROUPS}):
             self.audit.examine(samples[occasion].state)
         if isinstance(search, BreadthFirst) and isinstance(search.system, GroupedSystem):  # which has no ``Sampler``
             for level in search.levels[-SAMPLED_LEVELS:]:
                 for key in sorted(level)[:: len(level) // SAMPLES_PER_LEVEL + 1]:
                     self.audit.examine(search.system.decode(key))
+                    with suppress(*MODEL_ERRORS):
+                        self.audit.note(WRONG_GROUPS, lost_part(search.system, key))
         if self._symmetry:
             self._examine_symmetry(search)
 
@@ -191,6 +209,11 @@ class AuditedSearch:
         if not self.audit.mistakes:
             raise error
         search.withdraw_violation()
+
+    def _may_be_caused_by_a_mistake(self, search: BaseSearch) -> bool:
+        if search.violated is None:
+            return False
+        return any(self._properties[search.violated].name in each.may_violate for each in self.audit.mistakes)
 
     def _confirm(self, search: BaseSearch, path: Path) -> None:
         with suppress(*MODEL_ERRORS):

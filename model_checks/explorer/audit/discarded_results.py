@@ -7,25 +7,27 @@ action may also leave the state as it is.
 from __future__ import annotations
 
 import ast
-import inspect
-import linecache
+from collections.abc import Sequence
 from functools import lru_cache
 from pathlib import Path
+from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any
 
-COPYING_FUNCTIONS = frozenset({"dataclasses.replace", "copy.replace"})
+from model_checks.explorer.audit.mistake import Mistake
+from model_checks.explorer.audit.model_code import Namespace, source_of
+
+COPYING_FUNCTIONS = frozenset({"replace", "evolve"})
+COPYING_PACKAGES = frozenset({"dataclasses", "copy", "attr", "attrs", "msgspec"})
 
 
-def discarded_result(specification: Any) -> str | None:
-    """Return a warning about the first such call in the file of the model's ``step``, or None."""
-    step = inspect.unwrap(specification.step)
-    file = step.__code__.co_filename
-    source = "".join(linecache.getlines(file, step.__globals__))
-
-    for line, called in _calls_as_statements(source):
-        if name := _copying_name(called, step.__globals__):
-            place = f"{Path(file).name}, line {line},"
-            return f"{place} discards the result of `{name}`, which changes nothing in place; assign it, or return it"
+def discarded_result(namespaces: Sequence[Namespace]) -> Mistake | None:
+    """Return the first such call in a model's modules, or None."""
+    for namespace in namespaces:
+        for line, called in _calls_as_statements(source_of(namespace)):
+            if name := _copying_name(called, namespace):
+                place = f"{Path(namespace['__file__']).name}, line {line},"
+                advice = "assign it, or return it"
+                return Mistake(f"{place} discards the result of `{name}`, which changes nothing in place; {advice}")
     return None
 
 
@@ -37,8 +39,21 @@ def _calls_as_statements(source: str) -> tuple[tuple[int, str], ...]:
     return tuple((node.lineno, ast.unparse(node.value.func)) for node in statements if isinstance(node.value, ast.Call))
 
 
-def _copying_name(called: str, names: dict[str, Any]) -> str | None:
+def _copying_name(called: str, namespace: Namespace) -> str | None:
+    """Return the name of a function that only returns a changed copy, however it was imported, or None."""
     if called.endswith("._replace"):
-        return "_replace"
-    is_imported = called == "replace" and getattr(names.get(called), "__module__", "") in ("dataclasses", "copy")
-    return called if is_imported or called in COPYING_FUNCTIONS else None
+        return None if _has_own_replace(namespace) else "_replace"
+
+    first, *attributes = called.split(".")
+    function: Any = namespace.get(first)
+    for attribute in attributes:
+        function = vars(function).get(attribute) if type(function) is ModuleType else None
+    if type(function) not in (FunctionType, BuiltinFunctionType) or function.__name__ not in COPYING_FUNCTIONS:
+        return None
+    return called if str(function.__module__).partition(".")[0] in COPYING_PACKAGES else None
+
+
+def _has_own_replace(namespace: Namespace) -> bool:
+    """Return whether a class other than a named tuple has a method of that name, which may work in place."""
+    classes = (value for value in namespace.values() if issubclass(type(value), type))
+    return any("_replace" in vars(kind) and not issubclass(kind, tuple) for kind in classes)

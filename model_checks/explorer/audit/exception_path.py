@@ -13,12 +13,12 @@ from typing import Any
 
 from model_checks.counterexamples.notation import action_text
 from model_checks.counterexamples.snapshot import snapshot
-from model_checks.explorer.audit.probe import MODEL_ERRORS, Failure, Probe
+from model_checks.explorer.audit.probe import Failure, Probe
 from model_checks.explorer.direct_system import DirectSystem, ExactSystem
 from model_checks.explorer.result import Path
 from model_checks.explorer.search_base import BaseSearch
 from model_checks.explorer.search_plan import SearchPlan
-from model_checks.explorer.transition_system import WorkerFailed
+from model_checks.explorer.transition_system import MODEL_ERRORS, WorkerFailed
 from spec.language import Always
 
 
@@ -29,7 +29,8 @@ def with_path(error: BaseException, failed: BaseSearch, plan: SearchPlan, probe:
     def failures(state: Any) -> list[Failure]:
         return [each for each in probe.answers(state).failures if isinstance(each.error, wanted)]
 
-    plan = replace(plan, limits=replace(plan.limits, max_states=failed.distinct + 1), witnesses=False)
+    limits = replace(plan.limits, max_states=failed.distinct + 1)
+    plan = replace(plan, limits=limits, witnesses=False, looks_beyond_bounds=False)
     kind = ExactSystem if isinstance(failed.system, ExactSystem) else DirectSystem
     try:
         system = kind(_without_exceptions(probe.specification), probe.constants, symmetry=failed.system.is_symmetric)

@@ -9,16 +9,15 @@ from __future__ import annotations
 
 import ast
 import dis
-import linecache
 from collections.abc import Hashable, Iterable, Iterator
 from contextlib import suppress
 from functools import lru_cache, partial
-from io import IOBase
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
 from model_checks.counterexamples.snapshot import snapshot
 from model_checks.explorer.audit.mistake import Mistake
+from model_checks.explorer.audit.model_code import source_of
 from spec.language import Property
 
 MAX_WRAPPERS = 4
@@ -41,63 +40,53 @@ class Use(NamedTuple):
         name = self.variable
         return f"bind it in line {self.function.__code__.co_firstlineno}, as in `lambda c, state, {name}={name}: ...`"
 
-    def warning(self) -> str:
-        return f"several properties read `{self.variable}` after its loop has ended; {self.advice()}"
+    def shared(self) -> Mistake:
+        return Mistake(f"several properties read `{self.variable}` after its loop has ended; {self.advice()}")
 
     def mistake(self) -> Mistake:
-        last = snapshot(_variables(self.function).get(self.variable))
+        last = snapshot(outer_variables(self.function).get(self.variable))
         reason = f"the properties from a loop all test the last value of `{self.variable}`; {self.advice()}"
         return Mistake(reason, (f"{self.property_name!r} is tested with {self.variable} = {last}",))
 
 
-def late_binding(properties: Iterable[Property]) -> Mistake | str | None:
-    """Return a mistake, or the text of a warning, or None. A generator must be passed unread."""
+def late_binding(properties: Iterable[Property]) -> Mistake | None:
+    """A generator must be passed unread."""
     listed = []
     uses: list[Use] = []
     for each in properties:
         listed.append(each)
         uses += _uses(each)
 
-    warning = _suspicion(listed)
     for use in uses:
-        last = _variables(use.function).get(use.variable)
+        last = outer_variables(use.function).get(use.variable)
         if _signature(last) != _signature(use.value) and (callable(last) or last != use.value):
-            if use.is_target or not _look_alike(last, use.value):
-                return use.mistake()
-            warning = use.warning()
+            return use.mistake()
 
     by_predicate: dict[Hashable, Use] = {}
     by_cell: dict[Hashable, Use] = {}
+    shared = None
     for use in uses:
         place = use.function.__code__, use.variable, id(_cells(use.function).get(use.variable))
         twin = by_predicate.setdefault((place, _signature(use.predicate), _signature(use.function)), use)
         if twin.function is not use.function:
             return twin.mistake()
         if use.is_target and by_cell.setdefault(place, use).function is not use.function:
-            warning = use.warning()
-    return warning
+            shared = use.shared()
+    return shared or _same_predicates(listed)
 
 
-def _look_alike(one: Any, other: Any) -> bool:
-    """Return whether two objects without ``__eq__`` have the same contents. Each round may make its own helper."""
-    kind: Any = type(one)
-    if callable(one) or kind.__eq__ is not object.__eq__:
-        return False
-    return snapshot(one, uncompared=True) == snapshot(other, uncompared=True)
-
-
-def _suspicion(properties: list[Property]) -> str | None:
+def _same_predicates(properties: list[Property]) -> Mistake | None:
+    """A predicate that was defined before a loop may read its variable too. Other predicates may have two names."""
     names: dict[Hashable, str] = {}
     for each in properties:
-        functions = list(_functions(each.holds))
-        variables = {name: value for function in functions for name, value in _variables(function).items()}
-        for name, value in variables.items():
-            if isinstance(value, Iterator) and not isinstance(value, IOBase):
-                return f"{each.name!r} reads the iterator `{name}`, which its first call uses up; make it a tuple"
-
         twin = names.setdefault((type(each), *map(_signature, each[2:])), each.name)
-        if twin != each.name and any(value is not None for value in variables.values()):
-            return f"{twin!r} and {each.name!r} test the same; if they come from a loop, bind its variable, as in `i=i`"
+        if twin == each.name:
+            continue
+        for function in _functions(each.holds):
+            targets = _nodes(loop.target for loop in _loops(_source(function)) if isinstance(loop, ast.For))
+            if looped := sorted(_names(targets, ast.Store) & outer_variables(function).keys()):
+                advice = f"define the predicate in the loop, and bind the variable, as in `{looped[0]}={looped[0]}`"
+                return Mistake(f"{twin!r} and {each.name!r} test the same value of `{looped[0]}`; {advice}")
     return None
 
 
@@ -105,18 +94,22 @@ def _uses(property_: Property) -> Iterator[Use]:
     for predicate in property_:
         for function in _functions(predicate):
             code = function.__code__
-            source = "".join(linecache.getlines(code.co_filename, function.__globals__))
+            source = _source(function)
             looped = _loop_variables(source, code.co_firstlineno) if source else dict.fromkeys(code.co_freevars, False)
-            for name, value in _variables(function).items():
+            for name, value in outer_variables(function).items():
                 if name in looped:
                     yield Use(property_.name, predicate, function, name, value, looped[name])
+
+
+def _source(function: FunctionType) -> str:
+    return source_of(function.__globals__, function.__code__.co_filename)
 
 
 def _cells(function: FunctionType) -> dict[str, Any]:
     return dict(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True))
 
 
-def _variables(function: FunctionType) -> dict[str, Any]:
+def outer_variables(function: FunctionType) -> dict[str, Any]:
     """Return the variables that a function reads from outside, with their present values."""
     found = {name: function.__globals__.get(name) for name in _global_names(function.__code__)}
     for name, cell in _cells(function).items():
@@ -137,7 +130,7 @@ def _captured(value: Any) -> list[Any]:
         return [value.func, *value.args, *value.keywords.values()]
     if not isinstance(value, FunctionType):
         return []
-    enclosed = [held for name, held in _variables(value).items() if name in value.__code__.co_freevars]
+    enclosed = [held for name, held in outer_variables(value).items() if name in value.__code__.co_freevars]
     return [*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values(), *enclosed]
 
 
@@ -146,7 +139,7 @@ def _functions(value: Any, depth: int = MAX_WRAPPERS) -> Iterator[FunctionType]:
         yield value
     reachable = _captured(value)
     if isinstance(value, FunctionType):
-        lists = [held for held in _variables(value).values() if isinstance(held, list | tuple)]
+        lists = [held for held in outer_variables(value).values() if isinstance(held, list | tuple)]
         reachable += [each for held in lists for each in held[:2]]  # two suffice to show a shared variable
     for inner in reachable if depth else ():
         yield from _functions(inner, depth - 1)

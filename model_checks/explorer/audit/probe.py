@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import random
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -11,8 +10,12 @@ from typing import Any, NamedTuple
 
 from linearizability.named_tuples import exact
 from model_checks.counterexamples.notation import action_text
-from model_checks.counterexamples.snapshot import snapshot
+from model_checks.counterexamples.snapshot import TOO_LARGE, snapshot
+from model_checks.explorer.audit.model_code import Namespace, model_namespaces
+from model_checks.explorer.beyond_bounds import Invariants
+from model_checks.explorer.encoding import has_encoding
 from model_checks.explorer.property_checker import holds, step_holds
+from model_checks.explorer.transition_system import MODEL_ERRORS
 from spec.language import (
     Always,
     EachPair,
@@ -26,7 +29,11 @@ from spec.language import (
     Terminal,
 )
 
-MODEL_ERRORS = (Exception, SystemExit)
+
+def likeness(value: Any) -> Any:
+    """Return a key that two results of one step share. New objects without ``__eq__`` only look the same."""
+    text = snapshot(value)
+    return exact(value) if text == TOO_LARGE and has_encoding(value) else text
 
 
 class Step(NamedTuple):
@@ -63,7 +70,7 @@ class Answers:
         """Return a line from each side in which they differ, or None. Only results count, and not their order."""
         if self._results(exact) == other._results(exact):
             return None
-        if self._results(snapshot) == other._results(snapshot):  # new objects without ``__eq__`` are never equal
+        if self._results(likeness) == other._results(likeness):
             return None
         ours = set(self.lines())
         theirs = set(other.lines())
@@ -83,7 +90,10 @@ class Probe:
         self.specification = specification
         self.constants = constants
         self.invariants = [each for each in properties if isinstance(each, Always | EachServer | EachPair)]
-        self._generators = _random_generators(specification)
+        self.namespaces = model_namespaces(specification)
+        self._generators = _random_generators(self.namespaces)
+        self.properties = properties
+        self._all_invariants = Invariants(constants, properties)
         self.is_bounded = is_bounded
         self._step_invariants = [each for each in properties if isinstance(each, EachStep | EachServerStep)]
         self._terminal = [Always(*each) for each in properties if isinstance(each, Terminal)]
@@ -121,19 +131,12 @@ class Probe:
         return answers
 
     def random_state(self) -> list[Any]:
-        """Return the states of the random generators that the model's module has. A draw changes the result."""
+        """Return the states of the random generators that the model's modules have. A draw changes the result."""
         return [each.getstate() for each in self._generators]
 
-    def violated_invariants(self, state: Any, among: Sequence[Property] | None = None) -> set[str]:
+    def violated_invariants(self, state: Any) -> set[str]:
         """Return the names of the invariants that are false in a state. One that raises is not among them."""
-        violated = set()
-        for each in self.invariants if among is None else among:
-            try:
-                if not holds(each, self.constants, state):
-                    violated.add(each.name)
-            except MODEL_ERRORS:
-                continue
-        return violated
+        return {self.properties[index].name for index in self._all_invariants.violated_in(state)}
 
     def _check(self, invariants: Sequence[Property], state: Any, answers: Answers) -> None:
         for each in invariants:
@@ -149,6 +152,8 @@ class Probe:
         bound = self.specification.within(constants, after) if self.is_bounded else None
         if bound is not None:
             answers.steps.append(Step(action, after, str(bound)))
+            by_step = self._all_invariants.violated_by(state, action, after)
+            answers.violated |= self.violated_invariants(after) | {self.properties[index].name for index in by_step}
             return
 
         hash(after)  # a search fails here if the state has a list
@@ -162,7 +167,7 @@ class Probe:
                 liveness.strongly_fair(constants, action)
 
 
-def _random_generators(specification: Any) -> list[Any]:
-    members = getattr(inspect.unwrap(specification.step), "__globals__", {}).values()
+def _random_generators(namespaces: Sequence[Namespace]) -> list[Any]:
+    members = [member for namespace in namespaces for member in namespace.values()]
     owners = [each.__self__ if isinstance(each, MethodType | BuiltinMethodType) else each for each in members]
     return list(dict.fromkeys(each for each in owners if each is random or type(each) is random.Random))

@@ -1,8 +1,8 @@
 """Picks states for the audit while a search runs, because a mistake may show only far from the initial states.
 
-It keeps one state for each *occasion*: the first use of an action, a random draw, a violation beyond a bound, merged
-named tuples, or a lack of symmetry. Of the states in the first level with that occasion it keeps the smallest, so the
-choice depends neither on the hash seed nor on the number of workers.
+It keeps one state for each *occasion*: the first use of an action, a random draw, merged named tuples, or a lack of
+symmetry. Of the states in the first level with that occasion it keeps the smallest, so the choice depends neither on
+the hash seed nor on the number of workers.
 """
 
 from __future__ import annotations
@@ -14,14 +14,12 @@ from functools import lru_cache
 from model_checks.counterexamples.notation import action_name
 from model_checks.counterexamples.snapshot import snapshot
 from model_checks.explorer.audit.asymmetry import SymmetryCheck
-from model_checks.explorer.audit.probe import MODEL_ERRORS
 from model_checks.explorer.direct_system import DirectSystem, ExactSystem
 from model_checks.explorer.model_audit import Audit
 from model_checks.explorer.search_base import Observer, Sample
 from model_checks.explorer.transition_system import DeadlineCheck, Key, no_deadline
 
 MAX_KINDS_OF_ACTION = 100
-MAX_REMEMBERED_CUTS = 50_000
 
 IMAGES_PER_ORBIT = 8
 THOROUGH_ORBITS = 2000
@@ -43,9 +41,6 @@ class Sampler(Observer):
         self._kinds = {_kind(action_name(step.action)) for step in steps}
         self._generator = audit.probe.random_state()
 
-        self._unbroken = audit.probe.invariants  # not yet violated beyond a bound
-        self._safe_cuts: set[Key] = set()  # the states beyond a bound that satisfy those, in this level
-        system.on_cut = self._look_beyond
         self._symmetry = None
         if system.orbits is not None:
             self._symmetry = SymmetryCheck(system, system.orbits, audit.probe)
@@ -63,8 +58,6 @@ class Sampler(Observer):
 
         self._states += len(keys)
         self._level += 1
-        self._safe_cuts.clear()
-        self._unbroken = [each for each in self._unbroken if f"beyond {each.name}" not in self.samples]
 
     def _wants(self, occasion: str) -> bool:
         return occasion not in self.samples or self.samples[occasion].level == self._level
@@ -110,21 +103,6 @@ class Sampler(Observer):
             self._keep(ASYMMETRY, key)
         elif self._symmetry.in_invariants(representative, images):
             self._keep(ASYMMETRY, representative)
-
-    def _look_beyond(self, key: Key, after: Key) -> None:
-        """Test the invariants in a state beyond a bound. Many steps lead to the same one."""
-        try:
-            if after in self._safe_cuts:
-                return
-            has_room = len(self._safe_cuts) < MAX_REMEMBERED_CUTS
-        except MODEL_ERRORS:  # a search never hashes such a state, so it may hold a list
-            has_room = False
-
-        violated = self._audit.probe.violated_invariants(self._system.decode(after), self._unbroken)
-        for name in violated:
-            self._keep(f"beyond {name}", key)
-        if has_room and not violated:
-            self._safe_cuts.add(after)
 
 
 @lru_cache(maxsize=4096)

@@ -1,14 +1,12 @@
-"""A result claims only what the search has really checked: its states, its properties and its groups."""
+"""A result claims only what the search has really checked: its states and its properties."""
 
 import pytest
 
 from model_checks.explorer import search_plan
-from model_checks.explorer.audit.wrong_groups import GroupSampler
 from model_checks.explorer.explore import explore
 from model_checks.explorer.limits import Limits
 from model_checks.explorer.property_checker import PropertyChecker
-from model_checks.explorer.tests.test_model_audit import SEARCHES, check
-from model_checks.explorer.tests.test_wrong_groups import COUNTERS
+from model_checks.explorer.tests.test_model_audit import SEARCHES
 from model_checks.explorer.tests.toys import Walk, at_two
 from spec.language import Always, EachStep
 
@@ -47,24 +45,6 @@ def test_search_is_unknown_if_it_leaves_out_a_liveness_property(monkeypatch):
     result = explore(walk, None)
     assert result.verdict == "unknown"
     assert "were not checked: second;" in result.reason
-
-
-@pytest.mark.parametrize("options", SEARCHES)
-@pytest.mark.long
-def test_groups_of_a_small_model_are_compared_in_its_first_and_last_states(options):
-    # The group lacks a part, so neither state has to have new values for it.
-    rare = f"{COUNTERS}grouped = actions\ndef actions(c, s): return grouped(c, s) + [('Rare', 0)] * (s == WHERE)\n"
-    for where in ((0, 0), (12, 0), (0, 12), (12, 12)):
-        assert "groups differ" in check(f"{rare}WHERE = {where}", **options).reason
-
-
-@pytest.mark.long
-def test_verdict_admits_a_sample_if_the_groups_were_not_compared_in_some_state(monkeypatch):
-    assert "sample" not in check(COUNTERS).reason
-
-    compare = GroupSampler._compare
-    monkeypatch.setattr(GroupSampler, "_compare", lambda self, key: compare(self, key) if key else None)
-    assert "only in a sample" in check(COUNTERS).reason
 
 
 def test_liveness_violation_is_exhaustive_if_the_search_had_finished():

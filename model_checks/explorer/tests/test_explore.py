@@ -144,15 +144,8 @@ def test_a_counterexample_is_shortest_and_real():
     assert found[0].path == found[1].path == found[2].path
 
 
-def test_bounds_cut_and_are_not_checked():
-    """What lies outside is neither counted nor wrong."""
-    never_four = (
-        Always("AtMostThree", "", lambda c, state: all(server.number <= 3 for server in state.servers)),
-        EachServer("AtMostThreeEach", "", lambda c, i, server: server.number <= 3),
-        EachStep("StepToAtMostThree", "", lambda c, a, action, b: all(server.number <= 3 for server in b.servers)),
-        EachServerStep("StepToAtMostThreeEach", "", lambda c, i, a, action, b: b.number <= 3),
-    )
-    model = Counting(2, 3, never_four)
+def test_states_beyond_the_bounds_are_neither_counted_nor_followed():
+    model = Counting(2, 3, (EachServer("AtMostFour", "", lambda c, i, server: server.number <= 4),))
     for how in ({}, {"grouped": False}, {"search": "depth-first"}, {"limits": Limits(memory_bytes=1 << 16)}):
         result = explore(model, None, **how)
         assert result.verdict is Verdict.VALID

@@ -73,7 +73,7 @@ MISTAKES = [
     ("in place", BOXED + "def step(c, s, a): s[1].items.append(1); return s[0] + 1, s[1]"),
     ("in place", BOXED + LONG + "def step(c, s, a): s[1].items += [1] * (s[0] == FAR - 1); return s[0] + 1, s[1]"),
     ("in place", TALLY + "def step(c, s, a): object.__setattr__(s, 'phase', 1); return s"),
-    ("different", BOXED + "def step(c, s, a): s[1]._hidden.append(1); return len(s[1]._hidden), s[1]"),
+    ("in place", BOXED + "def step(c, s, a): s[1]._hidden.append(1); return len(s[1]._hidden), s[1]"),
     ("different", "random.seed(1)\ndef step(c, s, a): return s[0] + 1, random.random() < 0.002"),
     ("different", LONG + "def step(c, s, a): return s[0] + 1, s[0] == FAR - 1 and random.random() < 0.5"),
     ("different", "ids = itertools.count()\ndef step(c, s, a): return 0, next(ids)"),
@@ -101,8 +101,35 @@ MISTAKES = [
     ("as equal", LONG + "def step(c, s, a): return s[0] + 1, Yes(s[0]) != No(FAR - 1)"),
     ("as equal", "def initial(c): yield 0, No(1)\ndef good(s): return s[1] == Yes(1)"),
     ("`initial` treats", "def initial(c): return {(0, Yes(1)), (0, No(1))}"),
-    ("tells them apart", TALLY + "def good(s): return s.count < 5"),
     ("tells them apart", "class Won(tuple): ...\nstep = lambda c, s, a: Won(s)\ngood = lambda s: type(s) is tuple"),
+    ("tells them apart", "def initial(c): return [(0, 1), (0, True)]\ndef good(s): return s[1] is not True"),
+    ("different data", TALLY),
+    ("different data", "def initial(c): return [(0, frozenset({(Tally(0, n),)})) for n in (1, 2)]"),
+    (
+        "same value of `i`",
+        "def properties(c):\n f = lambda c, s: s[i]<2\n for i in 0,1: yield Always(f'{i}', '', f)",
+    ),
+    ("value of `box`", LOOP + "box = Box(); yield Always(f'p{i}', '', lambda c, s, i=i: s[i] not in box.items)"),
+    (
+        "after its loop",
+        "properties = lambda c: [Always(f'{i}', '', lambda c, s, i=i: s[i] < top) for i, top in enumerate((1, 9))]",
+    ),
+    ("keep a cache", BOXED + "def step(c, s, a): s[1]._hidden.append('a cache'); return s[0] + 1, s[1]"),
+    ("result of `_replace`", "def step(c, s, a): Yes(1)._replace(voter=2); return s[0] + 1, 0"),
+    ("result of `replace`", "from dataclasses import replace\ndef flip(s): replace(s, phase=1)"),
+    ("result of `dc.replace`", "import dataclasses as dc\ndef flip(s): dc.replace(s, phase=1)"),
+    ("iterator `ids`", "ids = iter([0])\ndef good(s): return all(s[i] < 2 for i in ids)"),
+    ("iterator `ids`", "ids = iter([0])\ndef good(s): return any(s[i] < 9 for i in ids)"),
+    ("iterator `ids`", "def good(s, ids=map(int, '01')): return all(s[i] < 2 for i in ids)"),
+    ("iterator `ids`", "good = functools.partial(lambda s, ids: all(s[i] < 2 for i in ids), ids=iter([0]))"),
+    (
+        "iterator `voter`",
+        "ALL = {'ids': [Yes(iter([0]))]}\ndef good(s): return all(ALL['ids'][0][0])",
+    ),
+    ("`initial` reads the iterator", "ids = iter([0])\ndef initial(c): yield 0, len(list(ids))"),
+    ("`initial` draws", "def initial(c): yield 0, random.random() < 1e-9"),
+    ("`initial` gives other", "def initial(c): yield 0, time.perf_counter_ns()"),
+    ("too large", "def initial(c): yield 0, (Box(), *((),) * 10_001)"),
 ]
 
 
@@ -123,6 +150,14 @@ def test_mistake_gives_unknown(words, text):
         "def step(c, s, a): return s[0] + 1, (Yes(1), 1) == (No(1), 2)",
         "def step(c, s, a): return s[0] + 1, Yes(1) == (1,)",
         "step = functools.cache(step)",
+        "def initial(c): return [(0, 1), (0, True), (0, 1.0)]",
+        "def initial(c): return [(0, frozenset({Tally(one)})) for one in (1, True)]",
+        "def initial(c): yield 0, Box()\nproperties = lambda c: [Always(name, '', f) for name in 'ab']\n"
+        "f = lambda c, s: good(s)",
+        "class Pen:\n def _replace(self): ...\nPen()._replace()",
+        "def replace(s): ...\nreplace(0)\n'text'.replace('t', '')",
+        "calls = itertools.count()\ndef good(s): return next(calls) >= 0",
+        "def good(s): ids = iter([0]); return all(s[i] < 9 for i in ids)",
         "def step(c, s, a): return s[0] + 1, NamedTuple('Made', [('anew', int)])(0)",
         LOOP + "top = 9; yield Always(f'p{i}', '', lambda c, s, i=i: s[i] < top)",
         LOOP + "def holds(c, s, i=i): assert s, most; return True\n  yield Always(f'p{i}', '', holds)",
@@ -137,13 +172,33 @@ def test_oddity_stays_valid_without_a_warning(text):
     assert (result.verdict, result.distinct, result.warnings) == ("valid", 4, ())
 
 
-@pytest.mark.parametrize(
-    "text", ["def initial(c): return [(0, 1), (0, True)]\ndef good(s): return s[1] is not True", TALLY]
-)
-def test_equal_states_that_look_different_only_warn(text):
+@pytest.mark.parametrize(("second", "verdict"), [("0", "valid"), ("time.perf_counter_ns()", "unknown")])
+def test_large_state_is_examined(second, verdict, monkeypatch):
+    monkeypatch.setattr("model_checks.counterexamples.snapshot.MAX_SNAPSHOT_PARTS", 5)
+    result = check(f"def initial(c): yield 0, 0, ((),) * 9\ndef step(c, s, a): return s[0] + 1, {second}, s[2]")
+    assert (result.verdict, result.warnings) == (verdict, ())
+
+
+def test_mistake_in_a_module_beside_the_model_is_found(tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "path", [*sys.path, str(tmp_path)])
+    (tmp_path / "audited_helper.py").write_text("def pay(s):\n    s._replace(paid=1)", "utf-8")
+    assert check("from audited_helper import pay").reason.startswith("audited_helper.py, line 2, discards")
+
+
+def test_iterator_in_the_constants_gives_unknown():
+    low = Always("low", "", lambda c, state: all(state.servers[i].number < 2 for i in c["ids"]))
+    assert "reads the iterator `constants`" in explore(Counting(judged=(low,)), {"ids": iter([0])}).reason
+
+
+def test_iterator_excuses_only_the_property_that_reads_it():
+    text = """
+def properties(c):
+    ids = iter([0])
+    yield Always("some", "", lambda c, s: all(s[i] < 9 for i in ids))
+    yield Always("low", "", lambda c, s: s[0] < 2)
+"""
     result = check(text)
-    assert result.verdict == "valid"
-    assert "are equal in Python" in result.warnings[0]
+    assert (result.verdict, result.violated, len(result.warnings)) == ("invalid", "low", 1)
 
 
 def test_change_in_place_shows_in_any_stored_state():
@@ -174,7 +229,6 @@ FAR_PAIR = """
 def actions(c, s): return ["Tick"] if s[0] < FAR else ["Agree", "Refuse"] if s[0] == FAR else []
 def step(c, s, a): return s[0] + 1, frozenset({(Tally({"Agree": Yes, "Refuse": No}.get(a, int)(1)),)})
 """
-OVERFLOW = LONG + "def within(c, s): return 'size' if s[0] == FAR else None\ndef good(s): return s[0] < FAR"
 RAISES = "def step(c, s, a): return s[0] + 1, 1 // (2 - s[0])"
 
 
@@ -215,27 +269,6 @@ def step(c, s, a): return s[0] + 1, Move() if (s[0], a[0]) == (FAR, {stored}) el
     assert check(text).distinct == 63
 
 
-@pytest.mark.parametrize(
-    ("words", "text"),
-    [
-        ("the same", "def properties(c):\n f = lambda c, s: s[i] < 2\n for i in 0, 1: yield Always(f'{i}', '', f)"),
-        (
-            "uses up",
-            "ids = iter([0])\nproperties = lambda c: [Always('p', '', lambda c, s: all(s[i] < 2 for i in ids))]",
-        ),
-        ("after its loop", LOOP + "box = Box(); yield Always(f'p{i}', '', lambda c, s, i=i: s[i] not in box.items)"),
-        ("only for a cache", BOXED + "def step(c, s, a): s[1]._hidden.append('a cache'); return s[0] + 1, s[1]"),
-        ("discards the result of `_replace`", "def step(c, s, a): Yes(1)._replace(voter=2); return s[0] + 1, 0"),
-        ("discards the result of `replace`", "from dataclasses import replace\ndef flip(s): replace(s, phase=1)"),
-        ("too large", "def initial(c): yield 0, ((),) * 20_000"),
-    ],
-)
-def test_suspicion_warns(words, text):
-    result = check(text)
-    assert result.verdict == "valid"
-    assert words in result.warnings[0]
-
-
 def test_initial_states_stay_apart():
     assert check("def initial(c): return [(0, Yes(1)), (0, No(1))]").distinct == 8
 
@@ -262,34 +295,6 @@ def test_none_is_a_state(options):
     assert check(text, **options).verdict == "invalid"
 
 
-@pytest.mark.parametrize("options", SEARCHES)
-def test_violation_beyond_a_bound_warns(options):
-    result = check(OVERFLOW, **options)
-    assert result.verdict == "valid"
-    assert "good is violated just beyond the bound size" in result.warnings[0]
-
-
-def test_state_beyond_a_bound_is_tested_once_per_level():
-    text = """
-tested = []
-def actions(c, s): return range(1000 if s[0] == FAR - 1 else 1)
-def within(c, s): return "size" if s[0] == FAR else None
-def good(s): tested.append(s); return s[0] < FAR or tested.count(s) < 100
-"""
-    assert check(text).warnings == ()
-
-
-def test_state_beyond_a_bound_need_not_be_hashable():
-    result = check(OVERFLOW + "\ndef step(c, s, a): return s[0] + 1, [] if s[0] == FAR - 1 else 0")
-    assert result.verdict == "valid"
-    assert "good is violated just beyond" in result.warnings[0]
-
-
-def test_invariant_may_raise_beyond_a_bound():
-    result = check("within = lambda c, s: 'size' if s[0] == 3 else None\ngood = lambda s: 1 / (3 - s[0]) > 0")
-    assert (result.verdict, result.warnings) == ("valid", ())
-
-
 @pytest.mark.parametrize("options", [*SEARCHES, {"search": "simulation"}])
 @pytest.mark.parametrize(
     "text",
@@ -312,7 +317,6 @@ def test_workers_notice_the_same():
     options = {"workers": 2, "fork_threshold": 1}
     for far in range(60, 68):  # so that each worker owns the decisive state at some time
         assert check(f"FAR = {far}\n{FAR_PAIR}", **options).distinct == far + 3
-        assert "violated just beyond" in check(f"FAR = {far}\n{OVERFLOW}", **options).warnings[0]
     with pytest.raises(ZeroDivisionError) as raised:
         check(RAISES, **options)
     assert raised.value.__notes__[0].count("Tick") == 3
@@ -353,10 +357,10 @@ def test_grouped_model_with_a_false_symmetry_gives_unknown():
     assert (result.verdict, result.compilation) == ("unknown", "grouped")
 
 
-@pytest.mark.parametrize(("start", "warnings"), [(0, 0), (5, 1)])
-def test_goal_that_only_a_permutation_may_meet_warns(start, warnings):
+@pytest.mark.parametrize(("start", "verdict"), [(0, "valid"), (5, "unknown")])
+def test_goal_that_only_a_permutation_may_meet_gives_unknown(start, verdict):
     goal = "def properties(c): yield Sometimes('low', '', lambda c, s: s[0] < s[2])\n"
-    assert len(check(f"{COUNTERS}{goal}def initial(c): yield {start}, 0, 0", symmetry=True).warnings) == warnings
+    assert check(f"{COUNTERS}{goal}def initial(c): yield {start}, 0, 0", symmetry=True).verdict == verdict
 
 
 def test_violation_in_an_unreachable_permutation_is_unknown():
@@ -396,7 +400,8 @@ def test_command_shows_evidence_warnings_and_paths(tmp_path):
     changed = run(MISTAKES[0][1], "--json")
     assert changed.exit_code == 3
     assert json.loads(changed.stdout)["evidence"] == ["before: (0, Box(items=[]))", "after: (0, Box(items=[1]))"]
-    assert run(OVERFLOW).stdout.splitlines()[1].startswith("warning: good is violated")
+    shared = run(LOOP + "yield Always(f'p{i}', '', lambda c, s: s[1 - i] < 2)")
+    assert "warning: the properties from a loop" in shared.stdout
     assert "3  Tick raises it" in run(RAISES).stderr
     promoted = run(
         "initial = lambda c: [(0, No(1))]\nstep = lambda c, s, a: (0, Yes(1))\ngood = lambda s: type(s[1]) is No"
@@ -404,15 +409,8 @@ def test_command_shows_evidence_warnings_and_paths(tmp_path):
     assert "No(voter=1) -> Yes(voter=1)" in promoted.stdout
 
 
-def test_misspelled_setting_is_named(tmp_path):
-    (tmp_path / "model.py").write_text(BASE + "SPLITBY = 'job'", "utf-8")
-    (tmp_path / "log.jsonl").write_text('{"action": "Tick"}', "utf-8")
-    result = CliRunner().invoke(model_app, ["trace", f"{tmp_path}/log.jsonl", "--model", f"{tmp_path}/model.py"])
-    assert "SPLITBY has no effect; the setting is spelled SPLIT_BY" in result.stdout
-
-
 @pytest.mark.long
-def test_evidence_does_not_depend_on_the_hash_seed(tmp_path):
+def test_counterexample_does_not_depend_on_the_hash_seed(tmp_path):
     text = """
 def initial(c): yield frozenset()
 def actions(c, s): return set("abcdefghijkl") - s
@@ -422,9 +420,12 @@ def good(s): return len(s) <= 6
 """
     (tmp_path / "model.py").write_text(BASE + text, "utf-8")
     command = [sys.executable, "-P", "-m", "impl", "model", "check", str(tmp_path / "model.py"), "--json"]
-    outputs = [subprocess.check_output(command, env={**os.environ, "PYTHONHASHSEED": seed}) for seed in "12"]
-    one, other = (json.loads(output)["warnings"] for output in outputs)
-    assert one == other != []
+    outputs = [
+        subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": seed}, capture_output=True) for seed in "12"
+    ]
+    one, other = (json.loads(output.stdout)["counterexample"] for output in outputs)
+    assert one == other
+    assert len(one) == 7
 
 
 @pytest.mark.nightly

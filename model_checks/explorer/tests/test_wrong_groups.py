@@ -2,7 +2,6 @@
 
 import pytest
 
-from model_checks.explorer.audit import wrong_groups
 from model_checks.explorer.tests.single_threaded import single_threaded
 from model_checks.explorer.tests.test_model_audit import SEARCHES, check
 from model_checks.explorer.transition_system import ExplorerError
@@ -20,11 +19,6 @@ def part_within(c, position, part): return None
 """
 
 MISSING_LAST_STEP = "def enabled(i, count): return count < 12 + i"
-
-
-@pytest.fixture(autouse=True)
-def small_sample(monkeypatch):
-    monkeypatch.setattr(wrong_groups, "SMALL_MODEL_STATES", 3)
 
 
 @pytest.mark.parametrize("options", SEARCHES)
@@ -79,18 +73,22 @@ def test_wrong_groups_are_found_by_any_worker():
 
 
 @pytest.mark.parametrize("options", SEARCHES)
-def test_small_model_is_compared_in_every_state_and_a_large_one_says_that_it_is_not(monkeypatch, options):
-    model = f"{COUNTERS}grouped = actions\ndef actions(c, s): return grouped(c, s) + [('Rare', 0)] * (s == (7, 5))"
-    assert "only in a sample" in check(model, **options).reason
-    monkeypatch.setattr(wrong_groups, "SMALL_MODEL_STATES", 13 * 13)
-    assert "Rare(0)" in check(model, **options).evidence[1]
-    assert "sample" not in check(COUNTERS, **options).reason
+@pytest.mark.parametrize("rare", [(0, 0), (7, 5), (12, 12)])
+def test_every_state_is_compared(options, rare):
+    model = f"{COUNTERS}grouped = actions\ndef actions(c, s): return grouped(c, s) + [('Rare', 0)] * (s == {rare})"
+    result = check(model, **options)
+    assert (result.verdict, result.evidence[0]) == ("unknown", f"state: {rare}")
+    assert "Rare(0)" in result.evidence[1]
 
 
-def test_group_that_lacks_a_part_is_found_in_the_regular_sample(monkeypatch):
-    model = f"{COUNTERS}def actions(c, s): return [('Add', i) for i in range(2) if s[i] < 12 and not 4 < min(s) < 9]"
-    monkeypatch.setattr(wrong_groups, "STATES_PER_SAMPLE", 7)
-    assert "groups differ" in check(model).reason
+def test_states_beyond_a_bound_are_compared():
+    model = """
+def step(c, s, a): return tuple((count + (i == a[1])) * (1 + (count == 11 and i == a[1])) for i, count in enumerate(s))
+def within(c, s): return "high" if max(s) > 11 else None
+def part_within(c, position, part): return "high" if part > 11 else None
+def good(s): return max(s) <= 12
+"""
+    assert "groups differ" in check(COUNTERS + model).reason
 
 
 @pytest.mark.parametrize(("limit", "verdict"), [(5, "invalid"), (12, "unknown")])

@@ -250,7 +250,7 @@ def replays(specification: Any, constants: Any, path: Any) -> bool:
             return False
         if specification.step(constants, before, action) != after:
             return False
-        if specification.within(constants, after) is not None:
+        if specification.within(constants, before) is not None:
             return False
     return True
 

@@ -165,11 +165,12 @@ def test_log_that_grows_in_blocks_seems_buffered(tmp_path, lines, pauses, is_buf
         assert log.seems_buffered == is_buffered
 
 
-async def test_impossible_step_in_a_buffered_log_is_unknown(tmp_path, monkeypatch):
-    async def reject(*arguments):
-        return step_check.StepCheck("invalid", "in line 2")
+@pytest.mark.parametrize("verdict", ["valid", "invalid"])
+async def test_buffered_log_is_unknown(tmp_path, monkeypatch, verdict):
+    async def decide(*arguments):
+        return step_check.StepCheck(verdict, "in line 2")
 
-    monkeypatch.setattr(step_check, "run_checker", reject)
+    monkeypatch.setattr(step_check, "run_checker", decide)
     with closing(StepLog(tmp_path / "steps.jsonl", {}, int)) as log:
         append(log, *["Write"] * 300)
         check = await step_check.check_steps(tmp_path, log, SimpleNamespace(nodes={}), tmp_path, 60, trio.move_on_after)

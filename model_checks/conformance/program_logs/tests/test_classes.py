@@ -1,4 +1,4 @@
-"""A log may name a value's class. Saved runs do so only where they must, and a log that does not gets a warning."""
+"""A log may name a value's class. Saved runs do so only where they must, and a log that does not is unknown."""
 
 import json
 import sys
@@ -135,7 +135,8 @@ def test_saved_argument_of_another_class_is_invalid(values):
 def test_actions_that_share_a_name_are_saved_with_their_classes():
     model = model_of("Create('a'), Delete('a')", AS_ACTION)
     assert_told_apart(model)
-    assert "has Create, the log also fits Delete" in traced(model, {"action": "a", "state": 0}).warnings[0]
+    assert "has Create, the log also fits Delete" in traced(model, {"action": "a", "state": 0}).reason
+    assert traced(model, {"action": "a", "args": {"@class": "_"}, "state": 0}).verdict == "valid"
 
 
 def test_only_the_classes_that_look_alike_are_named():
@@ -188,23 +189,44 @@ def test_exception_in_a_step_that_no_run_takes_does_not_prevent_saving():
         ("(Busy(1),), (Done(),)", [{}], "Busy, the log also fits Done"),
         ("Get(1), Put(1)", {"key": 1}, "Get, the log also fits Put"),
         ("Vote.ABORT, Order.ABORT", "abort", "Vote, the log also fits Order"),
+        ("Worker.Ready(), Leader.Ready()", {"@class": "Ready"}, "Worker.Ready, the log also fits Leader.Ready"),
     ],
 )
-def test_log_that_leaves_a_class_open_is_valid_and_says_so(values, state, classes):
+def test_log_that_leaves_a_class_open_is_unknown(values, state, classes):
     model = LogModel(model_of(values))
     result = traced(model, {"action": "Pick(0)", "state": state})
-    assert result.verdict == "valid"
-    assert [classes in warning for warning in result.warnings] == [True]
-    assert traced(model, {"action": "Pick(0)"}).warnings == []
+    assert result.verdict == "unknown"
+    assert classes in result.reason
+    assert traced(model, {"action": "Pick(0)"}).verdict == "valid"
 
 
-def test_argument_without_a_class_gets_the_warning_unless_it_is_printed():
+@pytest.mark.parametrize("state", ["_", {"@class": "_"}, {"@class": "Ready"}])
+def test_class_may_be_left_open_on_purpose_or_have_a_short_name_of_its_own(state):
+    assert traced(model_of("Worker.Ready(), Done()"), {"action": "Pick(0)", "state": state}).verdict == "valid"
+
+
+@pytest.mark.parametrize(
+    ("values", "state", "shown"),
+    [
+        ("(0, Worker.Ready()), (0, Leader.Ready())", [0, {"@class": "Leader.Ready"}], "(0, Worker.Ready())"),
+        ("Done(), Failed()", {"@class": "other.Done"}, "types.Done()"),
+    ],
+)
+def test_mismatch_tells_classes_with_the_same_name_apart(values, state, shown):
+    values = values.replace("Done()", "type('Done', (Done,), {'__module__': 'types'})()")
+    assert f"but {shown} in the model" in traced(model_of(values), {"action": "Pick(0)", "state": state}).reason
+
+
+def test_argument_needs_a_class_that_no_other_shares():
     model = model_of("('Send', Yes(1)), ('Send', No(1))", AS_ACTION)
-    assert '{"@class": "No"}' in traced(model, {"action": "Send", "args": [{"voter": 1}], "state": 1}).warnings[0]
-    assert traced(model, {"action": "Send(No(1))"}).warnings == []
+    assert '{"@class": "No"}' in traced(model, {"action": "Send", "args": [{"voter": 1}], "state": 1}).reason
+    assert traced(model, {"action": "Send(No(1))"}).verdict == "valid"
+
+    model = model_of("('Send', Worker.Ready()), ('Send', Leader.Ready())", AS_ACTION)
+    assert [traced(model, {"action": "Send(Ready())", "state": at}).verdict for at in (0, 1)] == ["unknown"] * 2
 
 
-def test_class_beyond_the_surveyed_states_gets_the_warning(monkeypatch):
+def test_class_beyond_the_surveyed_states_counts(monkeypatch):
     monkeypatch.setattr(log_model, "SURVEYED_STATES", 3)
     far = """
 def initial(c): yield 0, None
@@ -212,7 +234,7 @@ def actions(c, s): return ["Wait"] if s[0] < 5 else ["Finish", "Fail"]
 def step(c, s, a): return (s[0] + 1, None) if a == "Wait" else (5, VALUES[a == "Fail"])
 """
     lines = [*[{"action": "Wait"}] * 5, {"action": "Finish", "state": [5, {}]}]
-    assert "Done, the log also fits Failed" in traced(model_of("Done(), Failed()", far), *lines).warnings[0]
+    assert "Done, the log also fits Failed" in traced(model_of("Done(), Failed()", far), *lines).reason
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from model_checks.conformance.program_logs.lost_lines import Kill
+from model_checks.conformance.program_logs.lost_lines import Kill, LostLines
 from model_checks.conformance.program_logs.tests.test_lost_lines import check
 from spec.language import Always
 
@@ -87,6 +87,24 @@ def test_spellings_of_an_identifier_are_one_part(tmp_path):
     result = check(tmp_path, records, model=Transaction())
     assert result.reason == "all 5 steps follow the model, in 1 part by tx"
     assert not result.ignored_keys
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "parts"), [({"a": 1, "b": 2}, {"b": 2, "a": 1}, 1), (7.25, 7.5, 2)], ids=["objects", "fractions"]
+)
+def test_identifiers_are_compared_by_value(tmp_path, one, other, parts):
+    records = [{"action": "Begin", "tx": one}, {"action": "Begin", "tx": other}]
+    assert check(tmp_path, records, model=Transaction()).parts == parts
+
+
+def test_line_that_lacks_its_field_hides_no_earlier_violation(tmp_path):
+    assert check(tmp_path, lines("Begin:a Sync:a Sync"), model=Transaction()).verdict == "invalid"
+
+
+def test_part_that_finds_too_few_kills_takes_none():
+    lost = LostLines([], None, ())
+    assert not lost.reserve((frozenset({0}), frozenset({0})))
+    assert lost.reserve((frozenset({0}),))
 
 
 @pytest.mark.parametrize(("first", "verdict"), [("Begin:a", "unknown"), ("Sync:a", "invalid")])

@@ -1,0 +1,56 @@
+"""Finds the code of a model, which may be spread over several of the user's modules."""
+
+from __future__ import annotations
+
+import inspect
+import linecache
+import sys
+from types import FunctionType, ModuleType
+from typing import Any
+
+from model_checks.explorer.callbacks import FUNCTIONS
+from model_checks.explorer.derived_functions import GROUP_FUNCTIONS, is_derived
+from model_checks.explorer.named_tuples import is_users_package
+
+Namespace = dict[str, Any]
+"""The global variables of a module."""
+
+
+def model_functions(specification: Any) -> dict[str, Any]:
+    """Return the functions that the user has written for the checker to call, by name."""
+    found = {name: getattr(specification, name, None) for name in (*FUNCTIONS, *GROUP_FUNCTIONS, "permute")}
+    return {name: function for name, function in found.items() if callable(function) and not is_derived(function)}
+
+
+def model_namespaces(specification: Any) -> list[Namespace]:
+    """Return the modules of a model's functions, and the user's modules that those import from, at any depth."""
+    functions = map(inspect.unwrap, model_functions(specification).values())
+    pending = [function.__globals__ for function in functions if hasattr(function, "__globals__")]
+    if isinstance(specification, ModuleType):
+        pending.append(vars(specification))
+
+    found: dict[int, Namespace] = {}
+    for namespace in pending:  # grows while it is read
+        if id(namespace) not in found:
+            found[id(namespace)] = namespace
+            origins = {_module_name(value) for value in list(namespace.values())} - {namespace.get("__name__")}
+            names = sorted(name for name in origins if name in sys.modules and is_users_package(name.partition(".")[0]))
+            pending += [vars(sys.modules[name]) for name in names]
+    return list(found.values())
+
+
+def source_of(namespace: Namespace, file: str | None = None) -> str:
+    """Return the present text of a module, or of another ``file`` that ran in it. It is "" if there is none."""
+    file = file or namespace.get("__file__")
+    if not isinstance(file, str) or file.endswith((".so", ".pyd", ".pyc")):
+        return ""
+    linecache.checkcache(file)
+    return "".join(linecache.getlines(file, namespace))
+
+
+def _module_name(value: Any) -> str:
+    """It looks only at plain modules, classes and functions. Any attribute of a proxy may raise."""
+    kind = type(value)
+    if kind is ModuleType:
+        return str(value.__name__)
+    return str(value.__module__) if kind is FunctionType or issubclass(kind, type) else ""

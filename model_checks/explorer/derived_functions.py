@@ -1,0 +1,105 @@
+"""Derives ``actions``, ``step`` and ``within`` for a model that defines its steps only through groups.
+
+A search uses the groups themselves. Everything else that takes a model follows single steps, and calls these functions.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterator
+from types import ModuleType
+from typing import Any
+
+from linearizability.named_tuples import exact
+from model_checks.counterexamples.notation import action_text
+from model_checks.counterexamples.snapshot import snapshot
+from model_checks.explorer.compiled_steps import checked_group, steps_of_group
+from model_checks.explorer.specification import Action, Grouped, Part, State
+from model_checks.explorer.transition_system import ExplorerError
+from spec.language import Disabled
+
+GROUP_FUNCTIONS = [name for name in vars(Grouped) if not name.startswith("_")]
+
+NOT_OFFERED = "one of the groups offers it"
+"""The guard of every action, since ``group_steps`` names none."""
+
+
+def missing_group_functions(specification: Any) -> list[str]:
+    """Return what a model with ``group_steps`` lacks, so that its groups cannot be used."""
+    if not hasattr(specification, "group_steps"):
+        return []
+    return [name for name in GROUP_FUNCTIONS if not hasattr(specification, name)]
+
+
+def is_derived(function: Any) -> bool:
+    return isinstance(getattr(function, "__self__", None), _FromGroups)
+
+
+def with_derived_functions(specification: Any) -> Any:
+    """Return the model itself if it omits nothing that its groups define, or else a copy with those functions."""
+    omitted = [name for name in ("actions", "step", "within") if not hasattr(specification, name)]
+    if not omitted or not hasattr(specification, "group_steps"):
+        return specification
+    if missing := missing_group_functions(specification):
+        raise ExplorerError(f"the model does not define {', '.join(missing)}; groups need {', '.join(GROUP_FUNCTIONS)}")
+    if ("actions" in omitted) != ("step" in omitted):
+        raise ExplorerError(
+            f"the model does not define {omitted[0]}; with groups, omit both actions and step, or neither"
+        )
+
+    completed = _as_module(specification)
+    functions = _FromGroups(specification)
+    for name in omitted:
+        setattr(completed, name, getattr(functions, name))
+    return completed
+
+
+def _as_module(specification: Any) -> ModuleType:
+    """Return a module with the members of a model, which may be any object. It stands in for the model's own module."""
+    home = inspect.getmodule(specification if isinstance(specification, ModuleType) else type(specification))
+    module = ModuleType(getattr(home, "__name__", ""))
+    module.__file__ = getattr(home, "__file__", None)
+    for name in dir(specification):
+        if not name.startswith("__"):
+            setattr(module, name, getattr(specification, name))
+    return module
+
+
+class _FromGroups:
+    def __init__(self, specification: Any) -> None:
+        self._model = specification
+
+    def actions(self, constants: Any, state: State) -> list[Action]:
+        steps = list(self._steps(constants, state))
+        by_action: dict[Any, tuple[Action, tuple[Part, ...]]] = {}
+        for action, after in steps:
+            _, other = by_action.setdefault(exact(action), (action, after))
+            if other is not after and exact(other) != exact(after):
+                raise ExplorerError(
+                    f"the groups give {action_text(action)} two results in the state {snapshot(state)}; "
+                    "add an argument that tells them apart, such as the number of the group"
+                )
+        return [action for action, _ in by_action.values()]
+
+    def step(self, constants: Any, state: State, action: Action) -> Any:
+        for offered, after in self._steps(constants, state):
+            if exact(offered) == exact(action):
+                return self._model.join(constants, after)
+        raise Disabled(NOT_OFFERED)
+
+    def within(self, constants: Any, state: State) -> Any:
+        parts = enumerate(self._model.split(constants, state))
+        bounds = (self._model.part_within(constants, position, part) for position, part in parts)
+        return next((bound for bound in bounds if bound is not None), None)
+
+    def _steps(self, constants: Any, state: State) -> Iterator[tuple[Action, tuple[Part, ...]]]:
+        """Yield each enabled action, with all parts of the next state."""
+        parts = tuple(self._model.split(constants, state))
+        for group in self._model.groups(constants):
+            positions = checked_group(group, len(parts)).parts
+            own_parts = tuple([parts[position] for position in positions])
+            for action, changed in steps_of_group(self._model, constants, group, own_parts):
+                after = list(parts)
+                for position, part in zip(positions, changed, strict=True):
+                    after[position] = part
+                yield action, tuple(after)
