@@ -16,7 +16,7 @@ from model_checks.counterexamples.snapshot import snapshot
 from model_checks.explorer.compiled_steps import checked_group, steps_of_group
 from model_checks.explorer.specification import Action, Grouped, Part, State
 from model_checks.explorer.transition_system import ExplorerError
-from spec.language import Disabled
+from spec.language import Disabled, Group
 
 GROUP_FUNCTIONS = [name for name in vars(Grouped) if not name.startswith("_")]
 
@@ -66,25 +66,40 @@ def _as_module(specification: Any) -> ModuleType:
 
 
 class _FromGroups:
+    """No step is cached, so that the audit can repeat one."""
+
     def __init__(self, specification: Any) -> None:
         self._model = specification
+        self._constants: Any = None
+        self._groups: list[Group] = []  # for those constants
+        self._offered_by: dict[Any, Group] = {}  # by action, in the latest call of ``actions``
 
     def actions(self, constants: Any, state: State) -> list[Action]:
-        steps = list(self._steps(constants, state))
-        by_action: dict[Any, tuple[Action, tuple[Part, ...]]] = {}
-        for action, after in steps:
-            _, other = by_action.setdefault(exact(action), (action, after))
-            if other is not after and exact(other) != exact(after):
-                raise ExplorerError(
-                    f"the groups give {action_text(action)} two results in the state {snapshot(state)}; "
-                    "add an argument that tells them apart, such as the number of the group"
-                )
-        return [action for action, _ in by_action.values()]
+        parts = tuple(self._model.split(constants, state))
+        steps: dict[Any, tuple[Action, tuple[Part, ...]]] = {}
+        offered_by = {}
+        for group in self._checked_groups(constants, parts):
+            for action, after in self._steps(constants, group, parts):
+                key = exact(action)
+                if key in steps and exact(steps[key][1]) != exact(after):
+                    raise ExplorerError(
+                        f"the groups give {action_text(action)} two results in the state {snapshot(state)}; "
+                        "add an argument that tells them apart, such as the number of the group"
+                    )
+                steps[key] = (action, after)
+                offered_by[key] = group
+        self._offered_by = offered_by
+        return [action for action, _ in steps.values()]
 
     def step(self, constants: Any, state: State, action: Action) -> Any:
-        for offered, after in self._steps(constants, state):
-            if exact(offered) == exact(action):
-                return self._model.join(constants, after)
+        parts = tuple(self._model.split(constants, state))
+        groups = self._checked_groups(constants, parts)
+        key = exact(action)
+        likely = self._offered_by.get(key)
+        for group in groups if likely is None else (likely, *groups):
+            for offered, after in self._steps(constants, group, parts):
+                if offered == action and exact(offered) == key:
+                    return self._model.join(constants, after)
         raise Disabled(NOT_OFFERED)
 
     def within(self, constants: Any, state: State) -> Any:
@@ -92,14 +107,20 @@ class _FromGroups:
         bounds = (self._model.part_within(constants, position, part) for position, part in parts)
         return next((bound for bound in bounds if bound is not None), None)
 
-    def _steps(self, constants: Any, state: State) -> Iterator[tuple[Action, tuple[Part, ...]]]:
-        """Yield each enabled action, with all parts of the next state."""
-        parts = tuple(self._model.split(constants, state))
-        for group in self._model.groups(constants):
-            positions = checked_group(group, len(parts)).parts
-            own_parts = tuple([parts[position] for position in positions])
-            for action, changed in steps_of_group(self._model, constants, group, own_parts):
-                after = list(parts)
-                for position, part in zip(positions, changed, strict=True):
-                    after[position] = part
-                yield action, tuple(after)
+    def _checked_groups(self, constants: Any, parts: tuple[Part, ...]) -> list[Group]:
+        if not self._groups or constants is not self._constants:
+            self._groups = [checked_group(group, len(parts)) for group in self._model.groups(constants)]
+            self._constants = constants
+            self._offered_by = {}
+        return self._groups
+
+    def _steps(
+        self, constants: Any, group: Group, parts: tuple[Part, ...]
+    ) -> Iterator[tuple[Action, tuple[Part, ...]]]:
+        """Yield each enabled action of a group, with all parts of the next state."""
+        own_parts = tuple([parts[position] for position in group.parts])
+        for action, changed in steps_of_group(self._model, constants, group, own_parts):
+            after = list(parts)
+            for position, part in zip(group.parts, changed, strict=True):
+                after[position] = part
+            yield action, tuple(after)
