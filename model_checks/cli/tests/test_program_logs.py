@@ -296,7 +296,12 @@ def test_every_report_names_what_a_folder_skips_and_says_that_files_are_checked_
         Path("logs", name).write_text(FILL)
 
     result = trace(FILL, "logs logs/named.log --json --junit out.xml --markdown out.md --html out.html")
-    assert json.loads(result.stdout)["skipped"] == ["logs/app.jsonl.1", "logs/old"]
+    record = json.loads(result.stdout)
+    assert (record["verdict"], len(record["logs"]), record["skipped"]) == (
+        "unknown",
+        3,
+        ["logs/app.jsonl.1", "logs/old"],
+    )
     for text in (result.stderr, *(Path(f"out.{suffix}").read_text() for suffix in ("xml", "md", "html"))):
         assert "logs/app.jsonl.1, logs/old/" in text
         assert "each file was checked alone" in text
@@ -306,7 +311,7 @@ def test_every_report_names_what_a_folder_skips_and_says_that_files_are_checked_
     ("name", "content", "exit_code"),
     [
         ("app.jsonl.1", FILL, 3),
-        ("app.jsonl.2.xz", "\xfd7zXZ", 3),
+        ("app.jsonl.2.xz", "\xfd7zXZ\0", 3),
         ("APP.JSONL", "torn", 3),
         ("app.log", 'started\n{"time": 1, "Action": "Fill"}\n', 3),
         ("night/later/app.jsonl", FILL, 3),
@@ -331,10 +336,19 @@ def test_subfolder_whose_logs_are_named_is_checked():
     assert trace(FILL, "logs logs/a/b").exit_code == 0
 
 
-@pytest.mark.parametrize(("older", "exit_code"), [("app.jsonl.1", 3), ("web.jsonl.1", 1), ("app/old.jsonl", 1)])
-def test_program_is_not_blamed_if_the_start_of_its_log_was_rotated_away(older, exit_code):
+@pytest.mark.parametrize(
+    ("older", "content", "exit_code"),
+    [
+        ("app.jsonl.1", FILL * 2, 3),
+        ("app.jsonl.1.xz", "\0", 3),
+        ("app.jsonl.1", "started", 1),
+        ("web.jsonl.1", FILL * 2, 1),
+        ("app/old.jsonl", FILL * 2, 1),
+    ],
+)
+def test_program_is_not_blamed_if_the_start_of_its_log_was_rotated_away(older, content, exit_code):
     Path("logs", older).parent.mkdir(parents=True)
-    Path("logs", older).write_text(FILL * 2)
+    Path("logs", older).write_text(content)
     Path("logs/app.jsonl").write_text(DRAW)
     assert trace(FILL, "logs").exit_code == exit_code
 

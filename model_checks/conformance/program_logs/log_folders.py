@@ -39,9 +39,11 @@ def find_logs(paths: Sequence[Path]) -> Selection:
 
 
 def is_rotated_from(piece: Path, log: Path) -> bool:
-    """Return whether a file may be an older piece of a log, as ``app.jsonl.1`` and ``app.1`` are of ``app.jsonl``."""
-    stem = log.name.partition(".")[0]
-    return not piece.is_dir() and piece.parent == log.parent and piece.name.partition(".")[0] == stem
+    """Return whether a file may have the earlier steps of a log, as ``app.jsonl.1`` or ``app.1`` of ``app.jsonl``."""
+    if piece.parent != log.parent or piece.name.partition(".")[0] != log.name.partition(".")[0]:
+        return False
+    start = _start_of(piece)
+    return start is None or STEP.search(start) is not None
 
 
 def _files_in(entry: Path, checked: Collection[str]) -> Iterator[Path]:
@@ -57,12 +59,19 @@ def _files_in(entry: Path, checked: Collection[str]) -> Iterator[Path]:
 
 def _is_log(file: Path) -> bool:
     """Return whether a file has the name of a log and any content, or else a step near its start."""
-    has_name = any(suffix in file.name.lower() for suffix in SUFFIXES)
+    start = _start_of(file)
+    if any(suffix in file.name.lower() for suffix in SUFFIXES):
+        return start is None or bool(start.strip())
+    return start is not None and STEP.search(start) is not None
+
+
+def _start_of(file: Path) -> bytes | None:
+    """Return the first lines of a regular file, or None if they are no readable text, as after compression."""
     try:
         if not file.is_file():
-            return False
+            return b""
         with open_history(file) as content:
             start = content.read(INSPECTED_BYTES)
     except (OSError, HistoryError):
-        return has_name
-    return bool(start.strip() if has_name else STEP.search(start))
+        return None
+    return None if b"\0" in start else start

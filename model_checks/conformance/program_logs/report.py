@@ -138,7 +138,7 @@ def to_json(model: LogModel, results: Sequence[LogResult], skipped: Sequence[Fil
         "reason": overall_reason(results),
         "actions": dict(_taken(results)),
         "never_taken": _never_taken(model, results),
-        "logs": [_log_json(result) for result in results],
+        "logs": [_log_json(result) for result in results if not result.is_skipped],
         "skipped": [str(path) for path in skipped],
         "warnings": _warnings(results),
     }

@@ -52,6 +52,7 @@ class LogResult:
     verdict: Verdict = Verdict.UNKNOWN
     reason: str = "the log has no steps, so nothing was checked; write each step to this file, and flush it"
     is_unusable: bool = False
+    is_skipped: bool = False  # a folder has it, but it was not checked
     line: int | None = None  # at which the check stopped
     violated: str | None = None
     guards: tuple[str, ...] = ()
@@ -135,7 +136,7 @@ def with_unchecked(model: LogModel, results: Sequence[LogResult], unchecked: Seq
             reason = "this subfolder has a log that was not checked. Name its folder too, or move it away"
         else:
             reason = f"this log was not checked. If it is a run of its own, name it too. {ROTATION_ADVICE}"
-        found.append(LogResult(path, Search(model).best(), reason=reason))
+        found.append(LogResult(path, Search(model).best(), reason=reason, is_skipped=True))
     return found
 
 
