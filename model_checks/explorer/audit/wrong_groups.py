@@ -49,8 +49,8 @@ def wrong_steps_in(system: GroupedSystem, key: int) -> Mistake | None:
     """Return a mistake if the groups and the plain functions differ in this state."""
     state = system.decode(key)
     grouped: Steps = set()
-    for action, after, bound in system.steps(key):
-        if bound is None:
+    for action, after, _ in system.steps(key):
+        if after is not None:
             grouped.add((action, state if after == key else system.decode(after), False))
     system.report_cuts([key], lambda _, action, after: grouped.add((action, system.decode(after), True)))
 

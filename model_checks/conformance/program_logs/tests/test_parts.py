@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 
+from model_checks.conformance.program_logs import lost_lines
 from model_checks.conformance.program_logs.lost_lines import Kill, LostLines
 from model_checks.conformance.program_logs.tests.test_lost_lines import check
 from spec.language import Always
@@ -99,6 +100,13 @@ def test_identifiers_are_compared_by_value(tmp_path, one, other, parts):
 
 def test_line_that_lacks_its_field_hides_no_earlier_violation(tmp_path):
     assert check(tmp_path, lines("Begin:a Sync:a Sync"), model=Transaction()).verdict == "invalid"
+
+
+def test_search_for_lost_lines_may_do_more_work_in_a_longer_log(tmp_path, monkeypatch):
+    monkeypatch.setattr(lost_lines, "BASE_WORK", 20)
+    records = lines(f"Begin:a Sync:a {'Restart:a ' * 50} Begin:a")
+    result = check(tmp_path, records, [Kill("n1", 1, 1)], Transaction())
+    assert (result.verdict, result.line) == ("invalid", 53)
 
 
 def test_part_that_finds_too_few_kills_takes_none():
