@@ -222,6 +222,7 @@ def test_only_arguments_that_were_never_offered_point_to_the_constants(log, has_
         ('"Level": 7', "", 3),
         ('"level": "INFO"', "", 3),
         ('"level": 1, "time": 7', "", 0),
+        ('"level": 1, "Level": 7', "", 3),
         ('"level": "INFO", "state": {"level": "_"}', "", 0),
         ('"level": 1, "state": {"level": 7}', "", 1),
         ('"level": 7', "SPLIT_BY = 'level'", 0),
@@ -366,6 +367,10 @@ def test_setting_without_effect_gives_no_verdict(setting, message):
         result = trace(line.replace("}", ', "tx": 1}'), addition=setting)
         assert result.exit_code == 3
         assert message in result.stdout
+
+
+def test_misspelled_silent_name_cannot_spoil_a_valid_log():
+    assert trace(FILL, addition="SILENT = {'Fil'}").exit_code == 0
 
 
 def test_name_that_the_model_uses_is_no_misspelled_setting():

@@ -51,6 +51,17 @@ def test_path_ends_with_the_step_that_violates():
     assert explore(model, None).path.states == (0, 8)
 
 
+def test_first_property_is_reported_whichever_step_violates_it():
+    judged = tuple(Always(f"not {n}", "", lambda c, state, n=n: state != n) for n in (9, 8))
+    result = explore(Walk({0: (("a", 8), ("b", 9))}, fence=5, judged=judged), None)
+    assert (result.violated, result.path.states) == ("not 9", (0, 9))
+
+
+def test_pair_invariant_gets_the_constants_and_the_servers_in_order():
+    low = EachPair("low", "", lambda c, i, one, j, other: (c, i, one.number, j, other.number) != ("c", 1, 2, 2, 0))
+    assert explore(Counting(most=1, judged=(low,)), "c").verdict == "invalid"
+
+
 def test_step_invariant_sees_each_step_into_the_same_state():
     only_a = EachStep("only a", "", lambda c, before, action, after: action.name == "a")
     assert explore(Walk({0: (("a", 9), ("b", 9))}, fence=5, judged=(only_a,)), None).verdict == "invalid"

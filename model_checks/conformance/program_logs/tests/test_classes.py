@@ -169,6 +169,12 @@ def test_classes_that_differ_in_fields_tag_or_place_are_neither_named_nor_missed
     ] * 2
 
 
+@pytest.mark.parametrize(("logged", "verdict"), [("on", "valid"), ("off", "invalid")])
+def test_member_of_an_enum_may_be_logged_as_its_value(logged, verdict):
+    model = model_of("[*Enum('Lamp', {'LIT': 'on', 'DARK': 'off'})]")
+    assert traced(model, {"action": "Pick(0)", "state": logged}).verdict == verdict
+
+
 def test_action_is_named_only_by_its_name():
     lines = saved_lines(model_of("Yes(1), No(1)", AS_ACTION))
     assert lines[1] == {"action": "No", "args": {"voter": 1}, "state": 1}
