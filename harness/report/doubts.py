@@ -23,7 +23,7 @@ class NotRecorded(Doubt, code="not-recorded"):
     """The history or another file of the run could not be written whole, for example because the disk was full."""
 
     template = "the run ended early, because its files could not be written: {error}"
-    remedy = "Make room, or choose another folder with --out"
+    remedy = "Make room for the run's folder"
     error: str
 
 

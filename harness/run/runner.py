@@ -325,7 +325,8 @@ class Run(ABC, Generic[C]):
         """The families that a valid run has tested: the named ones, and the default ones for which it had time."""
         had_time = self._has_begun_faults and not (self.has_run_out_of_time or self.interrupted)
         faults = self.schedule.faults if had_time else self.recorder.ledger.entries
-        scheduled = {fault.family for fault in faults if self.supports(self.params.families[fault.family])}
+        impossible = {name for name, family in self.params.families.items() if not self.supports(family)}
+        scheduled = {fault.family for fault in faults} - impossible
         return tuple(name for name in self.params.faults if name in scheduled or name in self.params.required_faults)
 
     async def _wait_for_successes(self) -> None:

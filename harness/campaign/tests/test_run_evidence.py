@@ -11,7 +11,7 @@ from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.tests.fake_system import FakeSystem
 from harness.report.doubts import NeverSucceeded, ValueWrapped
 from harness.report.remarks import HARNESS_RUN
-from harness.report.warnings import AboutFile, AboutHistory, TiersIdle
+from harness.report.warnings import AboutFile, AboutHistory, ServerKilled
 from harness.run.tests.records import headline_text
 
 LOST = ("lost-write", 0)
@@ -26,7 +26,7 @@ def outputs(summary, notes=()):
 
 def warned(seed):
     coded = [
-        TiersIdle(tiers=[], detail=f"tier <b> {'x' * seed} is idle"),
+        ServerKilled(nodes=[], detail=f"tier <b> {'x' * seed} is idle"),
         AboutFile(detail="db1 is unused"),
         AboutFile(detail="db2 is unused"),
         AboutHistory(detail=f"{seed} calls are open" if seed < 3 else "no reads"),
