@@ -23,7 +23,7 @@ from itertools import takewhile
 from typing import Any, NamedTuple
 
 from linearizability._reasons import prefixed, sentences
-from linearizability.history import OK, UNKNOWN, Operation, by_call
+from linearizability.history import FAIL, OK, UNKNOWN, Operation, by_call
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, WHOLE, Model
 from linearizability.model_wrappers import CopyingModel
@@ -158,9 +158,9 @@ def find_gaps(
 
     progress = {label: probe.progress(part) for label, part in ticking(list(parts.items()), tick)}
 
-    def unread() -> list[Hashable]:
+    def unread(calls: Sequence[Operation]) -> list[Hashable]:
         updated = [parts[label] for label, reached in progress.items() if reached is _Progress.UPDATED]
-        return _unread_partitions(model, probe, recorded, updated, tick) if updated else []
+        return _unread_partitions(model, probe, calls, updated, tick) if updated else []
 
     furthest = max(progress.values(), default=_Progress.UNCHANGED)
     if furthest is _Progress.UNCHANGED and (updates := _count_lost_updates(model, recorded, tick)) >= MANY_CALLS:
@@ -173,11 +173,12 @@ def find_gaps(
         advice = sentences(f"{calls} failed or had no recorded reply", "Find out why")
         if lost and not any(map(probe.is_read, answered())):
             return Gaps(prefixed(f"{NOTHING}no read was answered; ", advice))
-        if lost and furthest is _Progress.UPDATED and (lost >= MANY_CALLS or unread()):
+        if lost and furthest is _Progress.UPDATED and (lost >= MANY_CALLS or unread(recorded)):
             return Gaps(prefixed(f"{NOTHING}no read was answered after an update had taken effect; ", advice))
         return Gaps()
 
-    if labels := unread():
+    # Recorders also write ``fail`` for a mismatch, a held lock or an empty queue, which are no lost reads.
+    if labels := unread([op for op in recorded if op.outcome is not FAIL or not is_update(model, op)]):
         fault = (
             f"no read was answered after an update in {len(labels):,} of {len(parts):,} partitions, such as "
             f"{model.describe_partition(labels[0])}, although some were tried"

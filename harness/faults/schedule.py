@@ -63,12 +63,13 @@ LEADER_FAMILIES: tuple[str, ...] = ("kill", "partition", "pause")
 """Families that must hit the leader once; if there are few slots, the kill takes precedence."""
 
 
-class Schedule(msgspec.Struct, frozen=True):
+class Schedule(msgspec.Struct, frozen=True, omit_defaults=True):
     """All faults of a run, in the order in which they start."""
 
     seed: int
     duration_s: float
     faults: tuple[FaultPlan, ...]
+    retries: tuple[FaultPlan, ...] = ()  # those that a recorded run has added, since all of their family had missed
 
     @property
     def overrun_s(self) -> float:

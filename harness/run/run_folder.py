@@ -247,6 +247,6 @@ def load_schedule(path: Path, params: Params) -> Schedule:
     topology = params.topology
     families = (*params.faults, "kill") if params.image_faults else params.faults  # those have episodes
     fits = (recorded.seed, recorded.duration_s) == (params.seed, params.duration_s) and all(
-        fault.family in families and fault.fits(topology) for fault in recorded.faults
+        fault.family in families and fault.fits(topology) for fault in (*recorded.faults, *recorded.retries)
     )
     return recorded if fits else draw_schedule(params)

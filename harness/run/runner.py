@@ -149,12 +149,14 @@ async def run(
     ``deadline`` is the Unix time at which the caller will interrupt the run.
     """
     event_loop.install()  # for the proxies and the clients
+    is_replay = schedule is not None
     schedule = schedule or draw_schedule(params)
     folder = create(out, params, schedule)
     with HistoryFile(folder.history) as stream:
         recorder = Recorder(stream, lanes=params.clients)
         running = kind(params, schedule, folder, recorder, display)
         running.deadline = deadline
+        running.is_replay = is_replay
         stream.on_failure = running.stop_recording
         with running.resources:
             async with trio.open_nursery() as nursery:
@@ -236,6 +238,7 @@ class Run(ABC, Generic[C]):
         self.resources = ExitStack()  # closed after the report
         self.duration_s = 0.0
         self.deadline = math.inf  # see ``run``
+        self.is_replay = False
         self.machine = LoadMonitor(self.processes)
         self.rate = RateMonitor(params.clients * params.rate_per_client * params.shape.mean_rate_factor)
         self.time_scale = min(self.machine.slowdown, MAX_TIME_SCALE)
@@ -295,7 +298,8 @@ class Run(ABC, Generic[C]):
         target = self.fault_target(cluster, observer)
         limit = partial(self.machine.move_on_after, max(MAX_WAITING * self.params.duration_s, WARM_UP_S))
         self._has_begun_faults = True
-        retried = self._required_faults if self.params.schedule is None else ()  # a written schedule is exact
+        is_exact = self.is_replay or self.params.schedule is not None
+        retried = () if is_exact else self._required_faults
         nemesis = Nemesis(
             self.schedule,
             target,

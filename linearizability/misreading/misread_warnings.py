@@ -144,7 +144,8 @@ def ignored_replies(model: Model[Any], operations: Sequence[Operation]) -> Ignor
         f"{count} not checked, such as {literal(first.output)} to the {first.input[0]} of operation {first.index}"
     )
     if isinstance(inner, WithReplies):
-        advice = f"Record what --replies {inner.meaning} expects, or null for a reply that only acknowledges"
+        expected = f"what --replies {inner.meaning} expects, with numbers as numbers"
+        advice = f"Record {expected}, or null for a reply that only acknowledges"
         return Ignored(description, advice, may_be_results=True)
     if model.guarantee:  # which gives them no meaning
         return Ignored(description, f"Use --replies {ACK} if they only acknowledge", may_be_results=False)
@@ -168,7 +169,8 @@ def _may_be_results(name: str, updates: Sequence[Operation]) -> bool:
         if name == "map" and any(op.input[0] == "delete" or op.output in (0, 1) for op in updates):
             return True
         return any(_type_of(key_and_value(op)[1]) in types for op in updates)
-    return not types.isdisjoint((int, bool))
+    has_numeral = any(isinstance(op.output, str) and op.output.removeprefix("-").isdecimal() for op in updates)
+    return has_numeral or not types.isdisjoint((int, bool))
 
 
 def _type_of(value: Any) -> type:

@@ -1,7 +1,8 @@
 """Finds the fields that may be the times of a history without ``time``, and that contradict the order of its lines.
 
-A field, or a pair such as ``start`` and ``end``, may be a clock if every call and every completion has a number or a
-date in it, some call takes time, and it never runs backwards within a process. Its name does not matter.
+A field, or a pair such as ``start`` and ``end``, may be a clock if most calls and most completions have a number or a
+date in it, some call takes time, and it never runs backwards within a process. Its name does not matter. A record that
+lacks it gets the widest time that the other records of its process allow.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
-from itertools import product
+from itertools import islice, product
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -20,6 +21,9 @@ from linearizability.values import Tagged, literal
 
 MAX_FIELDS = 20
 """Only this many fields of a record are tried."""
+
+FIRST_RECORDS = 3
+"""A clock is in one of this many first records."""
 
 
 class Clock(NamedTuple):
@@ -31,8 +35,8 @@ class Clock(NamedTuple):
 
 def unread_clocks(operations: Sequence[Operation], known: Collection[str]) -> Iterator[Clock]:
     """Yield each clock that is not among the ``known`` fields, and by which the events have another order."""
-    first = next(op for op in operations if op.process is not INITIAL)
-    if first.known_order is not Order.REAL_TIME or not _columns([_at_call(first)], known):  # as in most histories
+    first = list(islice((op for op in operations if op.process is not INITIAL), FIRST_RECORDS))
+    if first[0].known_order is not Order.REAL_TIME or not _names(list(map(_at_call, first)), known):  # as is usual
         return
 
     calls = sorted([op for op in operations if op.process is not INITIAL], key=attrgetter("call"))
@@ -45,12 +49,13 @@ def unread_clocks(operations: Sequence[Operation], known: Collection[str]) -> It
     for start, end in product(starts, ends):
         if end != start and end in starts:  # no call knows when it will end
             continue
-        instants = list(map((starts[start] + ends[end]).__getitem__, in_line_order))
+        called = {op.index: instant for op, instant in zip(calls, starts[start], strict=True)}
+        returned = {op.index: instant for op, instant in zip(ended, ends[end], strict=True)}
+        instants = [at for at in map((starts[start] + ends[end]).__getitem__, in_line_order) if at is not None]
         if instants == sorted(instants):
             continue
 
-        called = {op.index: instant for op, instant in zip(calls, starts[start], strict=True)}
-        returned = {op.index: instant for op, instant in zip(ended, ends[end], strict=True)}
+        _fill_gaps(calls, called, returned, min(instants), max(instants))
         if _is_clock(calls, called, returned):
             fields = " and ".join(map(literal, dict.fromkeys((start, end))))
             yield Clock(fields, _retimed(operations, called, returned))
@@ -60,17 +65,38 @@ def _at_call(op: Operation) -> Mapping[Any, Any]:
     return getattr(op.details, "at_call", {})
 
 
+def _names(records: Sequence[Mapping[Any, Any]], known: Collection[str]) -> list[Any]:
+    """Return the fields in which one of the first records has an instant."""
+    fields = (field for record in records[:FIRST_RECORDS] for field in record.items())
+    return list(dict.fromkeys(name for name, content in fields if name not in known and _instant(content) is not None))
+
+
 def _columns(records: Sequence[Mapping[Any, Any]], known: Collection[str]) -> dict[Any, list[Any]]:
-    """Return the instants of each field in which all records have one."""
-    first = records[0] if records else {}
-    names = [name for name, content in first.items() if name not in known and _instant(content) is not None]
+    """Return the instants of each field in which most records have one. The others get None."""
     columns = {}
-    for name in names[:MAX_FIELDS]:
+    for name in _names(records, known)[:MAX_FIELDS]:
         contents = [record.get(name) for record in records]
         instants = contents if set(map(type, contents)) == {int} else list(map(_instant, contents))
-        if None not in instants:
+        if 2 * instants.count(None) < len(instants):
             columns[name] = instants
     return columns
+
+
+def _fill_gaps(
+    calls: Sequence[Operation], called: dict[int, Any], returned: dict[int, Any], first: Any, last: Any
+) -> None:
+    """Let a call without a time follow its process's previous record at once, and a reply just precede the next."""
+    previous: dict[Process, Any] = {}
+    for op in calls:
+        if called[op.index] is None:
+            called[op.index] = previous.get(op.process, first)
+        previous[op.process] = called[op.index] if returned.get(op.index) is None else returned[op.index]
+
+    following: dict[Process, Any] = {}
+    for op in reversed(calls):
+        if op.index in returned and returned[op.index] is None:
+            returned[op.index] = following.get(op.process, last)
+        following[op.process] = called[op.index]
 
 
 def _instant(content: Any) -> Any:

@@ -14,7 +14,7 @@ from linearizability._reasons import holds, sentences, violated
 from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import gc_paused, ticking
 from linearizability.model import NO_REPLY, Model, ModelError
-from linearizability.models.kafka_anomalies import CLASSES, Anomalies, proven_at
+from linearizability.models.kafka_anomalies import CLASSES, EXPLAINED_BY_POLLS, Anomalies, proven_at
 from linearizability.models.kafka_delivery import Delivery, check_delivery
 from linearizability.models.kafka_logs import Logs
 from linearizability.models.kafka_operations import (
@@ -60,8 +60,6 @@ class Kafka(Model[None]):
     @gc_paused()
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
         calls = [parse_call(op) for op in ticking(sorted(operations, key=by_call), tick)]
-        if unread := _unread_results(calls):
-            return unread
         logs = Logs(calls, tick)
         check_send_order(logs)
         check_poll_order(logs)
@@ -69,6 +67,8 @@ class Kafka(Model[None]):
 
         found = logs.anomalies
         forbidden = [anomaly for anomaly in CLASSES if anomaly in found.forbidden]
+        if EXPLAINED_BY_POLLS.issuperset(forbidden) and (unread := _unread_results(calls)):
+            return unread
         earliest = min(forbidden, key=lambda anomaly: proven_at(found.forbidden[anomaly]), default=None)
         forbidden.sort(key=lambda anomaly: anomaly != earliest)
         allowed = tuple(anomaly for anomaly in CLASSES if anomaly in found.allowed and anomaly not in forbidden)

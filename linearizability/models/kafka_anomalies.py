@@ -43,6 +43,9 @@ CLASSES = (
 )
 """In the order of reports, after the earliest violation: a class comes before those that it often causes."""
 
+EXPLAINED_BY_POLLS = frozenset((LOST, UNSEEN, POLL_SKIP, NONMONOTONIC_POLL))
+"""The classes that may be due to a poll whose results are not known."""
+
 
 class Anomalies:
     """The ``counts`` of forbidden anomalies, and one ``allowed`` and the earliest ``forbidden`` example of each."""

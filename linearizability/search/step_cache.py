@@ -198,12 +198,15 @@ def note_boolean_state(error: Exception, initial: Any, states: Iterable[Any]) ->
 def reject_ok_state_pairs(model: Model[Any], order: Sequence[Operation]) -> None:
     """Raise ``ModelError`` if ``order`` may have passed only because ``step`` returns (ok, state)."""
     state = model.init()
+    may_have_pairs = state is None or isinstance(state, tuple)
     rejected: tuple[Any, Any] | None = None
     for op in order:
         result = model.step(state, op.input, op.output)
-        if not _is_pair(result):
+        is_wrapped = type(result) is list and len(result) == 1 and not may_have_pairs
+        pair = result[0] if is_wrapped else result  # type: ignore[index]
+        if not _is_pair(pair):
             return
-        is_allowed, state = result
+        is_allowed, state = pair
         if not is_allowed and rejected is None:
             rejected = op.input, result
     if rejected is not None:
@@ -211,6 +214,9 @@ def reject_ok_state_pairs(model: Model[Any], order: Sequence[Operation]) -> None
 
 
 def _is_pair(result: object) -> TypeGuard[tuple[bool, Any]]:
+    """A list of two booleans is the usual way to write a coin flip."""
+    if type(result) is list:
+        return len(result) == 2 and type(result[0]) is bool and type(result[1]) is not bool
     return type(result) is tuple and len(result) == 2 and type(result[0]) is bool
 
 

@@ -260,3 +260,10 @@ def test_only_the_first_calls_of_an_ordinary_history_are_classified():
 
     assert check(Counting(), calls(*[WRITE, (READ, 4), (READ, Outcome.FAIL)] * 50)).verdict == "valid"
     assert len(asked) < 5
+
+
+@pytest.mark.parametrize(("outcome", "verdict"), [(Outcome.FAIL, "valid"), (Outcome.UNKNOWN, "unknown")])
+def test_a_refused_update_is_no_lost_read_of_its_key(outcome, verdict):
+    tested = [(("write", ["a", 4]), None), (("read", ["a", None]), ["a", 4])]
+    history = calls(*tested, (("write", ["b", 4]), None), (("cas", ["b", [1, 2]]), outcome))
+    assert check(Keyed(find("cas-register"), "0"), history).verdict == verdict

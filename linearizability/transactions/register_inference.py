@@ -363,14 +363,18 @@ class RegisterInference(Inference):
             yield from self._missing_writes_of(key, writers[key], choose(of_key))
 
     def _missing_writes_of(self, key: Hashable, writers: list[int], readers: Collection[int]) -> Iterator[MissingWrite]:
-        """A write is missing if a later read shows a value that was acknowledged before that write began."""
+        """A write is missing if a later read shows a value that its writer had read, or that preceded its call."""
         age = partial(self._acknowledgment_of_source, key)
         oldest_first = sorted(readers, key=age)
         acknowledgments = list(map(age, oldest_first))
         latest = list(accumulate(oldest_first, max))
+        last_readers = {self._sources[reader][key]: reader for reader in sorted(readers)}
         for writer in writers:
             older = bisect_left(acknowledgments, self.operations[writer].call)
-            if older and self.is_acknowledged_before(writer, reader := latest[older - 1]):
+            reader = latest[older - 1] if older else NOBODY
+            if key in self._sources[writer]:
+                reader = max(reader, last_readers.get(self._sources[writer][key], NOBODY))
+            if reader != NOBODY and self.is_acknowledged_before(writer, reader):
                 yield MissingWrite(writer, reader, key, self._written[writer][key], self._sources[reader][key])
 
     def _acknowledgment_of_source(self, key: Hashable, reader: int) -> float:

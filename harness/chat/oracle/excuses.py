@@ -50,14 +50,11 @@ MAX_NAMED_CALLS = 3
 class ExcuseWarning(str):
     """A warning about replies that the history alone cannot check. The replay of a run's log removes it."""
 
-    is_by_old_rules = False
 
-
-def unless_excused(result: Result, *, allows_old_rules: bool) -> Result:
+def unless_excused(result: Result) -> Result:
     """Return an unknown result instead of a valid one that rests on an excuse which no log has confirmed."""
-    excuses = [text for text in result.warnings if isinstance(text, ExcuseWarning)]
-    unconfirmed = [text for text in excuses if not (allows_old_rules and text.is_by_old_rules)]
-    if result.verdict is not Verdict.VALID or not unconfirmed:
+    has_excuses = any(isinstance(text, ExcuseWarning) for text in result.warnings)
+    if result.verdict is not Verdict.VALID or not has_excuses:
         return result
 
     fault = "the history is valid only with the excused replies, which it cannot confirm by itself"
@@ -76,9 +73,7 @@ def warnings_of(excused: Mapping[str, Sequence[Call]]) -> tuple[str, ...]:
         names = ", ".join(map(name_call, sorted(calls, key=call_order)[:MAX_NAMED_CALLS]))
         if len(calls) > MAX_NAMED_CALLS:
             names += f" and {len(calls) - MAX_NAMED_CALLS:,} more"
-        warning = ExcuseWarning(f"excused {excuse} ({names})")
-        warning.is_by_old_rules = excuse not in (USER_COUNT, CLOSED_REGISTRATION, EXPIRED_RESPONSE)
-        warnings.append(warning)
+        warnings.append(ExcuseWarning(f"excused {excuse} ({names})"))
     return tuple(warnings)
 
 

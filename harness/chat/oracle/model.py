@@ -14,7 +14,7 @@ from harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES
 from harness.chat.oracle.conflicts import conflicts_of
 from harness.chat.oracle.decision import decide, possible_rules
 from harness.chat.oracle.evidence import NO_POSITION, Evidence, reports_whole_length
-from harness.chat.oracle.excuses import ExcuseWarning, unless_excused
+from harness.chat.oracle.excuses import ExcuseWarning
 from harness.chat.oracle.explanation import explain_reply
 from harness.chat.oracle.history_records import Decoder
 from harness.chat.oracle.proposer import propose, revise
@@ -68,10 +68,10 @@ class ChatModel(Model[State]):
         """If the history's run also stored its requests and its log, check those too."""
         mark = next((record.value for record in history.observations if record.f == RECORDING_MARK), None)
         if not isinstance(mark, dict):
-            return unless_excused(result, allows_old_rules=True)  # the run may be that of an early release
+            return result  # a simulation or an early release, which has no log that could confirm an excuse
         from harness.chat.replay.run_check import check_run  # imported late: loading the API's routes is slow
 
-        return unless_excused(check_run(self, history, mark.get("run"), result, deadline_s), allows_old_rules=False)
+        return check_run(self, history, mark.get("run"), result, deadline_s)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         by_log = _length_claims(Evidence(operations, lambda: None))

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import linearizability
-from harness.chat.oracle.excuses import ExcuseWarning
+from harness.chat.oracle.excuses import ExcuseWarning, unless_excused
 from harness.chat.replay.coverage import accepted_counts
 from harness.chat.replay.guest_arrivals import Arrivals
 from harness.chat.replay.guests import Influence, before, recorded_influence, uninfluenced, with_chats_of_closed_users
@@ -57,8 +57,8 @@ def check_run(
 
     folder = Path(history.source).resolve().parent
     if not any((folder / name).exists() for name in (REQUESTS_FILE, LOG_FILE, "params.json")):
-        result = searched
-        if guests.has_guests:
+        result = unless_excused(searched)
+        if guests.has_guests:  # they are the clients outside the history that its excuses assume
             result = searches.violation_before(guests) or searches.without(recorded_influence(history))
         return replace(result, warnings=(*result.warnings, ALONE))
 

@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from harness.cli import harness_app
 from harness.faults.adapter_fault import AdapterFault
 from harness.faults.family import FaultMissed, Target
-from harness.faults.nemesis import Nemesis
+from harness.faults.nemesis import RETRIES, Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.tests.support import plan, system, target
 from harness.run.recorder import Recorder
@@ -177,9 +177,9 @@ def test_faults_of_an_adapter_reach_the_verdict_and_the_report(tmp_path, monkeyp
     record = json.loads(CliRunner().invoke(harness_app, arguments).stdout)
 
     assert (tmp_path / "latest/nodes/1/rested").exists()
-    assert record["faults"] == {"flush": 1, "jam": 1, "idle": 1}
+    assert record["faults"] == {"flush": 1, "jam": 1 + RETRIES, "idle": 1 + RETRIES}
     assert (record["verdict"], record["faults_missed"]) == ("unknown", ["jam", "idle"])
-    assert "requested faults had no effect: jam, idle (see the fault notes)" in record["doubts"]
+    assert "requested faults had no effect: jam, idle (see the fault notes; " in "\n".join(record["doubts"])
     assert "--faults flush,jam,idle --fault-duration 0.1..0.2" in record["replay"]
     assert load_params(tmp_path / "latest").faults == ("flush", "jam", "idle")
     report = (tmp_path / "latest/report.html").read_text()

@@ -24,7 +24,7 @@ from harness.faults.timeline import fault_interval
 from harness.run.display import Display
 from harness.run.params import DEFAULT_FAULTS
 from harness.run.recorder import Recorder
-from harness.run.run_folder import create, load_params
+from harness.run.run_folder import create, load_params, load_schedule
 from harness.run.tests.records import verdict_record
 from harness.run.tests.sample_findings import findings
 from harness.run.verdict import decide
@@ -166,14 +166,15 @@ async def test_power_loss_before_any_success_proves_nothing(reply_s, verdict, tm
     assert ("too few power losses that were tested" in record["reason"]) == (verdict == "unknown")
 
 
-async def with_missed_pauses(misses, tmp_path, **changes):
-    """The findings of a run whose schedule has a kill and a pause, where the first pauses find their victim down."""
+async def with_missed_pauses(misses, tmp_path, replayed=None, **changes):
+    """The outcome of a run whose schedule has a kill and a pause, where the first pauses find their victim down."""
     params = ChatParams(seed=1, duration_s=10).model_copy(update=changes)
-    schedule = Schedule(1, 10, (plan("kill", "one"), plan("pause", "one", index=1, start_ms=5000)))
+    schedule = replayed or Schedule(1, 10, (plan("kill", "one"), plan("pause", "one", index=1, start_ms=5000)))
     recorder = Recorder(io.BytesIO(), lanes=1)
     here = target(params.nodes)
     run = ChatRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())
     run.time_scale = 1
+    run.is_replay = replayed is not None
     run.fault_target = lambda cluster, observer: here
     remaining = iter(range(misses))
 
@@ -200,3 +201,10 @@ async def test_a_default_family_that_has_missed_is_tried_again(misses, expected,
 
 async def test_a_written_schedule_gets_no_further_faults(tmp_path, autojump_clock):
     assert await with_missed_pauses(1, tmp_path, schedule=(plan("pause", "one"),)) == ("unknown", 1, 0)
+
+
+@pytest.mark.parametrize(("misses_again", "expected"), [(0, ("valid", 0, 3)), (9, ("unknown", 3, 0))])
+async def test_a_replay_repeats_exactly_the_retries_of_its_run(misses_again, expected, tmp_path, autojump_clock):
+    await with_missed_pauses(2, tmp_path)
+    saved = load_schedule(tmp_path / "latest", load_params(tmp_path / "latest"))
+    assert await with_missed_pauses(misses_again, tmp_path, replayed=saved) == expected

@@ -32,13 +32,15 @@ WORDS_BEFORE_SCRIPT = 16
 
 SHELL_LINE = re.compile(rf"#!.*{SHELL}\b.*\n")
 
-READS_AGAIN = re.compile(rf"\beval\s|<<|{SHELL}\s+-[a-z]*c\s")
+READS_AGAIN = re.compile(rf"\beval\s|<<<|{SHELL}\s+-[a-z]*c\s")
 """After these, the value of a variable may become part of another script."""
 
 MARK = re.compile(r"\0(\w+)\0")
 """Stands for a path until its place is known. No text of the file has a null character."""
 
-PIECE = re.compile(rf"{MARK.pattern}|\$\(|.", re.DOTALL)
+HERE_DOCUMENT = r"""<<-?[ \t]*['"\\]?(?P<end>[A-Za-z_]\w*).*?(?:\n\t*(?P=end)(?=\n)|\Z)"""
+
+PIECE = re.compile(rf"{MARK.pattern}|{HERE_DOCUMENT}|\$\(|.", re.DOTALL)
 
 CLOSERS = {"'": "'", '"': '"', "`": "`", "$(": ")", "(": ")", "#": "\n"}
 
@@ -117,6 +119,8 @@ def _script(marked: str, paths: Mapping[str, str]) -> str:
     for match in PIECE.finditer(marked):
         piece = match[0]
         scope = scopes[-1]
+        if match["end"] and (within := MARK.search(piece)):
+            raise UnsafePath(within[1], paths[within[1]])
         scope.has_blank |= piece.isspace()
         if name := match[1]:
             scope.variable = name

@@ -9,6 +9,7 @@ import re
 import shlex
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 
 from harness.systems.service.variables import NAMES, substitute, unknown_variables
@@ -67,9 +68,18 @@ def unquoted_operator(command: str) -> str:
 def shell_words(command: str | Sequence[object], variables: Collection[str] = NAMES) -> list[str]:
     """Return the words that only a shell would understand. A text must have balanced quotes."""
     if not isinstance(command, str):
-        followed = command[:-1]  # a last word, such as the ";" of find, hides no other
-        return [word for word in map(str, followed) if OPERATOR.fullmatch(word)]
+        words = list(map(str, command))
+        if words[-1:] == [";"]:  # as that of find, which hides no other word
+            del words[-1]
+        return [
+            word for before, word in pairwise(["", *words]) if OPERATOR.fullmatch(word) and not _is_value(word, before)
+        ]
     return [shlex.split(word)[0] for word in WORD.findall(command.replace("\\\n", "")) if _is_syntax(word, variables)]
+
+
+def _is_value(word: str, before: str) -> bool:
+    """Return whether a word may be a separator that an option takes, as in ``psql -F |``."""
+    return len(word) == 1 and before.startswith("-")
 
 
 def _is_syntax(word: str, variables: Collection[str]) -> bool:

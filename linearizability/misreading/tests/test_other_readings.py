@@ -202,3 +202,16 @@ def test_a_reading_that_reaches_a_limit_confirms_nothing():
     assert check(find("counter", replies="ack"), lost, max_configurations=50).verdict == "valid"
     with pytest.raises(HistoryError, match="replies to updates were not checked"):
         check(find("counter"), lost, max_configurations=50)
+
+
+@pytest.mark.parametrize("gap", range(6))
+def test_a_clock_counts_although_one_record_lacks_it(checked, gap):
+    records = stamped(calls(("write", 1, 1), ("read", None, 1), ("write", 2, 2)), 1, 2, 7, 8, 3, 4)
+    del records[gap]["at"]
+    decides = gap not in (2, 4)  # without the time of its call, the read or the second write may come earlier
+    assert (checked(records, model="register")[0] == "refused") == decides
+
+
+def test_numbers_in_strings_may_be_results_too(checked):
+    records = calls(*[("add", 1, reply) for reply in "122"], ("read", None, 3))
+    assert checked(records, model="counter")[0] == "refused"

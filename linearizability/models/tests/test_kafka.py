@@ -1,10 +1,11 @@
 """Tests the model ``kafka`` with a short history for each rule."""
 
+import json
 from dataclasses import replace
 
 import pytest
 
-from linearizability import HistoryError, Outcome, Verdict, check, formats
+from linearizability import HistoryError, Outcome, Verdict, check, formats, models
 from linearizability.history import UNKNOWN
 from linearizability.models import find
 from linearizability.models.kafka_anomalies import CLASSES
@@ -388,3 +389,14 @@ def test_a_file_keeps_what_the_workload_records(tmp_path):
 def test_the_next_send_of_a_producer_needs_a_greater_offset(offset, is_reported):
     result = checked(by(0, send(*B)), by(0, send(offset, "c")), by(1, poll(B)))
     assert ("nonmonotonic-send" in result.anomalies) == is_reported
+
+
+def test_unread_results_do_not_hide_two_messages_at_one_offset(tmp_path):
+    steps = [("send", "ok", [["send", "k", n]], [["send", "k", [0, n]]]) for n in (1, 2)]
+    steps.append(("poll", "fail", [["poll"]], [["poll", "timeout"]]))
+    records = []
+    for f, outcome, request, reply in steps:
+        records += [{"type": "invoke", "f": f, "value": request}, {"type": outcome, "f": f, "value": reply}]
+    (tmp_path / "h.jsonl").write_text("".join(json.dumps(record | {"process": 0}) + "\n" for record in records))
+    history = formats.read(tmp_path / "h.jsonl")
+    assert check(models.find("kafka"), [*history.operations, *history.failed]).anomaly == "inconsistent-offset"

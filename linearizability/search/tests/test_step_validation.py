@@ -31,6 +31,8 @@ ODD = {
     "(ok, state) where states are lists": ([], lambda state, input, output: (output == state, state)),
     "(ok, state) for a read only": (0, lambda state, input, output: (output == state, state) if output else [1]),
     "(ok, state) where states are texts": ("", lambda state, input, output: (output == state, state)),
+    "[ok, state]": (0, lambda state, input, output: [output == state, state]),
+    "[(ok, state)]": (0, lambda state, input, output: [(output == state, state)]),
     "a truth value": (0, lambda state, input, output: output == state),
     "nothing": (0, lambda state, input, output: None),
     "the state by itself": ("", lambda state, input, output: state + input),

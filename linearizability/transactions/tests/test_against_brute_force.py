@@ -11,7 +11,7 @@ import pytest
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
 from linearizability.transactions import cycles, version_order
-from linearizability.transactions.levels import FORBIDDEN_FROM, LEVELS, SUFFIXES, weakest_form
+from linearizability.transactions.levels import FORBIDDEN_FROM, LEVELS, LOST_WRITE, SUFFIXES, weakest_form
 from linearizability.transactions.tests.brute_force import BASES, FORMS, must_precede, satisfied_levels
 from linearizability.transactions.tests.stores import as_registers, small_history, snapshot_history
 
@@ -78,6 +78,7 @@ def test_a_sample_of_histories_matches_brute_force(name: str) -> None:
     for level in NAMES:
         assert min(seen[f"{level} valid"], seen[f"{level} invalid"]) >= 20, level
     unseen = {anomaly for anomaly in FORBIDDEN_FROM if not seen[weakest_form(anomaly).name]}
+    unseen.remove(LOST_WRITE)  # these histories mark no read as final; see test_final_reads
     assert unseen <= {"G-nonadjacent", *(() if name == "list-append" else ("G0", *ONLY_LISTS))}
 
 

@@ -72,3 +72,7 @@ def test_the_excerpt_of_a_loss_is_a_loss_too():
 )
 def test_a_key_needs_an_answer_to_one_of_its_final_reads(checked, ending, verdict):
     assert checked(f"x+1 | y+2 | x=1 . | {ending}", "serializable", "realtime").verdict == verdict
+
+
+def test_a_write_is_lost_if_the_final_read_shows_the_value_that_it_has_replaced():
+    assert checked_registers("x+1 ? | x=1 x+2 | x=1 .", "serializable", "realtime").anomaly == "lost-write"

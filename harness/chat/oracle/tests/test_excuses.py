@@ -74,22 +74,14 @@ def excused(operations, **options):
     return [text.removeprefix("excused ") for text in result.warnings if isinstance(text, excuses.ExcuseWarning)]
 
 
-@pytest.mark.parametrize(
-    ("excuse", "allows_old_rules", "verdict"),
-    [
-        (excuses.TOLD_LENGTH, True, "valid"),
-        (excuses.TOLD_LENGTH, False, "unknown"),
-        (excuses.USER_COUNT, True, "unknown"),
-        (excuses.CLOSED_REGISTRATION, True, "unknown"),
-        (excuses.EXPIRED_RESPONSE, True, "unknown"),
-    ],
-)
-def test_a_file_is_not_valid_by_an_excuse_that_nothing_confirms(excuse, allows_old_rules, verdict):
+@pytest.mark.parametrize("excuse", [excuses.USER_COUNT, excuses.CLOSED_REGISTRATION, excuses.EXPIRED_RESPONSE])
+def test_a_file_is_not_valid_by_an_excuse_that_nothing_confirms(excuse):
     operations = played(PEEK)
     warnings = excuses.warnings_of({excuse: [Decoder().call(operations[-1])]})
     result = replace(judged(operations), warnings=warnings)
-    assert excuses.unless_excused(result, allows_old_rules=allows_old_rules).verdict == verdict
-    assert excuses.unless_excused(replace(result, verdict="invalid"), allows_old_rules=False).verdict == "invalid"
+    assert excuses.unless_excused(result).verdict == "unknown"
+    assert excuses.unless_excused(replace(result, warnings=())).verdict == "valid"
+    assert excuses.unless_excused(replace(result, verdict="invalid")).verdict == "invalid"
 
 
 def assert_invalid(operations):

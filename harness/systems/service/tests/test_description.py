@@ -195,7 +195,8 @@ def test_own_command_of_an_image_keeps_the_variables_that_the_image_sets(adapter
         ("server --dir=$HOME/a ~/b $(hostname)", "`--dir=$HOME/a`, `~/b`, `$(hostname)`"),
         ("sh -c 'server' > \"a log\"", "`>`"),
         ("MODE=fast server", "`MODE=...`"),
-        (["server", ">", "log", "2>&1", "&"], "`>`, `2>&1`"),
+        (["server", ">", "log", "2>&1", "&"], "`>`, `2>&1`, `&`"),
+        (["server", ">/dev/null"], "`>/dev/null`"),
     ],
 )
 def test_shell_syntax_is_refused(adapter, key, command, named):
@@ -208,6 +209,7 @@ def test_shell_syntax_is_refused(adapter, key, command, named):
 @pytest.mark.parametrize(
     "command",
     [
+        ["psql", "-F", "|", "shop"],
         "sh -c 'A=1 init && server $HOME > log 2>&1; # done'",
         'sh -c "echo \\"a\\" | server"',
         "server '#' \">\" \\; --prompt='> ' '$HOME'",

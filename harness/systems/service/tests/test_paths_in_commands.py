@@ -7,7 +7,7 @@ import pytest
 
 from harness.systems.service.adapter import adapter_for
 from harness.systems.service.commands import Call
-from harness.systems.service.paths_in_commands import UnsafePath
+from harness.systems.service.paths_in_commands import UnsafePath, substitute_word
 from harness.systems.system import Site
 
 HOSTILE = 'My  Ann\'s "$(touch x)" `touch x`; *\\ \n#'
@@ -81,6 +81,12 @@ def test_script_in_files_gets_one_path(tmp_path, folder, name, first_line):
     assert content.startswith(first_line)
     assert output_of(["sh", "-c", content], tmp_path) == "found\n"
     assert program.file_content("config", site_in(tmp_path)) == f"dir {folder}"
+
+
+@pytest.mark.parametrize("before", ["cat <<END\nit's text\nEND\n", "echo $((1<<2)); "])
+def test_special_path_may_follow_a_here_document(tmp_path, folder, before):
+    script = substitute_word(f'{before}test -d "$here" && echo found', {"here": str(folder)}, ["sh", "-c"])
+    assert output_of(["sh", "-c", script], tmp_path).endswith("found\n")
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 One client makes a fixed series of calls, so no verdict depends on timing.
 """
 
+from itertools import chain
 from random import Random
 
 import httpx2
@@ -44,7 +45,7 @@ async def verdict_of(service, store, history):
             for key in workload.keys_of(request):
                 keys[key] = workload.read_request(key)
                 await call(keys[key])
-        for read in [*keys.values()] * 2:
+        for read in chain.from_iterable(zip(keys.values(), keys.values(), strict=True)):  # one of each two is answered
             await call(read, FINAL_READ if workload.settle_s else None)
 
     return check_history(history, PATIENCE_S, workload.model, workload.partition_by, workload.check_options).verdict
