@@ -180,7 +180,10 @@ def test_faults_of_an_adapter_reach_the_verdict_and_the_report(tmp_path, monkeyp
     assert record["faults"] == {"flush": 1, "jam": 1 + RETRIES, "idle": 1 + RETRIES}
     assert (record["verdict"], record["faults_missed"]) == ("unknown", ["jam", "idle"])
     assert "requested faults had no effect: jam, idle (see the fault notes; " in "\n".join(record["doubts"])
-    assert "--faults flush,jam,idle --fault-duration 0.1..0.2" in record["replay"]
+    assert "--faults flush,jam,idle --fault-duration 0.1..0.2" in load_params(tmp_path / "latest").replay_command(
+        tmp_path
+    )
+    assert record["replay"].startswith("telegraft harness replay")  # only the folder has the retries
     assert load_params(tmp_path / "latest").faults == ("flush", "jam", "idle")
     report = (tmp_path / "latest/report.html").read_text()
     assert "flush on node 1" in report
