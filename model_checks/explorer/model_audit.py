@@ -13,12 +13,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
 from linearizability.named_tuples import exact
 from model_checks.counterexamples.notation import action_name, action_text
 from model_checks.counterexamples.snapshot import TOO_LARGE, snapshot
+from model_checks.explorer.audit.counted_call import counted_call
 from model_checks.explorer.audit.discarded_results import discarded_result
 from model_checks.explorer.audit.equal_states import hold_same_data
 from model_checks.explorer.audit.loop_variables import late_binding
@@ -43,7 +45,10 @@ MAX_REPEATS = 20_000
 MAX_ACTION_NAMES = 50
 
 REPEATED_INITIAL_STATES = 24
-"""``initial`` is called again until it has given this many states."""
+REPEATED_INITIAL_LINES = 200_000
+"""``initial`` is called again until it has given this many states, or has run this many lines."""
+
+REPEATS_OF_SLOW_INITIAL = 3
 
 NOT_REPEATABLE = "make each choice an action of its own, and keep all that changes in the state"
 IN_PLACE = "changes a state in place; build a new one from tuples, frozen sets and frozen dataclasses"
@@ -110,7 +115,7 @@ class Audit:
             iterator = used_up_iterator(probe.specification, probe.constants, probe.properties, probe.namespaces)
             self.note("iterator", iterator)
         with suppress(*MODEL_ERRORS):
-            self.note("discarded", discarded_result(probe.namespaces))
+            self.note("discarded", discarded_result(probe.specification, probe.namespaces))
         with suppress(*MODEL_ERRORS):
             states = self._initial_states() or known_initial  # ``initial`` may return an iterator that is used up
             initial = [state for state in states if self._bound(state) is None]
@@ -224,8 +229,14 @@ class Audit:
 
     def _other_initial_states(self, states: list[Any]) -> Mistake | None:
         """Chance has more sources than the generators that the probe knows."""
-        for _ in range(0, REPEATED_INITIAL_STATES, max(len(states), 1)):
-            again = all_initial_states(self.probe.specification, self.probe.constants)
+        initial = partial(all_initial_states, self.probe.specification, self.probe.constants)
+        lines_left = REPEATED_INITIAL_LINES
+        for repeats, _ in enumerate(range(0, REPEATED_INITIAL_STATES, max(len(states), 1))):
+            is_spent = lines_left <= 0 and repeats >= REPEATS_OF_SLOW_INITIAL
+            if is_spent or self.is_erratic or self._is_over():
+                break
+            again, lines = counted_call(initial, lines_left)
+            lines_left -= lines
             if again != states and (changed := set(map(snapshot, again)) ^ set(map(snapshot, states))):
                 reason = f"`initial` gives other states when it is called again; {RANDOM_INITIAL}"
                 return Mistake(reason, (f"only in one call: {min(changed)}",), is_erratic=True)

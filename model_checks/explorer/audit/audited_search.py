@@ -73,6 +73,7 @@ class AuditedSearch:
         self._plan = replace(plan, on_progress=unwatched(plan.on_progress))
         self._symmetry = symmetry
         self._probe = Probe(specification, constants, properties)
+        self._initial_texts: set[str] = set()  # before the search could change a state in place
         self.audit = Audit(self._probe, lambda: plan.clock.is_over)
 
     def run(self, system: System, declared: Iterable[Property]) -> BaseSearch:
@@ -124,6 +125,7 @@ class AuditedSearch:
 
         # An object that a step changes in place is usually shared with an initial state.
         initial = [(snapshot(state), state) for state in map(system.decode, system.initial()[:SURVEYED_STEPS])]
+        self._initial_texts = {text for text, _ in initial}
         try:
             self._plan.run(search)
         except (ExplorerError, MemoryError):
@@ -231,6 +233,8 @@ class AuditedSearch:
         behavior = to_behavior(path)
         initial = all_initial_states(model, constants) or map(system.decode, system.initial())
         states = [state for state in initial if state == path.states[0]]
+        if not states and not self._symmetry and snapshot(path.states[0]) in self._initial_texts:
+            states = [path.states[0]]  # a random ``initial`` has returned it before
         states = [min(states, key=lambda state: snapshot(state) != snapshot(path.states[0]))]
         for action, expected in zip(behavior.actions, behavior.states[1:], strict=True):
             if action_text(action) not in map(action_text, model.actions(constants, states[-1])):

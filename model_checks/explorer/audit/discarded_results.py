@@ -7,36 +7,55 @@ action may also leave the state as it is.
 from __future__ import annotations
 
 import ast
-from collections.abc import Sequence
-from functools import lru_cache
+from collections.abc import Iterator, Sequence
+from functools import cache, lru_cache
 from pathlib import Path
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any
 
 from model_checks.explorer.audit.mistake import Mistake
 from model_checks.explorer.audit.model_code import Namespace, source_of
+from model_checks.explorer.audit.unused_functions import unused_lines
 
 COPYING_FUNCTIONS = frozenset({"replace", "evolve"})
 COPYING_PACKAGES = frozenset({"dataclasses", "copy", "attr", "attrs", "msgspec"})
 
 
-def discarded_result(namespaces: Sequence[Namespace]) -> Mistake | None:
-    """Return the first such call in a model's modules, or None."""
+def discarded_result(specification: Any, namespaces: Sequence[Namespace]) -> Mistake | None:
+    """Return the first such call in a model's code, or None."""
+    unused = cache(lambda: unused_lines(specification, namespaces))
     for namespace in namespaces:
-        for line, called in _calls_as_statements(source_of(namespace)):
-            if name := _copying_name(called, namespace):
+        for line, called in _calls_without_use(source_of(namespace)):
+            if (name := _copying_name(called, namespace)) and (id(namespace), line) not in unused():
                 place = f"{Path(namespace['__file__']).name}, line {line},"
-                advice = "assign it, or return it"
+                advice = "return it, or use it in the new state"
                 return Mistake(f"{place} discards the result of `{name}`, which changes nothing in place; {advice}")
     return None
 
 
 @lru_cache(maxsize=16)
-def _calls_as_statements(source: str) -> tuple[tuple[int, str], ...]:
+def _calls_without_use(source: str) -> tuple[tuple[int, str], ...]:
     """Return the line and the function of each call whose result is unused. Parsing outlasts a small search."""
-    statements = [node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Expr)]
-    statements.sort(key=lambda node: node.lineno)
-    return tuple((node.lineno, ast.unparse(node.value.func)) for node in statements if isinstance(node.value, ast.Call))
+    values: list[ast.expr | None] = []
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Expr):
+            values.append(node.value)
+        elif isinstance(node, ast.FunctionDef):
+            values += _unread_values(node)
+    return tuple(sorted((value.lineno, ast.unparse(value.func)) for value in values if isinstance(value, ast.Call)))
+
+
+def _unread_values(function: ast.FunctionDef) -> Iterator[ast.expr | None]:
+    """Yield the values that a function assigns to a local variable which it never reads."""
+    nodes = list(ast.walk(function))
+    read = {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load)}
+    read.update(name for node in nodes if isinstance(node, ast.Global | ast.Nonlocal) for name in node.names)
+    attributes = [member for node in nodes if isinstance(node, ast.ClassDef) for member in node.body]
+    for node in nodes:
+        match node:
+            case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
+                if read.isdisjoint({name, "locals"}) and node not in attributes:
+                    yield node.value
 
 
 def _copying_name(called: str, namespace: Namespace) -> str | None:

@@ -22,13 +22,16 @@ def model_functions(specification: Any) -> dict[str, Any]:
     return {name: function for name, function in found.items() if callable(function) and not is_derived(function)}
 
 
+def defining_namespaces(specification: Any) -> list[Namespace]:
+    """Return the modules of a model's functions."""
+    functions = map(inspect.unwrap, model_functions(specification).values())
+    found = [function.__globals__ for function in functions if hasattr(function, "__globals__")]
+    return [*found, vars(specification)] if isinstance(specification, ModuleType) else found
+
+
 def model_namespaces(specification: Any) -> list[Namespace]:
     """Return the modules of a model's functions, and the user's modules that those import from, at any depth."""
-    functions = map(inspect.unwrap, model_functions(specification).values())
-    pending = [function.__globals__ for function in functions if hasattr(function, "__globals__")]
-    if isinstance(specification, ModuleType):
-        pending.append(vars(specification))
-
+    pending = defining_namespaces(specification)
     found: dict[int, Namespace] = {}
     for namespace in pending:  # grows while it is read
         if id(namespace) not in found:

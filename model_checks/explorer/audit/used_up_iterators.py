@@ -6,11 +6,12 @@ The first call uses it up. In later calls, ``all`` over it is true, ``any`` is f
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from io import IOBase
 from itertools import islice
-from types import FunctionType, MethodType
+from types import CodeType, FunctionType, MemberDescriptorType, MethodType, ModuleType
 from typing import Any
 
 from model_checks.counterexamples.notation import standard_fields_of
@@ -23,6 +24,8 @@ MAX_VISITED_VALUES = 5000
 MAX_ELEMENTS = 20
 """Of each collection. Those with more are tables, whose elements are alike."""
 
+IMPLICIT_ATTRIBUTES = ("__call__", "__contains__", "__getitem__", "__iter__", "__wrapped__")
+
 HARMLESS = (IOBase, itertools.count, itertools.cycle)
 """A model may write to a file. The others never end, and repeating a step reveals what it takes from them."""
 
@@ -30,11 +33,19 @@ HARMLESS = (IOBase, itertools.count, itertools.cycle)
 def used_up_iterator(
     specification: Any, constants: Any, properties: Sequence[Property], namespaces: Sequence[Namespace]
 ) -> Mistake | None:
-    own_modules = {id(namespace) for namespace in namespaces}
-    shared = {f"`{name}`": function for name, function in model_functions(specification).items()}
-    shared["the model"] = {"constants": constants}
-    in_steps = {reader: name for reader, value in shared.items() if (name := _iterator_in(value, own_modules))}
-    in_properties = {each.name: name for each in properties if (name := _iterator_in(tuple(each), own_modules))}
+    functions = {f"`{name}`": function for name, function in model_functions(specification).items()}
+    attributes: set[str] = set()
+
+    def iterator_in(code: Any) -> str | None:
+        walk = _Walk(namespaces)
+        name = walk.iterator_in(code)
+        attributes.update(walk.attributes)
+        return name
+
+    in_steps = {reader: name for reader, function in functions.items() if (name := iterator_in(function))}
+    in_properties = {each.name: name for each in properties if (name := iterator_in(tuple(each)))}
+    if name := _Walk(namespaces, attributes).iterator_in({"constants": constants}):
+        in_steps["the model"] = name
 
     readers = [*((repr(reader), name) for reader, name in in_properties.items()), *in_steps.items()]
     if not readers:
@@ -45,17 +56,62 @@ def used_up_iterator(
     return Mistake(reason, may_violate=affected)
 
 
-def _iterator_in(start: Any, own_modules: set[int]) -> str | None:
-    """Return the name of an iterator that a value leads to, nearest first."""
-    pending = [("", start)]
-    visited: dict[int, Any] = {}  # keeps the values alive, so that no id is reused
-    for name, value in islice(pending, MAX_VISITED_VALUES):  # grows while it is read
-        if issubclass(type(value), Iterator) and not issubclass(type(value), HARMLESS):
-            return name
-        if id(value) not in visited:
-            visited[id(value)] = value
-            pending += _inner_values(name, value, own_modules)
-    return None
+class _Walk:
+    """Visits what a value leads to. It follows an attribute only if the code on its way names it."""
+
+    def __init__(self, namespaces: Sequence[Namespace], attributes: Iterable[str] = IMPLICIT_ATTRIBUTES) -> None:
+        self.attributes = set(attributes)
+        self._own_modules = {id(namespace) for namespace in namespaces}
+        self._own_names = {namespace.get("__name__") for namespace in namespaces}
+        self._unnamed: dict[str, list[Any]] = {}  # the values of the other attributes
+
+    def iterator_in(self, start: Any) -> str | None:
+        """Return the name of an iterator that a value leads to, nearest first."""
+        pending = [("", start)]
+        visited: dict[int, Any] = {}  # keeps the values alive, so that no id is reused
+        for name, value in islice(pending, MAX_VISITED_VALUES):  # grows while it is read
+            if issubclass(type(value), Iterator) and not issubclass(type(value), HARMLESS):
+                return name
+            if id(value) not in visited:
+                visited[id(value)] = value
+                pending += _inner_values(name, value, self._own_modules)
+                pending += self._named_attributes(value)
+        return None
+
+    def _named_attributes(self, value: Any) -> list[tuple[str, Any]]:
+        """Return the named attributes of a value, or those of earlier values that this function is first to name."""
+        if type(value) is FunctionType:
+            names = _names_in(value.__code__)
+            self.attributes.update(names)
+        else:
+            names = []
+            for name, inner in self._attributes_of(value):
+                self._unnamed.setdefault(name, []).append(inner)
+                names.append(name)
+        return [(name, inner) for name in names if name in self.attributes for inner in self._unnamed.pop(name, ())]
+
+    def _attributes_of(self, value: Any) -> Iterator[tuple[str, Any]]:
+        """Yield the attributes of an object, or of the user's module or class, without running any of its code."""
+        if type(value) is ModuleType:
+            yield from vars(value).items() if id(vars(value)) in self._own_modules else ()
+            return
+
+        is_class = issubclass(type(value), type)
+        if not is_class:
+            with suppress(AttributeError):
+                yield from object.__getattribute__(value, "__dict__").items()
+        own_classes = [
+            kind for kind in (value if is_class else type(value)).__mro__ if kind.__module__ in self._own_names
+        ]
+        for name, member in (item for kind in own_classes for item in vars(kind).items()):
+            is_slot = type(member) is MemberDescriptorType and not is_class
+            with suppress(AttributeError):  # an empty slot
+                yield name, member.__get__(value) if is_slot else member
+
+
+def _names_in(code: CodeType) -> list[str]:
+    inner = [name for each in code.co_consts if type(each) is CodeType for name in _names_in(each)]
+    return [*code.co_names, *inner]
 
 
 def _inner_values(name: str, value: Any, own_modules: set[int]) -> list[tuple[str, Any]]:
@@ -63,7 +119,11 @@ def _inner_values(name: str, value: Any, own_modules: set[int]) -> list[tuple[st
     if kind is FunctionType:
         return _used_by(value, is_own=id(value.__globals__) in own_modules)
     if kind is MethodType:
-        return [(name, value.__func__), *getattr(value.__self__, "__dict__", {}).items()]
+        return [(name, value.__func__), *getattr(value.__self__, "__dict__", {}).items(), (name, value.__self__)]
+    if kind in (staticmethod, classmethod):
+        return [(name, value.__func__)]
+    if kind is property:
+        return [(name, value.fget)]
     if kind is partial:
         return [(name, value.func), *(("args", each) for each in value.args), *value.keywords.items()]
     if kind is dict:

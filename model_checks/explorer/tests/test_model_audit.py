@@ -7,6 +7,7 @@ import sys
 import tempfile
 from collections import namedtuple
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from typer.testing import CliRunner
@@ -57,6 +58,7 @@ def initial(c): yield Tally()
 def actions(c, s): return ["Flip"]
 def step(c, s, a): return Tally(s.next, s.count + 1)
 """
+READS_IDS = "def good(s): return all(s[i] < 2 for i in Cfg.ids)\n"
 SEARCHES = [{}, {"search": "depth-first"}, {"limits": Limits(memory_bytes=1 << 20)}]
 
 
@@ -126,6 +128,15 @@ MISTAKES = [
         "iterator `voter`",
         "ALL = {'ids': [Yes(iter([0]))]}\ndef good(s): return all(ALL['ids'][0][0])",
     ),
+    ("iterator `ids`", READS_IDS + "class Base: ids = iter([0])\nclass Cfg(Base): ..."),
+    ("iterator `ids`", READS_IDS + "import types\nCfg = types.SimpleNamespace(ids=iter([0]))"),
+    ("iterator `ids`", READS_IDS + "class Slots: __slots__ = 'ids', 'empty'\nCfg = Slots()\nCfg.ids = iter([0])"),
+    (
+        "iterator `ids`",
+        "box = Box()\nbox.ids = iter([0])\nBox.fits = lambda b: all(b.ids)\ngood = lambda s: box.fits()",
+    ),
+    ("result of `_replace`", "def step(c, s, a): vote = Yes(1)._replace(voter=2); return s[0] + 1, 0"),
+    ("`initial` gives other", "calls = itertools.count()\ndef initial(c): yield 0, next(calls) == 20"),
     ("`initial` reads the iterator", "ids = iter([0])\ndef initial(c): yield 0, len(list(ids))"),
     ("`initial` draws", "def initial(c): yield 0, random.random() < 1e-9"),
     ("`initial` gives other", "def initial(c): yield 0, time.perf_counter_ns()"),
@@ -156,6 +167,9 @@ def test_mistake_gives_unknown(words, text):
         "f = lambda c, s: good(s)",
         "class Pen:\n def _replace(self): ...\nPen()._replace()",
         "def replace(s): ...\nreplace(0)\n'text'.replace('t', '')",
+        READS_IDS + "class Cfg: ids = (1,); unread = iter([0])",
+        "def step(c, s, a): vote = Yes(1)._replace(voter=2); return s[0] + 1, vote",
+        "def vote():\n global last\n last = Yes(1)._replace(voter=2)",
         "calls = itertools.count()\ndef good(s): return next(calls) >= 0",
         "def good(s): ids = iter([0]); return all(s[i] < 9 for i in ids)",
         "def step(c, s, a): return s[0] + 1, NamedTuple('Made', [('anew', int)])(0)",
@@ -183,6 +197,49 @@ def test_mistake_in_a_module_beside_the_model_is_found(tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "path", [*sys.path, str(tmp_path)])
     (tmp_path / "audited_helper.py").write_text("def pay(s):\n    s._replace(paid=1)", "utf-8")
     assert check("from audited_helper import pay").reason.startswith("audited_helper.py, line 2, discards")
+
+
+HELPER = """
+ids = iter([0])
+def limit(): return 9
+def pay(s): s._replace(paid=1)
+def settle(s): return pay(s)
+"""
+
+
+@pytest.mark.parametrize(
+    ("use", "words"),
+    [
+        ("s[0] < helper.limit()", None),
+        ("s or helper.settle(s)", "line 4, discards"),
+        ("s or getattr(helper, 'p' + 'ay')(s)", "line 4, discards"),
+        ("all(s[i] < 2 for i in helper.ids)", "iterator `ids`"),
+    ],
+)
+def test_only_the_used_part_of_an_imported_module_counts(use, words, tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "path", [*sys.path, str(tmp_path)])
+    (tmp_path / f"{tmp_path.name}.py").write_text(HELPER, "utf-8")
+    result = check(f"import {tmp_path.name} as helper\ndef good(s): return {use}")
+    assert result.verdict == ("unknown" if words else "valid")
+    assert words is None or words in result.reason
+
+
+@pytest.mark.parametrize(("work", "options", "calls"), [(2000, {}, 6), (0, {"limits": Limits(deadline_s=0)}, 3)])
+def test_initial_is_repeated_only_within_a_budget_and_the_deadline(work, options, calls, monkeypatch, capsys):
+    monkeypatch.setattr(model_audit, "REPEATED_INITIAL_LINES", 1000)
+    check(f"def initial(c): print('called'); yield 0, len([i for i in range({work})])", **options)
+    assert capsys.readouterr().out.count("called") == calls
+
+
+def test_violation_from_a_random_initial_state_stays_invalid():
+    result = check("def initial(c): yield 0, random.random()\ndef good(s): return s[0] < 2")
+    assert result.verdict == "invalid"
+    assert "`initial` draws" in result.warnings[0]
+
+
+def test_iterator_in_an_attribute_of_the_constants_gives_unknown():
+    low = Always("low", "", lambda c, state: all(state.servers[i].number < 2 for i in c.ids))
+    assert "reads the iterator `ids`" in explore(Counting(judged=(low,)), SimpleNamespace(ids=iter([0]))).reason
 
 
 def test_iterator_in_the_constants_gives_unknown():
