@@ -136,6 +136,7 @@ def test_malformed_line_is_an_error_that_names_it(line):
         ("MAX_SILENT_STEPS = -1", 2, "at least 0"),
         ("SILENT = 'Fill'", 2, "set of action names"),
         ("SILENT = {'Fil'}", 3, "SILENT has Fil, while only Fill was found"),
+        ("SILENT = {'Spill'}", 1, "Spill (no such action was found)"),
         ("SILENT = {'Leak'}", 1, "Leak (no such action was found)"),
         ("def step(*given): return 1 / 0", 3, "ZeroDivisionError"),
     ],
@@ -221,6 +222,9 @@ def test_only_arguments_that_were_never_offered_point_to_the_constants(log, has_
     [
         ('"Level": 7', "", 3),
         ('"level": "INFO"', "", 3),
+        ('"state.level": 7', "", 3),
+        ('"State.Level": 1, "log.level": 7', "", 0),
+        ('"state.level": 7, "state": {"level": "_"}', "", 0),
         ('"level": 1, "time": 7', "", 0),
         ('"level": 1, "Level": 7', "", 3),
         ('"level": "INFO", "state": {"level": "_"}', "", 0),
@@ -234,6 +238,18 @@ def test_field_beside_the_action_must_have_the_value_of_the_model(keys, setting,
     result = trace(f'{{"action": "Fill(1)", {keys}}}', addition=setting)
     assert result.exit_code == exit_code
     assert ('Move it into "state"' in result.stdout) == (exit_code == 3)
+
+
+@pytest.mark.parametrize(("key", "exit_code"), [("0.level", 0), ("1.level", 3), ("2.level", 3)])
+def test_flattened_key_is_compared_with_its_part_of_a_field(key, exit_code):
+    model = """
+Farm = NamedTuple("Farm", [("tanks", tuple)])
+def initial(c): yield Farm(())
+def actions(c, state): return [Action("Fill")]
+def step(c, state, action): return Farm((State(1), State(2)))
+def within(c, state): return None
+"""
+    assert trace(f'{{"action": "Fill", "state.tanks.{key}": 1}}', addition=model).exit_code == exit_code
 
 
 def test_writer_and_argument_are_no_fields_of_the_state():
@@ -313,7 +329,15 @@ def test_every_report_names_what_a_folder_skips_and_says_that_files_are_checked_
     [
         ("app.jsonl.1", FILL, 3),
         ("app.jsonl.2.xz", "\xfd7zXZ\0", 3),
-        ("APP.JSONL", "torn", 3),
+        ("WEB.JSONL.XZ", "\0", 3),
+        ("app.1.bz2", "BZh9\xff", 3),
+        ("app-2027-01-04.log.xz", "\0", 3),
+        pytest.param("long.txt", f'{{"pad": "{"x" * 70_000}", "action": "Fill"}}', 3, id="long line"),
+        ("logo.png", "\0", 0),
+        ("app.jsonl.html", "<!DOCTYPE html>", 0),
+        ("app.jsonl.sha256", "0f3a  app.jsonl", 0),
+        ("app.py", 'emit(\n    {"action": "Fill"}\n)', 0),
+        ("__pycache__/app.pyc", "\0", 0),
         ("app.log", 'started\n{"time": 1, "Action": "Fill"}\n', 3),
         ("night/later/app.jsonl", FILL, 3),
         ("app.jsonl.1", "\n", 0),
@@ -325,7 +349,7 @@ def test_every_report_names_what_a_folder_skips_and_says_that_files_are_checked_
 )
 def test_folder_with_an_unchecked_log_is_unknown(name, content, exit_code):
     Path("logs", name).parent.mkdir(parents=True)
-    Path("logs", name).write_text(content, "utf-8")
+    Path("logs", name).write_text(content, "latin-1")
     Path("logs/app.jsonl").write_text(FILL)
     assert trace(FILL, "logs").exit_code == exit_code
 
@@ -342,6 +366,7 @@ def test_subfolder_whose_logs_are_named_is_checked():
     [
         ("app.jsonl.1", FILL * 2, 3),
         ("app.jsonl.1.xz", "\0", 3),
+        ("app-2027-01-04.log.xz", "\0", 3),
         ("app.jsonl.1", "started", 1),
         ("web.jsonl.1", FILL * 2, 1),
         ("app/old.jsonl", FILL * 2, 1),

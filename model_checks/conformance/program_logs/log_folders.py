@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections.abc import Collection, Iterator, Sequence
@@ -10,11 +11,13 @@ from typing import NamedTuple
 
 from linearizability.formats.files import open_history
 from linearizability.history import HistoryError
+from model_checks.conformance.program_logs.values import resolve
 
 SUFFIXES = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 
 INSPECTED_BYTES = 1 << 16
-STEP = re.compile(rb'^\s*\{(.*[\s,])?"action"\s*:', re.IGNORECASE | re.MULTILINE)
+MAX_LINE_BYTES = 1 << 24
+"""How much more is read to complete the last inspected line."""
 
 
 class Selection(NamedTuple):
@@ -34,44 +37,71 @@ def find_logs(paths: Sequence[Path]) -> Selection:
 
     checked = {os.path.realpath(path) for path in (*paths, *logs)}
     skipped = [each for each in dict.fromkeys(entries) if os.path.realpath(each) not in checked]
-    unchecked = [each for each in skipped if any(map(_is_log, _files_in(each, checked)))]
+    stems = tuple(filter(None, map(_stem, logs)))
+    unchecked = [each for each in skipped if any(_is_log(file, stems) for file in _files_in(each, checked))]
     return Selection(list(dict.fromkeys(logs)), skipped, unchecked)
 
 
 def is_rotated_from(piece: Path, log: Path) -> bool:
-    """Return whether a file may have the earlier steps of a log, as ``app.jsonl.1`` or ``app.1`` of ``app.jsonl``."""
-    if piece.parent != log.parent or piece.name.partition(".")[0] != log.name.partition(".")[0]:
-        return False
-    start = _start_of(piece)
-    return start is None or STEP.search(start) is not None
+    """Return whether a file may have the earlier steps of a log, as ``app.jsonl.1`` or ``app-1`` of ``app.jsonl``."""
+    is_namesake = re.fullmatch(rf"{re.escape(_stem(log))}([-_]\d.*)?", _stem(piece)) is not None
+    return piece.parent == log.parent and is_namesake and _is_log(piece, (_stem(log),))
+
+
+def _stem(file: Path) -> str:
+    return file.name.partition(".")[0]
 
 
 def _files_in(entry: Path, checked: Collection[str]) -> Iterator[Path]:
-    """Yield a file, or those below a folder, unless they are checked. Hidden folders, such as ``.git``, have none."""
+    """Yield a file, or those below a folder, unless they are checked. The folders of tools have none."""
     if not entry.is_dir():
         yield entry
-    elif not entry.name.startswith("."):
+    elif not _belongs_to_a_tool(entry.name):
         for folder, subfolders, names in os.walk(entry):
-            subfolders[:] = [name for name in subfolders if not name.startswith(".")]
+            subfolders[:] = [name for name in subfolders if not _belongs_to_a_tool(name)]
             files = (Path(folder, name) for name in names)
             yield from (file for file in files if os.path.realpath(file) not in checked)
 
 
-def _is_log(file: Path) -> bool:
-    """Return whether a file has the name of a log and any content, or else a step near its start."""
+def _belongs_to_a_tool(folder: str) -> bool:
+    return folder.startswith(".") or folder == "__pycache__"
+
+
+def _is_log(file: Path, stems: tuple[str, ...]) -> bool:
+    """Return whether a file has a step near its start. If it is unreadable, as after compression, its name decides."""
     start = _start_of(file)
-    if any(suffix in file.name.lower() for suffix in SUFFIXES):
-        return start is None or bool(start.strip())
-    return start is not None and STEP.search(start) is not None
+    if start is not None and any(map(_is_step, start.lstrip().splitlines())):
+        return True
+    if start is not None and _is_text(start):
+        return False
+    has_stem = any(file.name.startswith(stem) and not file.name[len(stem) :][:1].isalpha() for stem in stems)
+    return has_stem or any(suffix in file.name.lower() for suffix in SUFFIXES)
+
+
+def _is_step(line: bytes) -> bool:
+    """A logger does not indent its lines, unlike the source code that calls it."""
+    text = line.decode("utf-8-sig", "replace")
+    try:
+        record = json.loads(text) if text.startswith("{") else {}
+    except (ValueError, RecursionError):
+        return False
+    key = resolve("action", record)
+    return key is not None and isinstance(record[key], str)
+
+
+def _is_text(content: bytes) -> bool:
+    try:
+        return "\0" not in content.decode()
+    except UnicodeDecodeError:
+        return False
 
 
 def _start_of(file: Path) -> bytes | None:
-    """Return the first lines of a regular file, or None if they are no readable text, as after compression."""
+    """Return the first lines of a regular file, or None if reading fails."""
     try:
         if not file.is_file():
             return b""
         with open_history(file) as content:
-            start = content.read(INSPECTED_BYTES)
+            return content.read(INSPECTED_BYTES) + content.readline(MAX_LINE_BYTES)
     except (OSError, HistoryError):
         return None
-    return None if b"\0" in start else start

@@ -30,6 +30,8 @@ MAX_SILENT_STEPS = 20
 
 SETTINGS = ("SPLIT_BY", "SILENT", "MAX_SILENT_STEPS", "MAX_TRACE_STATES")
 
+MISSPELLING_SIMILARITY = 0.85
+
 SURVEYED_STATES = 2_000
 """How many states are searched for the actions and classes that a model has."""
 
@@ -90,7 +92,7 @@ class LogModel:
         """Describe a name in ``SILENT`` that resembles an action. Others may belong to other constants."""
         logged = {folded(name): name for name in sorted(self.names - self.silent)}
         for name in sorted(self.silent - self.names):
-            if similar := difflib.get_close_matches(folded(name), logged, n=1):
+            if similar := difflib.get_close_matches(folded(name), logged, n=1, cutoff=MISSPELLING_SIMILARITY):
                 advice = "correct it, remove it, or list it in action_names"
                 return f"SILENT has {name}, while only {logged[similar[0]]} was found among the actions; {advice}"
         return None
@@ -99,7 +101,7 @@ class LogModel:
         """Find an unused constant, such as ``SPLITBY``, that resembles a setting."""
         unset = [setting for setting in SETTINGS if not hasattr(self._specification, setting)]
         for name in dir(self._specification):
-            similar = difflib.get_close_matches(name.upper(), unset, n=1, cutoff=0.85)
+            similar = difflib.get_close_matches(name.upper(), unset, n=1, cutoff=MISSPELLING_SIMILARITY)
             if similar and not self._reads(name):
                 return Mistake(f"{name} has no effect; the setting is spelled {similar[0]}")
         return None

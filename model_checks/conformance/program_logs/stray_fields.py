@@ -1,4 +1,4 @@
-"""Finds a field of the state that a line has beside ``action``, instead of in ``state``.
+"""Finds a field of the state that a line has beside ``action``, instead of in ``state``, as ``sent`` or ``state.sent``.
 
 Such a key may be the logger's own, as ``level`` and ``time`` often are, so it cannot make a log invalid. But if its
 value is not the model's, it may also show a bug, and the log is not valid either.
@@ -6,21 +6,28 @@ value is not the model's, it may also show a bug, and the log is not valid eithe
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
 from model_checks.conformance.program_logs.logged_step import LoggedStep, json_text
-from model_checks.conformance.program_logs.values import Unnamed, folded, matches, record_fields, resolve
+from model_checks.conformance.program_logs.values import Unnamed, as_logged, folded, matches, record_fields, resolve
 from model_checks.conformance.program_logs.writers import WRITER_KEY
 from model_checks.counterexamples.notation import text_of
+
+_MISSING = object()
 
 
 def stray_field(step: LoggedStep, action: Any, state: Any, split_by: Any, unnamed: list[Unnamed]) -> str | None:
     """Return a reason if a key of the line has the name of a field of the state after it, and another value."""
     fields = (state if isinstance(state, Mapping) else record_fields(state)) or {}
-    for key, name in _namesakes(tuple(step.others), tuple(fields)):
-        if folded(key) in _claimed(step, action, split_by) or matches(step.others[key], fields[name], unnamed):
+    for key, name, path in _namesakes(tuple(step.others), tuple(fields)):
+        if folded(key) in _claimed(step, action, split_by):
+            continue
+        if isinstance(step.state, dict) and folded(name) in map(folded, step.state):
+            continue
+        part = _part_at(fields[name], path)
+        if part is not _MISSING and matches(step.others[key], part, unnamed):
             continue
         return (
             f"line {step.line} has {json_text(key)} beside the action, where it is not checked: it is "
@@ -31,15 +38,39 @@ def stray_field(step: LoggedStep, action: Any, state: Any, split_by: Any, unname
 
 
 @lru_cache(maxsize=1024)
-def _namesakes(keys: tuple[str, ...], fields: tuple[Any, ...]) -> list[tuple[str, str]]:
+def _namesakes(keys: tuple[str, ...], fields: tuple[Any, ...]) -> list[tuple[str, str, list[str]]]:
+    """Return each key that names a field, with that field and the path to a part of it, as in ``state.log.0``."""
     names = [name for name in fields if isinstance(name, str)]
-    return [(key, name) for key in keys if (name := resolve(key, names)) is not None]
+    found: list[tuple[str, str, list[str]]] = []
+    for key in keys:
+        first, *path = key.split(".")
+        if (name := resolve(key, names)) is not None:
+            found.append((key, name, []))
+        elif folded(first) == "state" and path and (name := resolve(path[0], names)) is not None:
+            found.append((key, name, path[1:]))
+    return found
+
+
+def _part_at(value: Any, path: Sequence[str]) -> Any:
+    for key in path:
+        parts = _parts(value)
+        name = resolve(key, parts)
+        if name is None:
+            return _MISSING
+        value = parts[name]
+    return value
+
+
+def _parts(value: Any) -> Mapping[str, Any]:
+    if isinstance(value, Mapping):
+        return {str(as_logged(key)): inner for key, inner in value.items()}
+    if (fields := record_fields(value)) is not None:
+        return fields
+    return {str(index): inner for index, inner in enumerate(value)} if isinstance(value, Sequence) else {}
 
 
 def _claimed(step: LoggedStep, action: Any, split_by: Any) -> Iterator[str]:
-    """Yield the keys that have another meaning in this line, or whose field is in ``state``."""
+    """Yield the keys that have another meaning in this line."""
     yield WRITER_KEY
     yield folded(str(split_by))
     yield from map(folded, step.arguments_among_others(action))
-    if isinstance(step.state, dict):
-        yield from map(folded, step.state)
