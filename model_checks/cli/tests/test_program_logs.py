@@ -380,6 +380,24 @@ def test_program_is_not_blamed_if_the_start_of_its_log_was_rotated_away(older, c
 
 
 @pytest.mark.parametrize(
+    ("files", "named", "exit_code"),
+    [
+        ({"app.jsonl": FILL, "app.jsonl.1": DRAW}, ["app.jsonl"], 3),
+        ({"app.jsonl": DRAW, "app.jsonl.1": FILL * 2}, ["app.jsonl", "app.jsonl.1"], 3),
+        ({"app.jsonl": FILL, "app.1.jsonl": DRAW, "app.2.jsonl": FILL * 2}, ["."], 3),
+        ({"app.jsonl": FILL, "app.jsonl.1": DRAW}, ["app.jsonl", "app.jsonl.1"], 1),
+        ({"run.1.jsonl": DRAW, "run.2.jsonl": FILL}, ["."], 1),
+        ({"all.jsonl": FILL, "app.jsonl": DRAW, "app.jsonl.1": FILL}, ["all.jsonl"], 0),
+    ],
+)
+def test_numbered_pieces_count_however_the_log_is_named(files, named, exit_code):
+    Path("logs").mkdir()
+    for name, content in files.items():
+        Path("logs", name).write_text(content)
+    assert trace(FILL, *(f"logs/{name}" for name in named)).exit_code == exit_code
+
+
+@pytest.mark.parametrize(
     ("setting", "message"),
     [
         ("SPLIT_BY = 'txn'", "no line has that field: did you mean tx?"),

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import os
 import re
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,6 +16,9 @@ from linearizability.history import HistoryError
 from model_checks.conformance.program_logs.values import resolve
 
 SUFFIXES = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
+
+PIECE_NUMBER = re.compile(r"\.(\d{1,9})(?=\.|$)")
+"""As in ``app.jsonl.2.gz`` or ``app.2.jsonl``. A higher one is older."""
 
 INSPECTED_BYTES = 1 << 16
 MAX_LINE_BYTES = 1 << 24
@@ -34,12 +39,40 @@ def find_logs(paths: Sequence[Path]) -> Selection:
         inside = sorted(path.glob("*"))
         logs += [each for each in inside if each.name.endswith(SUFFIXES)] or [path]
         entries += inside
+    entries += chain.from_iterable(older_pieces(logs).values())
 
     checked = {os.path.realpath(path) for path in (*paths, *logs)}
     skipped = [each for each in dict.fromkeys(entries) if os.path.realpath(each) not in checked]
     stems = tuple(filter(None, map(_stem, logs)))
     unchecked = [each for each in skipped if any(_is_log(file, stems) for file in _files_in(each, checked))]
     return Selection(list(dict.fromkeys(logs)), skipped, unchecked)
+
+
+def older_pieces(logs: Sequence[Path]) -> dict[Path, list[Path]]:
+    """Return the numbered files beside each log that rotation has split off earlier, whether or not they are named."""
+    numbered: defaultdict[Path, list[Path]] = defaultdict(list)  # by the file that is still being written
+    for folder in dict.fromkeys(log.parent for log in logs):
+        for file in sorted(filter(_piece_number, folder.glob("*"))):
+            numbered[_newest_piece(file)].append(file)
+
+    # Without such a file, the numbers may be those of separate runs.
+    rotated = (log for log in logs if _newest_piece(log) in numbered and _newest_piece(log).is_file())
+    return {
+        log: [file for file in numbered[_newest_piece(log)] if _piece_number(file) > _piece_number(log)]
+        for log in rotated
+    }
+
+
+def _piece_number(file: Path) -> int:
+    found = PIECE_NUMBER.search(file.name)
+    return int(found[1]) if found else 0
+
+
+def _newest_piece(file: Path) -> Path:
+    """Return ``app.jsonl`` for ``app.jsonl.2.gz``."""
+    name = PIECE_NUMBER.sub("", file.name, count=1)
+    has_further_suffix = name != file.name and not name.endswith((".jsonl", ".ndjson", ".log"))
+    return file.parent / (name.rpartition(".")[0] if has_further_suffix and name.count(".") > 1 else name)
 
 
 def is_rotated_from(piece: Path, log: Path) -> bool:

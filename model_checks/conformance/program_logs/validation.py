@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import Any
@@ -13,7 +14,7 @@ from typing import Any
 from linearizability.report.formatting import visible
 from linearizability.verdict import Verdict
 from model_checks.conformance.program_logs.diagnosis import diagnose
-from model_checks.conformance.program_logs.log_folders import is_rotated_from
+from model_checks.conformance.program_logs.log_folders import is_rotated_from, older_pieces
 from model_checks.conformance.program_logs.logged_step import LoggedStep
 from model_checks.conformance.program_logs.lost_lines import Kill, LostLines
 from model_checks.conformance.program_logs.model import LogModel
@@ -36,7 +37,7 @@ MAX_SPOOLED_BYTES = 8 << 20
 MAX_UNDECIDED_PARTS = 20
 """How many parts that give no verdict are diagnosed in the search for an invalid one."""
 
-ROTATION_ADVICE = "Join the files of a rotated log, oldest first"
+ROTATION_ADVICE = "Join the files of a rotated log, oldest first, and check only the joined file"
 
 RESTART_ADVICE = (
     "After a restart, log what the node recovered, as a step that the model allows with or without that line"
@@ -121,10 +122,13 @@ def audited(model: LogModel, result: LogResult) -> LogResult:
 
 
 def with_unchecked(model: LogModel, results: Sequence[LogResult], unchecked: Sequence[Path]) -> list[LogResult]:
-    """Add an unknown result for each unchecked log. A log whose older piece is among them may lack its beginning."""
+    """Add an unknown result for each unchecked log. A log with an older piece may lack its beginning."""
     found = []
+    checked = dict.fromkeys(result.file for result in results)
+    older = older_pieces(list(checked))
     for result in results:
-        piece = next((each for each in unchecked if is_rotated_from(each, result.file)), None)
+        named = [each for each in older.get(result.file, ()) if each in checked]
+        piece = next(chain(named, (each for each in unchecked if is_rotated_from(each, result.file))), None)
         if result.verdict is Verdict.INVALID and piece is not None:
             reason = f"{result.reason}; but the run may have begun in {piece.name}. {ROTATION_ADVICE}"
             found.append(replace(result, verdict=Verdict.UNKNOWN, reason=reason))
