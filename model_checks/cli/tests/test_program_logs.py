@@ -394,7 +394,7 @@ def test_numbered_pieces_count_however_the_log_is_named(files, named, exit_code)
     Path("logs").mkdir()
     for name, content in files.items():
         Path("logs", name).write_text(content)
-    assert trace(FILL, *(f"logs/{name}" for name in named)).exit_code == exit_code
+    assert trace(FILL, " ".join(f"logs/{name}" for name in named)).exit_code == exit_code
 
 
 @pytest.mark.parametrize(
