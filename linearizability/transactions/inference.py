@@ -146,10 +146,10 @@ class Inference(ABC):
 
     def _describe_loss(self, missing: MissingWrite) -> str:
         write = f"the {shorten(literal(missing.value))} of {self.name(missing.writer)} in {self.key_name(missing.key)}"
-        sentence = f"{write} was acknowledged before the final read {self.name(missing.reader)} began, but is missing"
+        sentence = f"{self.name(missing.reader)} is a final read, but lacks {write}, which was acknowledged earlier"
         if missing.source == NOBODY:
             return sentence
-        return f"{sentence}; that read shows the earlier write of {self.name(missing.source)}"
+        return f"{sentence}; it shows the older write of {self.name(missing.source)}"
 
     @abstractmethod
     def examine_atomicity(self, readers: Collection[int]) -> None:

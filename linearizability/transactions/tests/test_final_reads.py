@@ -24,14 +24,14 @@ def test_a_loss_on_one_replica_counts_although_a_later_read_has_the_write(checke
     result = checked("x+1 | x= . | x= . | x=1 .", "serializable", "realtime")
     assert (result.anomaly, result.anomalies) == ("lost-write", {"lost-write": 1})
     assert result.core[0].index == 0
-    assert "the 1 of T0 in key 'x' was acknowledged before the final read T" in result.reason
+    assert "is a final read, but lacks the 1 of T0 in key 'x'" in result.reason
 
 
 def test_the_proof_for_a_register_has_the_older_write():
     result = checked_registers("x+1 | x+2 | x+3 | x=1 . | x=3 .", "serializable", "realtime")
     assert result.anomalies == {"lost-write": 2}
     assert [op.index for op in result.core] == [0, 1, 3]
-    assert "that read shows the earlier write of T0" in result.reason
+    assert "it shows the older write of T0" in result.reason
 
 
 @BOTH
