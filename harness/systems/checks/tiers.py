@@ -76,7 +76,7 @@ class Tiers(Check):
         self._outages = tuple(filter(outage.is_outage, self.run.schedule.faults))
 
         # The front may be healthy while a tier is still installing itself.
-        if self.params.tiers and self.run.schedule.faults and self.run.observer:
+        if self.params.tiers and self.run.observer:
             await wait_until(lambda: not self.unused(), self.run.fault_target(self.cluster, self.run.observer))
 
     async def after_faults(self) -> None:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.faults.nemesis import RETRIES
 from harness.systems.harness_process import run_harness
 from harness.systems.service.tests.test_tier_runs import RUN, application, codes
 
@@ -68,7 +69,7 @@ def test_useless_load_is_unknown_although_the_check_has_traffic(flags, load, err
 def test_tier_that_only_the_check_uses_is_idle(flags):
     text = service(check=DUPLICATES.replace(" db ", " other "), more=f'[tier.other]\ncommand = "{RUN} db"')
     record = run_harness(flags(text, *SMOKE))
-    assert [warning["tiers"] for warning in record["coded_warnings"]] == [["other"]]
+    assert record["coded_doubts"] == [{"code": "tiers-unused", "tiers": ["other"]}]
 
 
 @pytest.mark.nightly
@@ -157,7 +158,7 @@ def test_correct_shop_is_valid_with_doubled_requests(flags, nodes):
 def test_load_that_is_not_http_cannot_be_doubled(flags):
     record = run_harness(flags(service(), *DOUBLING))
     assert (record["verdict"], codes(record)[0]) == ("unknown", "nothing-doubled")
-    assert record["fault_outcomes"]["double-request"]["missed"] == 1
+    assert record["fault_outcomes"]["double-request"]["missed"] == 1 + RETRIES
 
 
 def test_load_that_ignores_its_errors_is_unknown(flags):

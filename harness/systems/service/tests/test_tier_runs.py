@@ -119,7 +119,14 @@ def test_each_tier_has_its_own_image_volumes_and_files(flags, tmp_path):
     record = run_harness(flags(application(more=more), "--faults=none", "--duration=2"))
     assert (tmp_path / "latest/nodes/a1/data/seen").read_text() == "a a1 1 a1,a2\n"
     assert (tmp_path / "latest/nodes/b2/data/seen").read_text() == "b b2 2 b1,b2\n"
-    assert "no traffic connects a or b" in record["warnings"][0]
+    assert "no traffic connects a or b" in record["reason"]
+
+
+@pytest.mark.nightly
+def test_run_without_faults_waits_for_a_tier_that_starts_slowly(flags):
+    slow = f"[tier.late]\ncommand = \"sh -c 'sleep 5; exec {RUN} worker'\"\nrestart = true"
+    record = run_harness(flags(application(more=slow).replace("eventual-set", "set"), "--faults=none", "--duration=2"))
+    assert record["verdict"] == "valid", record["reason"]
 
 
 @pytest.mark.nightly
