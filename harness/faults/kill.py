@@ -144,7 +144,7 @@ def draw_crashes(rng: random.Random, *, cuts_power: bool) -> tuple[CrashPoint, .
 def certain_losses(
     node: int, plans: Iterable[FaultPlan], families: Mapping[str, Family], *, by_kills: bool
 ) -> set[int]:
-    """Return the indices of the faults that cut this node's power under any leader. ``by_kills``: every kill does so."""
+    """Return the indices of the faults that cut this node's power with any leader. ``by_kills``: each kill does so."""
     indices = set()
     for plan in plans:
         family = families[plan.family]
