@@ -100,18 +100,20 @@ def _fill_gaps(
 
 
 def _instant(content: Any) -> Any:
-    """Return a number, a number in a string or an ISO date as a number, and None for anything else."""
+    """Return a number, a number in a string, or an ISO or HTTP date as a number, and anything else as None."""
     if isinstance(content, Tagged):
         content = content.value
     if type(content) is str:
         from datetime import UTC, datetime
+        from email.utils import parsedate_to_datetime
 
         with suppress(ArithmeticError):
             number = Decimal(content)
             return number if number.is_finite() else None
-        with suppress(ValueError, OverflowError):
-            moment = datetime.fromisoformat(content)
-            return moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
+        for parse in (datetime.fromisoformat, parsedate_to_datetime):
+            with suppress(ValueError, OverflowError):
+                moment = parse(content)
+                return moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
     return content if type(content) in (int, float, Decimal) and content == content else None
 
 

@@ -25,6 +25,7 @@ FORMS = [
     lambda n: str(n - 15),
     lambda n: f"2027-01-01T00:00:{n}Z",
     lambda n: f"2027-01-01 00:{n}",
+    lambda n: f"Tue, 05 Jan 2027 10:00:{n} GMT",
 ]
 
 
