@@ -5,7 +5,7 @@ The default tier does not import a file whose ``pytestmark`` puts all of its tes
 ``--share K/N`` runs every Nth selected test, starting with the Kth, in collection order. The shares partition the tests
 and spread the cases of a parametrized test evenly.
 
-With ``FAIL_ON_SKIP=1``, a skipped test fails unless ``harness.tests.skips`` lists it.
+With ``FAIL_ON_SKIP=1``, a skipped test fails unless ``telegraft.harness.tests.skips`` lists it.
 
 Hypothesis draws the same examples in every run and has no deadline, so a busy machine fails no test. It does not draw
 constants from the project's modules, which would make examples depend on the tests that ran earlier in the process.
@@ -37,9 +37,9 @@ from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 from hypothesis.internal.entropy import deterministic_PRNG
 
-from harness.simulation.runtime.scheduler import VirtualClock
-from harness.tests import skips
-from impl.tests.cleanup import AFTER_TEST
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock
+from telegraft.harness.tests import skips
+from telegraft.impl.tests.cleanup import AFTER_TEST
 
 DEFAULT_TIER = "not long and not smoke and not nightly and not slow and not deploy"  # as in pyproject.toml
 OTHER_TIER = re.compile(rb"^pytestmark = \[?pytest\.mark\.(long|smoke|nightly|slow|deploy)\b", re.MULTILINE)

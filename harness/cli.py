@@ -20,8 +20,10 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, TextIO, cas
 import msgspec
 import typer
 
-from harness.faults.family import TARGETS
-from harness.run.options import (
+from linearizability.display.ci_report import CheckResult, write_ci_reports
+from linearizability.verdict import Verdict
+from telegraft.harness.faults.family import TARGETS
+from telegraft.harness.run.options import (
     campaign_command,
     parse_fault_duration,
     parse_faults,
@@ -31,7 +33,7 @@ from harness.run.options import (
     split_names,
     validated_params,
 )
-from harness.run.params import (
+from telegraft.harness.run.params import (
     ALL_FAULTS,
     DEFAULT_CHATS,
     DEFAULT_CLIENTS,
@@ -45,18 +47,16 @@ from harness.run.params import (
     RUNS,
     Params,
 )
-from harness.shape import Shape, part_name
-from impl.cli.help import Application, PlainCommand, PlainGroup
-from impl.cli.options import JsonOption
-from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error
-from linearizability.display.ci_report import CheckResult, write_ci_reports
-from linearizability.verdict import Verdict
-from model_checks.ci_options import Junit, Markdown
-from model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE, IN_SESSIONS
+from telegraft.harness.shape import Shape, part_name
+from telegraft.impl.cli.help import Application, PlainCommand, PlainGroup
+from telegraft.impl.cli.options import JsonOption
+from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error
+from telegraft.model_checks.ci_options import Junit, Markdown
+from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE, IN_SESSIONS
 
 if TYPE_CHECKING:
-    from harness.faults.schedule import Schedule
-    from harness.report.result import Result
+    from telegraft.harness.faults.schedule import Schedule
+    from telegraft.harness.report.result import Result
 
 SEEDS = 1_000_000
 """Upper bound of randomly chosen seeds, which keeps them easy to type."""
@@ -176,7 +176,7 @@ def demo(
         telegraft demo
         telegraft demo --bug stale-read --seed 1
     """
-    from harness.chat.params import ChatParams
+    from telegraft.harness.chat.params import ChatParams
 
     params = ChatParams.of_demo(
         seed=choose_seed(seed), bug=validate_bug(bug), duration_s=duration, nodes=nodes, trace=trace
@@ -191,7 +191,7 @@ def _restart_for_guests(nodes: Path) -> None:
     """Restart the demo's nodes so that people can try the chat, until the time limit or Ctrl-C."""
     import trio
 
-    from harness.chat.demo.guest_chat import restart_for_guests
+    from telegraft.harness.chat.demo.guest_chat import restart_for_guests
 
     try:
         trio.run(restart_for_guests, nodes, typer.echo)
@@ -228,8 +228,8 @@ def verify(
         telegraft verify --only lockstep,contracts --fail-fast
         telegraft verify --full --junit junit.xml --markdown summary.md
     """
-    from harness.verify.checks import NOT_COVERED, select, stages
-    from harness.verify.runner import Results
+    from telegraft.harness.verify.checks import NOT_COVERED, select, stages
+    from telegraft.harness.verify.runner import Results
 
     try:
         results = Results("telegraft verify", out / "verify", junit=junit, markdown=markdown)
@@ -253,7 +253,7 @@ def verify(
         results.notes.append("The slow contracts run only with --full.")
     results.notes.extend(NOT_COVERED)
 
-    results.progress(f"running {len(results.checks)} checks on the code in {Path(__file__).parents[1]}")
+    results.progress(f"running {len(results.checks)} checks on the code in {Path(__file__).resolve().parents[1]}")
     results.collect(lambda: results.run_stages(plan, jobs, fail_fast=fail_fast))
     raise typer.Exit(results.report(as_json=json))
 
@@ -406,10 +406,10 @@ def run_command(
         telegraft harness run --system my_service.py --faults none --duration 5
         telegraft harness run --faults kill,partition --duration 60
     """
-    from harness.systems.run_setup import check_shape, with_schedule_file, with_system
+    from telegraft.harness.systems.run_setup import check_shape, with_schedule_file, with_system
 
     if list_systems:
-        from harness.systems.registry import describe_systems
+        from telegraft.harness.systems.registry import describe_systems
 
         typer.echo(describe_systems())
         return
@@ -420,7 +420,7 @@ def run_command(
     if not is_campaign and (jobs or scheduler is not None or keep_going or no_shrink):
         raise typer.BadParameter("--jobs, --scheduler, --keep-going and --no-shrink require --seeds or --minutes")
     if not system or state_machine or sessions or secured or bug:  # a run of another system imports nothing of the chat
-        from harness.chat.options import check_workload
+        from telegraft.harness.chat.options import check_workload
 
         check_workload(
             model, system=system, has_plugin=state_machine is not None, sessions=sessions, secured=secured, bug=bug
@@ -482,10 +482,10 @@ def run_command(
             execute_run(params, context, out, json=json, report=not no_report, junit=junit, markdown=markdown)
         )
 
-    from harness.campaign.cli import choose_seeds
-    from harness.campaign.real.campaign import Campaign
-    from harness.campaign.real.cli import execute_campaign
-    from harness.campaign.real.shapes import campaign_params
+    from telegraft.harness.campaign.cli import choose_seeds
+    from telegraft.harness.campaign.real.campaign import Campaign
+    from telegraft.harness.campaign.real.cli import execute_campaign
+    from telegraft.harness.campaign.real.shapes import campaign_params
 
     campaign = Campaign(
         partial(campaign_params, params, schedule, draws_shape=not fixed_shape, given=tuple(given_load)),
@@ -545,7 +545,7 @@ def simulate_command(
         telegraft harness simulate --minutes 30 --keep-going
         telegraft harness simulate --service my_simulation.py
     """
-    from harness.campaign.simulated.processes import FORK_SERVER, SERVICE_FORK_SERVER
+    from telegraft.harness.campaign.simulated.processes import FORK_SERVER, SERVICE_FORK_SERVER
 
     if service is not None and (state_machine or guided or bug):
         raise typer.BadParameter("it excludes --state-machine, --guided and --bug", param_hint="--service")
@@ -554,13 +554,18 @@ def simulate_command(
     service = "" if service is None else _absolute_service(service)
     if scheduler is None:
         (SERVICE_FORK_SERVER if service else FORK_SERVER).start()  # it warms up during the imports below
-    from harness.campaign.cli import choose_seeds
-    from harness.campaign.simulated.campaign import Campaign
-    from harness.campaign.simulated.cli import DEFAULT_BUDGET_S, DEFAULT_SEEDS, DEFAULT_SERVICE_SEEDS, simulate
-    from harness.simulation.cluster.draw import THEMES
-    from harness.simulation.cluster.plugin_clients import program_problem
-    from harness.simulation.retired import RETIRED_THEMES
-    from model_checks.mutants.node import BUGS
+    from telegraft.harness.campaign.cli import choose_seeds
+    from telegraft.harness.campaign.simulated.campaign import Campaign
+    from telegraft.harness.campaign.simulated.cli import (
+        DEFAULT_BUDGET_S,
+        DEFAULT_SEEDS,
+        DEFAULT_SERVICE_SEEDS,
+        simulate,
+    )
+    from telegraft.harness.simulation.cluster.draw import THEMES
+    from telegraft.harness.simulation.cluster.plugin_clients import program_problem
+    from telegraft.harness.simulation.retired import RETIRED_THEMES
+    from telegraft.model_checks.mutants.node import BUGS
 
     if theme in RETIRED_THEMES:
         typer.echo(f"component tests have taken over the theme {theme}; using {RETIRED_THEMES[theme]}", err=True)
@@ -597,7 +602,7 @@ def simulate_command(
 
 def _absolute_service(service: str) -> str:
     """Return a reference to a service that holds in any working directory. Raises ``BadParameter``."""
-    from harness.simulation.service.loading import split_reference
+    from telegraft.harness.simulation.service.loading import split_reference
 
     file, name = split_reference(service)
     if not Path(file).is_file():
@@ -631,7 +636,7 @@ def new_system_command(
 
     try:
         with path.open("x", encoding="utf-8") as file:
-            file.write((files("harness.systems") / template).read_text(encoding="utf-8"))
+            file.write((files("telegraft.harness.systems") / template).read_text(encoding="utf-8"))
     except FileExistsError:
         raise typer.BadParameter(f"{path} already exists; choose another path", param_hint="PATH") from None
     except OSError as error:
@@ -655,14 +660,14 @@ def replay_command(
         telegraft harness replay runs/latest
         telegraft harness replay downloads/failed-run --code ../my-project
     """
-    from harness.run.run_folder import NotARunFolder, is_simulated, load_params, load_schedule, single_run
+    from telegraft.harness.run.run_folder import NotARunFolder, is_simulated, load_params, load_schedule, single_run
 
     if is_simulated(run_dir):
-        from harness.campaign.simulated.cli import repeat
+        from telegraft.harness.campaign.simulated.cli import repeat
 
         raise typer.Exit(repeat(run_dir, code=code, out=out, json=json, report=not no_report))
-    from harness.run.user_code import CodeFinder
-    from harness.systems.run_setup import with_local_code
+    from telegraft.harness.run.user_code import CodeFinder
+    from telegraft.harness.systems.run_setup import with_local_code
 
     try:
         params = load_params(single_run(run_dir))
@@ -678,8 +683,8 @@ def replay_command(
 
 def recorded_result(run_dir: Path) -> Result | None:
     """Return the result of a saved run, or None. A run that was killed has none, and can still be replayed."""
-    from harness.report import ReportError
-    from harness.report.recorded_run import read_verdict
+    from telegraft.harness.report import ReportError
+    from telegraft.harness.report.recorded_run import read_verdict
 
     try:
         return read_verdict(run_dir / "verdict.json")
@@ -712,16 +717,16 @@ def shrink_command(
     Examples:
         telegraft harness shrink runs/latest --deadline 600
     """
-    from harness.run.run_folder import single_run
+    from telegraft.harness.run.run_folder import single_run
 
     if os.path.isfile(single_run(run_dir) / "params.json"):
-        from harness.campaign.real.cli import execute_campaign, recorded_campaign
-        from harness.run.user_code import CodeFinder
+        from telegraft.harness.campaign.real.cli import execute_campaign, recorded_campaign
+        from telegraft.harness.run.user_code import CodeFinder
 
         finder = CodeFinder(single_run(run_dir), code, out)
         campaign = recorded_campaign(single_run(run_dir), finder, deadline_s or REAL_SHRINK_S, report=not no_report)
         raise typer.Exit(execute_campaign(campaign, out=out, json=json, jobs=jobs))
-    from harness.campaign.simulated.cli import repeat
+    from telegraft.harness.campaign.simulated.cli import repeat
 
     raise typer.Exit(
         repeat(run_dir, code=code, out=out, json=json, report=not no_report, shrink_s=deadline_s or SHRINK_S, jobs=jobs)
@@ -735,16 +740,16 @@ def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
     Examples:
         telegraft harness report runs/latest
     """
-    from harness.report import ReportError, write_report
-    from harness.run.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
+    from telegraft.harness.report import ReportError, write_report
+    from telegraft.harness.run.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
 
     try:
         if is_simulated(run_dir):
-            from harness.campaign.simulated import report
+            from telegraft.harness.campaign.simulated import report
 
             path = report.write_report(run_dir)
         elif os.path.isfile(run_dir / CAMPAIGN_FILE):
-            from harness.campaign.real import report as campaign_report
+            from telegraft.harness.campaign.real import report as campaign_report
 
             path = campaign_report.write_report(run_dir)
         else:
@@ -777,7 +782,7 @@ def day_command(
     Examples:
         telegraft harness day --duration-scale 0.1 --junit junit.xml
     """
-    from harness.chat.day.params import DayParams
+    from telegraft.harness.chat.day.params import DayParams
 
     params = DayParams(seed=choose_seed(seed), duration_scale=duration_scale)
     status = execute_run(
@@ -803,13 +808,13 @@ def execute_run(
     import trio
     from rich.console import Console
 
-    from harness.report.remarks import Command
-    from harness.run.display import LiveDisplay, PlainLines
-    from harness.run.runner import run
-    from harness.run.summary import details_text, headline_text, show
-    from harness.systems.registry import SystemUnusable
-    from harness.systems.run_setup import enter_network, run_class
     from linearizability.display.output import OutputLost, writing_to
+    from telegraft.harness.report.remarks import Command
+    from telegraft.harness.run.display import LiveDisplay, PlainLines
+    from telegraft.harness.run.runner import run
+    from telegraft.harness.run.summary import details_text, headline_text, show
+    from telegraft.harness.systems.registry import SystemUnusable
+    from telegraft.harness.systems.run_setup import enter_network, run_class
 
     started = time.monotonic()
     options = {option for parameter in context.command.params for option in parameter.opts}

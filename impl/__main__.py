@@ -3,7 +3,7 @@
 Imports take up to a second, during which Ctrl-C must exit without a traceback, so the slow ones happen inside ``main``.
 
 The usual command lines of a node, its state-machine process and ``check`` are matched here, because importing typer
-would take much of their startup time. ``impl.cli.app`` handles all others, including invalid ones.
+would take much of their startup time. ``telegraft.impl.cli.app`` handles all others, including invalid ones.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import os
 import sys
 from importlib import import_module
 
-from impl.runtime.output import EXIT_INTERRUPTED, crash_guard
+from telegraft.impl.runtime.output import EXIT_INTERRUPTED, crash_guard
 
 
 @crash_guard()
@@ -26,7 +26,7 @@ def main() -> None:
         if sys.argv[1:2] == ["check"] and (code := _run_check(sys.argv[2:])) is not None:
             sys.exit(code)
 
-        from impl.cli.startup import run_node, run_state_machine, without_garbage_collection
+        from telegraft.impl.cli.startup import run_node, run_state_machine, without_garbage_collection
 
         match sys.argv[1:]:
             case ["node", "--config", config] if sys.platform != "win32":
@@ -44,7 +44,7 @@ def main() -> None:
             ):
                 sys.exit(run_state_machine(data_dir, parent_id=int(parent)))
         with without_garbage_collection():
-            from impl.cli import app
+            from telegraft.impl.cli import app
         app.main()
     except KeyboardInterrupt:
         sys.exit(EXIT_INTERRUPTED)
@@ -55,9 +55,8 @@ def _run_check(words: list[str]) -> int | None:
     if sys.platform == "win32":  # typer expands wildcards there, which the shell does not
         return None
 
-    # Loaded by name, like the entry points in impl.cli.app. A separately installed checker may predate the function.
-    run = getattr(import_module("linearizability.__main__"), "run_subcommand", None)
-    code: int | None = None if run is None else run(words, "telegraft check")
+    # Loaded by name, like the entry points of the other commands, because the implementation imports no checker.
+    code: int | None = import_module("linearizability.__main__").run_subcommand(words, "telegraft check")
     return code
 
 

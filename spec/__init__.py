@@ -2,3 +2,7 @@
 
 Start at docs/reference/promises.md, which lists each promise to users with the module that states it and its check.
 """
+
+# With the checkout on the import path, the folder's own name would load a second copy of every module.
+if __name__ != "telegraft.spec":
+    raise ImportError("this package is named telegraft.spec")

@@ -3,12 +3,12 @@
 Theory of operation
 -------------------
 Servers, terms, messages and crashes are hidden from clients. A state is the log and the state machine that has applied
-it: the commands of each client in their order, each once (``spec.raft.rules.apply_entries``). A read sees the whole
-log.
+it: the commands of each client in their order, each once (``telegraft.spec.raft.rules.apply_entries``). A read sees the
+whole log.
 
-``spec.raft`` refines this specification: every step of a cluster is a sequence of appends here, mostly an empty one.
-``from_cluster`` gives the state that corresponds to a state of the cluster, and ``steps_between`` the appends that
-correspond to a step. The chat service (``spec.chat``) is such a log with other commands.
+``telegraft.spec.raft`` refines this specification: every step of a cluster is a sequence of appends here, mostly an
+empty one. ``from_cluster`` gives the state that corresponds to a state of the cluster, and ``steps_between`` the
+appends that correspond to a step. The chat service (``telegraft.spec.chat``) is such a log with other commands.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from spec.language import Disabled, EachStep, Property
-from spec.raft.rules import apply_entries
-from spec.raft.state import Entry, Log, Machine
-from spec.raft.state import State as Cluster
+from telegraft.spec.language import Disabled, EachStep, Property
+from telegraft.spec.raft.rules import apply_entries
+from telegraft.spec.raft.state import Entry, Log, Machine
+from telegraft.spec.raft.state import State as Cluster
 
 
 class Constants(NamedTuple):

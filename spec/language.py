@@ -188,7 +188,7 @@ def orders_of(kinds: Sequence[Hashable]) -> Iterator[tuple[int, ...]]:
 class Group(NamedTuple):
     """A named subset of the actions, with the positions of the state parts that these actions read and write.
 
-    See ``model_checks.explorer.specification.Grouped``.
+    See ``telegraft.model_checks.explorer.specification.Grouped``.
     """
 
     name: str

@@ -21,19 +21,19 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 import msgspec
 import typer
 
-from harness.bench.framework import BenchmarkError, Figure, InputError, Table, figure_table, summary
-from impl.cli.help import Application, PlainGroup
-from impl.cli.options import JsonOption
-from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_error, print_warning
-from impl.runtime.shutdown import sigterm_as_interrupt
 from linearizability.verdict import EXIT_CODES, ExitCode
+from telegraft.harness.bench.framework import BenchmarkError, Figure, InputError, Table, figure_table, summary
+from telegraft.impl.cli.help import Application, PlainGroup
+from telegraft.impl.cli.options import JsonOption
+from telegraft.impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_error, print_warning
+from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
-    from harness.bench.distance.measurements import Plan
-    from harness.bench.load.generator import Stats
-    from harness.bench.load.results import Load, LoadRun, Report
-    from harness.cluster.network.wire import Distance
-    from harness.run.checker_process import HistoryCheck
+    from telegraft.harness.bench.distance.measurements import Plan
+    from telegraft.harness.bench.load.generator import Stats
+    from telegraft.harness.bench.load.results import Load, LoadRun, Report
+    from telegraft.harness.cluster.network.wire import Distance
+    from telegraft.harness.run.checker_process import HistoryCheck
 
 MAX_TRIALS = 1000
 MAX_SECONDS = 3600.0
@@ -259,11 +259,11 @@ def load_command(
         telegraft bench load --workload send:1 --tls-cost --rounds 5
         telegraft bench load --check --html load.html --json > a.json
     """
-    from harness.bench.load import registry, report, results, runner
-    from harness.bench.load.cluster import Deployment, deployed, temporary_authority
-    from harness.bench.load.systems import baseline_system, telegraft_system, temporary_system
-    from impl.transport.tls.certificates import CertificateUnusable
     from linearizability.report.html_document import write_atomically
+    from telegraft.harness.bench.load import registry, report, results, runner
+    from telegraft.harness.bench.load.cluster import Deployment, deployed, temporary_authority
+    from telegraft.harness.bench.load.systems import baseline_system, telegraft_system, temporary_system
+    from telegraft.impl.transport.tls.certificates import CertificateUnusable
 
     loads = parse_loads(workload, clients, rate, registry.WORKLOADS)
     if cluster:
@@ -318,7 +318,7 @@ def load_command(
 
 def show_loads(measured: Report, as_json: bool, fields: dict[str, Any]) -> None:
     """Print the medians of all systems, or else ``fields`` as JSON, and the comparisons with their targets."""
-    from harness.bench.load import report, targets
+    from telegraft.harness.bench.load import report, targets
 
     figures = targets.figures(measured.systems)
     if as_json:
@@ -333,8 +333,8 @@ def show_loads(measured: Report, as_json: bool, fields: dict[str, Any]) -> None:
 
 def parse_cluster(values: list[str]) -> list[str]:
     """Return the URLs in the values of ``--cluster``. Raises ``BadParameter``."""
-    from harness.bench.load.cluster import parse_url
-    from impl.cli.options import node_urls
+    from telegraft.harness.bench.load.cluster import parse_url
+    from telegraft.impl.cli.options import node_urls
 
     urls = node_urls(values)
     try:
@@ -347,7 +347,7 @@ def parse_cluster(values: list[str]) -> list[str]:
 
 def check_short_load(urls: Sequence[str]) -> HistoryCheck:
     """Run a short load and check its history. If the history is not valid, keep the file and print its path."""
-    from harness.bench.load.runner import run_checked_load
+    from telegraft.harness.bench.load.runner import run_checked_load
 
     with tempfile.NamedTemporaryFile(prefix="telegraft-load-", suffix=".jsonl", delete=False) as file:
         history = Path(file.name)
@@ -370,8 +370,8 @@ def compare_command(
     Examples:
         telegraft bench compare a.json b.json
     """
-    from harness.bench.load.report import comparison_table
-    from harness.bench.load.results import read_report
+    from telegraft.harness.bench.load.report import comparison_table
+    from telegraft.harness.bench.load.results import read_report
 
     with exit_on_error():
         reports = read_report(before), read_report(after)
@@ -426,8 +426,8 @@ def peers_command(
         telegraft bench peers --round-trip 2,30,150 --rounds 1
         telegraft bench peers --bandwidth 5,20 --workload snapshot
     """
-    from harness.bench.distance import measurements
-    from harness.bench.load import results, runner, system_comparison
+    from telegraft.harness.bench.distance import measurements
+    from telegraft.harness.bench.load import results, runner, system_comparison
 
     if round_trip is not None or bandwidth is not None:
         distances = parse_distances(round_trip, bandwidth)
@@ -464,8 +464,8 @@ def compare_at_distances(
     distances: Sequence[Distance], plan: Plan, rounds: int, baseline: Path | None, *, as_json: bool
 ) -> None:
     """Print a table for each distance, or all rows as JSON. Exit with an error if a measurement has failed."""
-    from harness.bench.distance import comparison
-    from harness.bench.load.system_comparison import find_etcd
+    from telegraft.harness.bench.distance import comparison
+    from telegraft.harness.bench.load.system_comparison import find_etcd
 
     require_disk(plan.directory)
     require_baseline(baseline)
@@ -492,7 +492,7 @@ def is_given(context: typer.Context, parameter: str) -> bool:
 
 def parse_distances(round_trips: str | None, bandwidths: str | None) -> list[Distance]:
     """Return every combination of the comma-separated round trips and bandwidths. Raises ``BadParameter``."""
-    from harness.cluster.network.wire import Distance
+    from telegraft.harness.cluster.network.wire import Distance
 
     def numbers(text: str | None, highest: int, option: str) -> list[float]:
         if text is None:
@@ -511,7 +511,7 @@ def parse_distances(round_trips: str | None, bandwidths: str | None) -> list[Dis
 
 def require_baseline(program: Path | None) -> None:
     """Exit with a usage error if ``--baseline`` is not a ``telegraft`` command."""
-    from harness.bench.load.cluster import version_of
+    from telegraft.harness.bench.load.cluster import version_of
 
     if program is not None:
         with exit_on_error():
@@ -520,7 +520,7 @@ def require_baseline(program: Path | None) -> None:
 
 def require_disk(directory: Path | None) -> None:
     """Raise ``BadParameter`` if ``--dir`` is not a folder, and warn if it is in memory."""
-    from harness.bench.load.cluster import tmpfs_warning
+    from telegraft.harness.bench.load.cluster import tmpfs_warning
 
     require_folder(directory, "--dir")
     if warning := tmpfs_warning(directory):
@@ -529,7 +529,7 @@ def require_disk(directory: Path | None) -> None:
 
 def parse_loads(workloads: str, clients: str, rate: float, known: Collection[str]) -> list[Load]:
     """Return every combination of the comma-separated workloads and client counts. Raises ``BadParameter``."""
-    from harness.bench.load.results import Load
+    from telegraft.harness.bench.load.results import Load
 
     counts = parse_clients(clients)
     loads = []
@@ -577,7 +577,7 @@ class ProgressLine:
         return run
 
     def _print(self, system: str, load: Load, text: str) -> None:
-        from harness.bench.load.results import load_label
+        from telegraft.harness.bench.load.results import load_label
 
         erase = "\r\x1b[K" if self._is_terminal else ""
         print(f"{erase}{system}, {load_label(load)}: {text}", end="", file=sys.stderr, flush=True)
@@ -603,11 +603,11 @@ def core_command(
         telegraft bench core --dir /var/tmp
         telegraft bench core --quick --trials 0
     """
-    from harness.bench import failover, raft_core, storage
-    from harness.cluster.fault_interface import NodeFailed
-    from impl.node.state_machine import SnapshotAbandoned
-    from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
-    from impl.storage.errors import StorageError
+    from telegraft.harness.bench import failover, raft_core, storage
+    from telegraft.harness.cluster.fault_interface import NodeFailed
+    from telegraft.impl.node.state_machine import SnapshotAbandoned
+    from telegraft.impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
+    from telegraft.impl.storage.errors import StorageError
 
     if problem := slow_checksum_warning():
         print_warning(f"{problem}, which affects all log benchmarks: {SLOW_CHECKSUM_ADVICE}.")
@@ -635,8 +635,8 @@ def client_command(json: JsonOption = False, quick: Quick = False) -> None:
     Examples:
         telegraft bench client --quick
     """
-    from harness.bench import python_client
-    from harness.cluster.fault_interface import NodeFailed
+    from telegraft.harness.bench import python_client
+    from telegraft.harness.cluster.fault_interface import NodeFailed
 
     with exit_on_error(NodeFailed), tempfile.TemporaryDirectory(prefix="telegraft-bench-") as folder:
         figures = python_client.figures(Path(folder), quick=quick)
@@ -661,7 +661,7 @@ def harness_command(
         telegraft bench harness --system chat
         telegraft bench harness --baseline old/bin/telegraft
     """
-    from harness.bench import harness_rate
+    from telegraft.harness.bench import harness_rate
 
     require_disk(directory)
     require_baseline(baseline)
@@ -708,7 +708,7 @@ def growth_command(
     """
     from http.client import HTTPException
 
-    from harness.bench import growth
+    from telegraft.harness.bench import growth
 
     require_disk(directory)
     messages = messages or (2000 if quick else growth.TARGET_SIZE)
@@ -752,8 +752,8 @@ def files_command(
         telegraft bench files --mib 100 --rounds 2 --duration 5
         telegraft bench files --baseline old/bin/telegraft
     """
-    from harness.bench import files
-    from impl.client.errors import TelegraftError
+    from telegraft.harness.bench import files
+    from telegraft.impl.client.errors import TelegraftError
 
     require_disk(directory)
     require_baseline(baseline)
@@ -780,7 +780,7 @@ def model_command(
         telegraft bench model --quick
         telegraft bench model --tlc tla2tools.jar --raft-tla raft.tla
     """
-    from harness.bench import explorer
+    from telegraft.harness.bench import explorer
 
     for file, option in ((tlc, "--tlc"), (raft_tla, "--raft-tla")):
         if file is not None and not file.is_file():
@@ -844,7 +844,8 @@ def check_command(
         telegraft bench check --only command --baseline old/bin/telegraft
         telegraft bench check --only polylin --polylin ./polylin
     """
-    from harness.bench.checker import (
+    from linearizability import HistoryError
+    from telegraft.harness.bench.checker import (
         lost_replies,
         parsing,
         polylin,
@@ -854,7 +855,6 @@ def check_command(
         violation_latency,
         whole_command,
     )
-    from linearizability import HistoryError
 
     require_folder(checkout, "--porcupine", f"It supplies only the test data. {porcupine.PROGRAM_HINT}")
     require_program(porcupine_program, "--porcupine-program", porcupine.PROGRAM_HINT)

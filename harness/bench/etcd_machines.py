@@ -1,6 +1,6 @@
 """An adapter with which ``bench harness`` compares the forwarder with the proxies."""
 
-from harness.systems.adapters.etcd import Etcd
+from telegraft.harness.systems.adapters.etcd import Etcd
 
 
 class EtcdMachines(Etcd):

@@ -22,8 +22,17 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.bench import grouped_model, user_model
-from harness.bench.framework import BenchmarkError, Figure, InputError, Log, ProcessResult, interleave, python, run
+from telegraft.harness.bench import grouped_model, user_model
+from telegraft.harness.bench.framework import (
+    BenchmarkError,
+    Figure,
+    InputError,
+    Log,
+    ProcessResult,
+    interleave,
+    python,
+    run,
+)
 
 MODULE = "raft_mc"
 
@@ -76,7 +85,7 @@ TWO_SERVERS = Bounds(servers=2, values=1, max_term=2, max_log=1, max_messages=2)
 PARTICIPANTS = 7
 QUICK_PARTICIPANTS = 4
 
-PROGRAM = "import sys; from impl.cli.app import main; sys.exit(main())"
+PROGRAM = "import sys; from telegraft.impl.cli.app import main; sys.exit(main())"
 
 
 TARGET_TLC_RATIO = 0.5

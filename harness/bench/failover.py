@@ -21,13 +21,13 @@ from random import Random
 import httpx2
 import trio
 
-from harness.bench.framework import BenchmarkError, Figure, Log
-from harness.chat.cluster import Cluster, prepare_direct
-from impl.chat.commands import Send
-from impl.client.client import Client
-from impl.client.connections import open_http, status_of
-from impl.client.errors import NotDone, OutcomeUnknown
-from impl.runtime.config import NodeConfig
+from telegraft.harness.bench.framework import BenchmarkError, Figure, Log
+from telegraft.harness.chat.cluster import Cluster, prepare_direct
+from telegraft.impl.chat.commands import Send
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import open_http, status_of
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown
+from telegraft.impl.runtime.config import NodeConfig
 
 NODES = 3
 

@@ -14,18 +14,18 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from harness.bench.framework import BenchmarkError, Figure, Log, format_number
-from harness.bench.load import targets, uploaders
-from harness.bench.load.accounts import CALL_TIMEOUT_S
-from harness.bench.load.cluster import THIS_RELEASE, Deployment, deployed, fetch_counters, run_telegraft
-from harness.bench.load.generator import Generator
-from harness.bench.load.noisy_neighbor import OTHER_CLIENTS, OTHER_RATE
-from harness.bench.load.results import Load, summarize_systems
-from harness.bench.load.runner import run_loads
-from harness.bench.load.systems import System, baseline_system, telegraft_system
-from harness.bench.processes import BUSY_TIMEOUT_S, disk_bytes, peak_rss_mb, wait_until_idle
-from harness.chat.cluster import Node
-from impl.client.sync import SyncClient
+from telegraft.harness.bench.framework import BenchmarkError, Figure, Log, format_number
+from telegraft.harness.bench.load import targets, uploaders
+from telegraft.harness.bench.load.accounts import CALL_TIMEOUT_S
+from telegraft.harness.bench.load.cluster import THIS_RELEASE, Deployment, deployed, fetch_counters, run_telegraft
+from telegraft.harness.bench.load.generator import Generator
+from telegraft.harness.bench.load.noisy_neighbor import OTHER_CLIENTS, OTHER_RATE
+from telegraft.harness.bench.load.results import Load, summarize_systems
+from telegraft.harness.bench.load.runner import run_loads
+from telegraft.harness.bench.load.systems import System, baseline_system, telegraft_system
+from telegraft.harness.bench.processes import BUSY_TIMEOUT_S, disk_bytes, peak_rss_mb, wait_until_idle
+from telegraft.harness.chat.cluster import Node
+from telegraft.impl.client.sync import SyncClient
 
 MIB = 1024 * 1024
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from harness.bench.user_model import Action, State, initial, properties
-from spec.language import Group
+from telegraft.harness.bench.user_model import Action, State, initial, properties
+from telegraft.spec.language import Group
 
 __all__ = ["initial", "properties"]
 

@@ -26,8 +26,8 @@ from typing import Any, NamedTuple
 import msgspec
 import trio
 
-from harness.bench.framework import BenchmarkError, Figure, interleave, timed
-from harness.bench.load.cluster import (
+from telegraft.harness.bench.framework import BenchmarkError, Figure, interleave, timed
+from telegraft.harness.bench.load.cluster import (
     FOR_ANY_RELEASE,
     THIS_RELEASE,
     discover,
@@ -36,12 +36,12 @@ from harness.bench.load.cluster import (
     running,
     version_of,
 )
-from harness.bench.load.generator import Address
-from harness.bench.processes import cpu_time_s, disk_bytes, peak_rss_mb, suspended, total_s, wait_until_idle
-from harness.chat.cluster import Cluster, Node, prepare_direct, prepare_node, url
-from harness.cluster.network.ports import free_ports
-from harness.cluster.node import HOST
-from impl.runtime.config import load_config
+from telegraft.harness.bench.load.generator import Address
+from telegraft.harness.bench.processes import cpu_time_s, disk_bytes, peak_rss_mb, suspended, total_s, wait_until_idle
+from telegraft.harness.chat.cluster import Cluster, Node, prepare_direct, prepare_node, url
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.cluster.node import HOST
+from telegraft.impl.runtime.config import load_config
 
 FIRST_SIZE, TARGET_SIZE = 100_000, 1_000_000
 """The number of messages that CPU time is compared with, and the one at which another release is compared."""

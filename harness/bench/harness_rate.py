@@ -14,10 +14,19 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.bench import etcd_machines
-from harness.bench.framework import OUTPUT_TAIL, BenchmarkError, Figure, InputError, Log, interleave, launch, python
-from harness.cluster.machines.private_network import describe_obstacle
-from harness.run.machine_load import process_cpu_s
+from telegraft.harness.bench import etcd_machines
+from telegraft.harness.bench.framework import (
+    OUTPUT_TAIL,
+    BenchmarkError,
+    Figure,
+    InputError,
+    Log,
+    interleave,
+    launch,
+    python,
+)
+from telegraft.harness.cluster.machines.private_network import describe_obstacle
+from telegraft.harness.run.machine_load import process_cpu_s
 
 OURS = "ours"
 BASELINE = "baseline"
@@ -51,7 +60,7 @@ def figures(
     """Yield our results for each system, and their ratios to those of ``baseline``. Raises ``BenchmarkError``."""
     if unknown := set(systems) - TARGETS.keys():
         raise InputError(f"unknown system {min(unknown)!r}; expected any of {', '.join(TARGETS)}")
-    programs = {OURS: python("-m", "impl")}
+    programs = {OURS: python("-m", "telegraft.impl")}
     if baseline is not None:
         programs[BASELINE] = ["env", "-u", "PYTHONPATH", str(baseline.absolute())]  # it may lead to our code
 

@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from harness.bench.framework import BenchmarkError
-from harness.cluster.node import SupervisedNode
-from harness.run.machine_load import process_cpu_s
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.run.machine_load import process_cpu_s
 
 IDLE_SHARE = 0.1
 """Nodes are idle while they use on average less than this share of a core."""

@@ -16,12 +16,12 @@ import anyio
 import httpx2
 import trio
 
-from harness.bench.framework import BenchmarkError, Figure, medians
-from harness.chat.cluster import prepare_direct
-from impl.client.client import Client
-from impl.client.credentials import user_header
-from impl.client.errors import TelegraftError
-from impl.client.sync import SyncClient
+from telegraft.harness.bench.framework import BenchmarkError, Figure, medians
+from telegraft.harness.chat.cluster import prepare_direct
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.credentials import user_header
+from telegraft.impl.client.errors import TelegraftError
+from telegraft.impl.client.sync import SyncClient
 
 TARGET_RATIO = 1.25
 

@@ -1,8 +1,8 @@
 """Benchmarks the Raft core alone: three cores in one process, without disk, network or clock.
 
-``InMemoryCluster`` is the smallest driver that obeys ``impl.raft.events``: one FIFO message queue, and a disk on which
-every write is durable at once. The measured time is therefore the core's, plus a few lines of loop. An entry counts as
-committed when the leader hands it out to be applied. Ticks are delivered between batches at the real rate, so
+``InMemoryCluster`` is the smallest driver that obeys ``telegraft.impl.raft.events``: one FIFO message queue, and a disk
+on which every write is durable at once. The measured time is therefore the core's, plus a few lines of loop. An entry
+counts as committed when the leader hands it out to be applied. Ticks are delivered between batches at the real rate, so
 heartbeats are part of the cost. Every run uses new cores.
 """
 
@@ -17,11 +17,11 @@ from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
-from harness.bench.framework import BenchmarkError, Figure, Log, medians
-from impl.node.replication.tracing import Trace
-from impl.raft import Core, Settings
-from impl.raft.events import Effects, Event, Persisted, Propose, Receive, Tick
-from impl.raft.messages import Entry, HardState, NodeId
+from telegraft.harness.bench.framework import BenchmarkError, Figure, Log, medians
+from telegraft.impl.node.replication.tracing import Trace
+from telegraft.impl.raft import Core, Settings
+from telegraft.impl.raft.events import Effects, Event, Persisted, Propose, Receive, Tick
+from telegraft.impl.raft.messages import Entry, HardState, NodeId
 
 NODES = (1, 2, 3)
 

@@ -27,18 +27,18 @@ from typing import Final
 
 import msgspec
 
-from harness.bench.framework import Figure, Log, medians, python, run, timed
-from impl.chat.commands import CreateChat, CreateUser, Send, Write, encode_command
-from impl.chat.snowflake import TIME_SHIFT
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.snapshots import prepare_state
-from impl.raft.messages import Entry, HardState
-from impl.runtime.checksum import crc32c
-from impl.storage.codec import encode_record, frame_bytes
-from impl.storage.disk import RealDisk, RealFile
-from impl.storage.identity import Identity
-from impl.storage.initialization import STATE_FILE
-from impl.storage.wal import Wal
+from telegraft.harness.bench.framework import Figure, Log, medians, python, run, timed
+from telegraft.impl.chat.commands import CreateChat, CreateUser, Send, Write, encode_command
+from telegraft.impl.chat.snowflake import TIME_SHIFT
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.snapshots import prepare_state
+from telegraft.impl.raft.messages import Entry, HardState
+from telegraft.impl.runtime.checksum import crc32c
+from telegraft.impl.storage.codec import encode_record, frame_bytes
+from telegraft.impl.storage.disk import RealDisk, RealFile
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.initialization import STATE_FILE
+from telegraft.impl.storage.wal import Wal
 
 IDENTITY = Identity("bench", 1)
 

@@ -9,7 +9,7 @@ import itertools
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from spec.language import Always
+from telegraft.spec.language import Always
 
 
 class State(NamedTuple):

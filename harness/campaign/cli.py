@@ -17,15 +17,15 @@ from typing import Any
 import msgspec
 import typer
 
-from harness.campaign.processes import Jobs, Notice, P, R, Results, Runner
-from harness.campaign.seeds import BaseSummary, seed_name
-from impl.runtime.extras import missing_extra
-from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
 from linearizability.display.ci_report import CheckResult, write_ci_reports
 from linearizability.display.closing_lines import closing_lines
 from linearizability.report.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
-from model_checks.cli.common import ERASE_LINE, status_line
+from telegraft.harness.campaign.processes import Jobs, Notice, P, R, Results, Runner
+from telegraft.harness.campaign.seeds import BaseSummary, seed_name
+from telegraft.impl.runtime.extras import missing_extra
+from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
+from telegraft.model_checks.cli.common import ERASE_LINE, status_line
 
 SEED_LIMIT = 1 << 32
 MAX_SEEDS = 100_000_000
@@ -74,7 +74,7 @@ def choose_runner(
     if missing := missing_extra("dask", "distributed"):
         message = f"this needs Dask, here and on every worker, but {missing}"
         raise typer.BadParameter(message, param_hint="--scheduler")
-    from harness.campaign.dask_cluster import run_plans_on_cluster
+    from telegraft.harness.campaign.dask_cluster import run_plans_on_cluster
 
     return partial(run_plans_on_cluster, address=scheduler, local=partial(local, jobs=1), program=program, **options)
 

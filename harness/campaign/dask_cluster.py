@@ -19,9 +19,9 @@ from typing import Any
 
 import distributed
 
-from harness.campaign.processes import LOOKAHEAD, NoResult, P, R, Results, Runner, RunnerError, take_finished
-from harness.campaign.versions import differences, versions
-from harness.message import joined
+from telegraft.harness.campaign.processes import LOOKAHEAD, NoResult, P, R, Results, Runner, RunnerError, take_finished
+from telegraft.harness.campaign.versions import differences, versions
+from telegraft.harness.message import joined
 
 TIMEOUT_S = 10.0
 """How long to wait for a reply from the scheduler."""

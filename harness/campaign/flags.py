@@ -9,7 +9,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Literal, TypeAlias, TypedDict
 
-from harness.faults.family import TargetName
+from telegraft.harness.faults.family import TargetName
 
 _Count: TypeAlias = int | str | None
 _Number: TypeAlias = float | str | None

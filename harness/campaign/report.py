@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from harness.campaign.seeds import BaseSummary, seed_name
-from harness.report.result import without_images
 from linearizability.report import sections
 from linearizability.report.formatting import count, duration, escaped, plural
 from linearizability.report.html_document import (
@@ -17,6 +15,8 @@ from linearizability.report.html_document import (
     stylesheet,
     table,
 )
+from telegraft.harness.campaign.seeds import BaseSummary, seed_name
+from telegraft.harness.report.result import without_images
 
 FAILURES_SHOWN = 10
 """Per property; verdict.json lists more."""

@@ -16,11 +16,11 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from harness.campaign.processes import NoResult, P, R, Results, RunnerError
-from harness.message import Message, as_message, beginning_with, joined, prefixed, suffixed
-from harness.run.run_folder import NotARunFolder, RunFolder
 from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
+from telegraft.harness.campaign.processes import NoResult, P, R, Results, RunnerError
+from telegraft.harness.message import Message, as_message, beginning_with, joined, prefixed, suffixed
+from telegraft.harness.run.run_folder import NotARunFolder, RunFolder
 
 MAX_FAILURES_PER_PROPERTY = 100
 """Further failures are only counted. The bound is per property, so that a common failure cannot hide a rare one."""

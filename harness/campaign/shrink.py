@@ -16,7 +16,7 @@ from contextlib import closing
 from itertools import islice
 from typing import Generic, TypeVar
 
-from harness.campaign.processes import NoResult, P, R, Runner
+from telegraft.harness.campaign.processes import NoResult, P, R, Runner
 
 T = TypeVar("T")
 

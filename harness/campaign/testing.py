@@ -13,13 +13,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Unpack
 
-from harness.campaign.flags import RunFlags, SimulationFlags
-from harness.report.counts import restart_counts
-from harness.run.wrappers import Wrapper, import_path, is_installed, write_wrapper
-from harness.simulation.service.definition import Service
-from harness.simulation.service.loading import import_file
-from impl.runtime.output import ERROR_PREFIX, EXIT_USAGE
-from impl.runtime.shutdown import parent_death_hook
+from telegraft.harness.campaign.flags import RunFlags, SimulationFlags
+from telegraft.harness.report.counts import restart_counts
+from telegraft.harness.run.wrappers import Wrapper, import_path, is_installed, write_wrapper
+from telegraft.harness.simulation.service.definition import Service
+from telegraft.harness.simulation.service.loading import import_file
+from telegraft.impl.runtime.output import ERROR_PREFIX, EXIT_USAGE
+from telegraft.impl.runtime.shutdown import parent_death_hook
 
 
 def _arguments(keyword: str, value: object) -> list[str]:
@@ -129,7 +129,7 @@ def _seeds_flag(seeds: int | range | None) -> int | str | None:
 
 def _run_campaign(arguments: list[str], flags: Mapping[str, object]) -> dict[str, Any]:
     __tracebackhide__ = True
-    command = [sys.executable, "-P", "-m", "impl", "harness", *arguments, "--json"]
+    command = [sys.executable, "-P", "-m", "telegraft.impl", "harness", *arguments, "--json"]
     for name, value in flags.items():
         command += _arguments(name, value)
 

@@ -32,7 +32,7 @@ def versions(program: str) -> dict[str, str]:
 
     files = [Path(program)]
     if program.endswith(".toml"):
-        from harness.systems.service.workload_file import python_files  # simulations do not need the adapters
+        from telegraft.harness.systems.service.workload_file import python_files  # simulations do not need the adapters
 
         files += python_files(Path(program))
     digests = {}
@@ -44,8 +44,7 @@ def versions(program: str) -> dict[str, str]:
 
 @cache  # a worker keeps running the code that it has loaded, even if the files change
 def _loaded_versions() -> dict[str, str]:
-    prefix = __name__.partition("harness")[0]  # a wheel installs these packages inside of ``telegraft``
-    packages = [*(prefix + name for name in ("spec", "impl", "model_checks", "harness")), "linearizability"]
+    packages = [*(f"telegraft.{name}" for name in ("spec", "impl", "model_checks", "harness")), "linearizability"]
     roots = [Path(import_module(name).__path__[0]) for name in packages]
     files = [
         file for root in roots for file in sorted(root.rglob("*.py")) if "tests" not in file.relative_to(root).parts

@@ -1,7 +1,7 @@
 """Telegraft nodes under test: their config files, command lines, data directories and URLs.
 
 Each node is the real program with a real config file, on a disk that the harness can break, and optionally with an
-injected bug (``harness.chat.node_main``).
+injected bug (``telegraft.harness.chat.node_main``).
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from typing import Any
 import tomli_w
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.links import Links
-from harness.cluster.network.ports import free_ports
-from harness.cluster.network.proxy import Address
-from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode, node_environment
-from impl.cli.init import format_node
-from impl.runtime.config import load_config
-from impl.runtime.supervisor import Process, children_of
-from impl.storage.identity import IDENTITY_FILE
-from impl.storage.initialization import STATE_FILE
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.cluster.network.proxy import Address
+from telegraft.harness.cluster.node import HOST, SupervisedCluster, SupervisedNode, node_environment
+from telegraft.impl.cli.init import format_node
+from telegraft.impl.runtime.config import load_config
+from telegraft.impl.runtime.supervisor import Process, children_of
+from telegraft.impl.storage.identity import IDENTITY_FILE
+from telegraft.impl.storage.initialization import STATE_FILE
 
 SEGMENT_BYTES = 16 * 1024
 """Holds a second or two of messages, so a disk that stays full for longer cannot allocate the next segment."""
@@ -93,7 +93,15 @@ class Node(SupervisedNode):
             config = load_config(self.config_path)
             await trio.to_thread.run_sync(partial(format_node, config, join=False, segment_bytes=self.segment_bytes))
             return
-        command = [sys.executable, "-P", "-m", "impl.cli.app", "init", "--config", str(self.config_path.resolve())]
+        command = [
+            sys.executable,
+            "-P",
+            "-m",
+            "telegraft.impl.cli.app",
+            "init",
+            "--config",
+            str(self.config_path.resolve()),
+        ]
         command += ["--join"] if self.joins else []
         done = await trio.run_process(
             command, capture_stdout=True, capture_stderr=True, check=False, env=node_environment()
@@ -174,7 +182,7 @@ def node_command(config_path: Path, bug: str = "", segment_bytes: int = 0, disk:
     """Return the command line of a node that exits with this process; ``segment_bytes=0`` selects the default.
 
     ``disk`` is the control file for disk faults, by default next to the config file."""
-    command = [sys.executable, "-P", "-m", "harness.chat.node_main", "--config", str(config_path.resolve())]
+    command = [sys.executable, "-P", "-m", "telegraft.harness.chat.node_main", "--config", str(config_path.resolve())]
     command += ["--disk", str((disk or config_path.with_suffix(".disk")).resolve())]
     command += ["--end-with-parent", "--parent-id", str(os.getpid())]
     command += ["--segment-bytes", str(segment_bytes)] if segment_bytes else []

@@ -1,4 +1,4 @@
-"""A real disk that becomes full, slow or hung as its control file says (``harness.cluster.disk_control``).
+"""A real disk that becomes full, slow or hung as its control file says (``telegraft.harness.cluster.disk_control``).
 
 - full: creating a file or directory, or growing a file, fails with ENOSPC. Overwriting, removing and truncating work.
 - slow: each sync takes ``slow_ms`` longer.
@@ -20,8 +20,8 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from harness.cluster.disk_control import HEALTHY_DISK, DiskState, read_state
-from impl.storage.disk import RealDisk, RealFile
+from telegraft.harness.cluster.disk_control import HEALTHY_DISK, DiskState, read_state
+from telegraft.impl.storage.disk import RealDisk, RealFile
 
 POLL_INTERVAL_S = 0.01
 """The maximum delay before a fault takes effect: one node tick."""

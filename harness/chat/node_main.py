@@ -1,7 +1,8 @@
 """Runs the production node with disk fault injection and, optionally, an injected bug.
 
 The disk is part of the node's ``Environment``, and the bug is patched in; the node itself has no fault hooks. Small log
-segments make a full disk take effect within seconds. For ``harness.chat.replay``, it can copy the entries it applies.
+segments make a full disk take effect within seconds. For ``telegraft.harness.chat.replay``, it can copy the entries it
+applies.
 """
 
 from __future__ import annotations
@@ -15,23 +16,23 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from impl.cli.startup import fast_imports
-from impl.runtime.shutdown import end_with_parent
+from telegraft.impl.cli.startup import fast_imports
+from telegraft.impl.runtime.shutdown import end_with_parent
 
 with fast_imports():
     import msgspec
 
-    from harness.chat.faulty_disk import Faults, FaultyConnection, FaultyDisk
-    from impl.chat.node.node import ChatNode
-    from impl.chat.rules.accounts import USE_STEP_MS
-    from impl.cli import node_process
-    from impl.node.environment import Environment, monotonic_ms
-    from impl.raft.messages import Entry
-    from impl.runtime.config import NodeConfig
-    from impl.runtime.limits import DEFAULT_LIMITS, Limits
-    from model_checks.mutants import injected
-    from model_checks.mutants.demo_bug_names import DEMONSTRATED
-    from model_checks.mutants.node import BUGS
+    from telegraft.harness.chat.faulty_disk import Faults, FaultyConnection, FaultyDisk
+    from telegraft.impl.chat.node.node import ChatNode
+    from telegraft.impl.chat.rules.accounts import USE_STEP_MS
+    from telegraft.impl.cli import node_process
+    from telegraft.impl.node.environment import Environment, monotonic_ms
+    from telegraft.impl.raft.messages import Entry
+    from telegraft.impl.runtime.config import NodeConfig
+    from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+    from telegraft.model_checks.mutants import injected
+    from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
+    from telegraft.model_checks.mutants.node import BUGS
 
 CHEAP_HASH = (1, 1024)
 """Passes and KiB. At the recommended cost, hashes would take much of the CPU time of a run."""
@@ -72,7 +73,7 @@ def copy_entries(machine: Any, path: Path) -> None:
 
 def main(arguments: list[str]) -> int:
     """Run a node and return its exit status. Usage errors raise ``SystemExit(2)``."""
-    parser = argparse.ArgumentParser(prog="python -m harness.chat.node_main", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m telegraft.harness.chat.node_main", description=__doc__)
     parser.add_argument("--disk", type=Path, required=True, help="disk fault control file (need not exist)")
     parser.add_argument("--bug", choices=tuple(DEMONSTRATED), help="inject this bug")
     parser.add_argument("--segment-bytes", type=int, help="override the log segment size")

@@ -5,10 +5,10 @@ from __future__ import annotations
 import shlex
 from pathlib import PurePosixPath
 
-from harness.report.next_steps import TRACE_PURPOSE
-from harness.report.recorded_run import RecordedRun
-from impl.cli.portable_paths import portable
 from linearizability.report.sections import copyable
+from telegraft.harness.report.next_steps import TRACE_PURPOSE
+from telegraft.harness.report.recorded_run import RecordedRun
+from telegraft.impl.cli.portable_paths import portable
 
 TRACEABLE_COMMANDS = ("telegraft demo ", "telegraft harness run ")
 """The commands that take ``--trace``."""

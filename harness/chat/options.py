@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import typer
 
-from model_checks.mutants.demo_bug_names import IN_SESSIONS
+from telegraft.model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 
 def check_workload(model: str, *, system: str, has_plugin: bool, sessions: bool, secured: bool, bug: str) -> None:

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal, Self, dataclass_transf
 
 from pydantic import Field, model_validator
 
-from harness.cluster.network.wire import Distance
-from harness.faults.schedule import FAULT_S
-from harness.run.params import (
+from telegraft.harness.cluster.network.wire import Distance
+from telegraft.harness.faults.schedule import FAULT_S
+from telegraft.harness.run.params import (
     DEFAULT_CHATS,
     DEFAULT_CLIENTS,
     DEFAULT_FAULTS,
@@ -21,14 +21,14 @@ from harness.run.params import (
     Params,
     Subject,
 )
-from impl.cli.portable_paths import portable
-from model_checks.mutants.demo_bug_names import IN_SESSIONS
+from telegraft.impl.cli.portable_paths import portable
+from telegraft.model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 if TYPE_CHECKING:
     from pydantic._internal._model_construction import ModelMetaclass
 
-    from harness.run.user_code import CodeFinder
-    from harness.run.workload import Workload
+    from telegraft.harness.run.user_code import CodeFinder
+    from telegraft.harness.run.workload import Workload
 else:
     ModelMetaclass = type(Params)
 
@@ -53,7 +53,7 @@ class NodeParams(Params):
     chats: int = Field(default=DEFAULT_CHATS, ge=1, le=64)
     sessions: bool = False  # clients log in and revoke sessions
     secured: bool = False  # nodes use TLS and require tokens; needs ``sessions``
-    bug: str = ""  # a name in ``model_checks.mutants.demo_bug_names``, or empty
+    bug: str = ""  # a name in ``telegraft.model_checks.mutants.demo_bug_names``, or empty
 
     @model_validator(mode="after")
     def _secured_has_sessions(self) -> Self:
@@ -147,7 +147,7 @@ class PluginParams(NodeParams):
         return self._subject(checker=checker, operations=("get", "put", "cas"), user_file=self.state_machine)
 
     def workload(self) -> Workload:
-        from harness.run.built_in_workloads import MIXES
+        from telegraft.harness.run.built_in_workloads import MIXES
 
         return MIXES[self.model]
 

@@ -18,28 +18,28 @@ from typing import Any
 
 import trio
 
-from harness.chat.cluster import Cluster
-from harness.chat.params import PluginParams
-from harness.chat.run import ChatRun
-from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
-from harness.randomness import substream
-from harness.report.doubts import CheckIncomplete
-from harness.report.result_keys import ScenarioKeys, SystemKeys
-from harness.report.violations import NOT_DETERMINISTIC, ReplicasDiffer, ViolationText
-from harness.run.built_in_workloads import MIXES
-from harness.run.checker_process import HistoryCheck
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.node_status import StatusObserver
-from harness.run.params import Params
-from harness.run.recorded_calls import PINNED_WRITERS, Completion
-from harness.run.recorder import Value
-from harness.run.verdict import Findings
-from impl.cli.doctor.plugin_determinism import Comparison, ask, compare, difference
-from impl.client.client import Client
-from impl.client.connections import open_http
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
-from impl.http.limits import PAGE_MAX_ITEMS
+from telegraft.harness.chat.cluster import Cluster
+from telegraft.harness.chat.params import PluginParams
+from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
+from telegraft.harness.randomness import substream
+from telegraft.harness.report.doubts import CheckIncomplete
+from telegraft.harness.report.result_keys import ScenarioKeys, SystemKeys
+from telegraft.harness.report.violations import NOT_DETERMINISTIC, ReplicasDiffer, ViolationText
+from telegraft.harness.run.built_in_workloads import MIXES
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.node_status import StatusObserver
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.recorded_calls import PINNED_WRITERS, Completion
+from telegraft.harness.run.recorder import Value
+from telegraft.harness.run.verdict import Findings
+from telegraft.impl.cli.doctor.plugin_determinism import Comparison, ask, compare, difference
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 
 MAX_DIGESTS = 16_384
 """Digests kept per node (a few megabytes): 20 s at 800 commands per second, while an outage lasts under 4 s."""
@@ -56,7 +56,7 @@ DIGESTS_TIMEOUT_S = 2.0
 
 
 class KeyValueCaller:
-    """A ``harness.run.recorded_calls.Caller`` for the key-value operations of ``docs/examples/kv.py``."""
+    """A ``telegraft.harness.run.recorded_calls.Caller`` for the key-value operations of ``docs/examples/kv.py``."""
 
     def __init__(self, service: Service, lane: int) -> None:
         self._service = service

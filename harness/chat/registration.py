@@ -8,9 +8,9 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from impl.chat.secrets import CLAIM_FILE
-from impl.client.sync import SyncClient
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.impl.chat.secrets import CLAIM_FILE
+from telegraft.impl.client.sync import SyncClient
 
 ADMINISTRATOR = "operator"
 TIMEOUT_S = 60.0

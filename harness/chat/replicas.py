@@ -16,12 +16,12 @@ import httpx2
 import msgspec
 import trio
 
-from harness.chat.cluster import Cluster, Node
-from impl.client.client import Client
-from impl.client.connections import open_http, status_of
-from impl.node.alarms import DISPUTED, DIVERGED, LOG_DIVERGED
-from impl.runtime.supervisor import TimeLimit
-from impl.storage.initialization import STATE_FILE
+from telegraft.harness.chat.cluster import Cluster, Node
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import open_http, status_of
+from telegraft.impl.node.alarms import DISPUTED, DIVERGED, LOG_DIVERGED
+from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.storage.initialization import STATE_FILE
 
 REPAIR_TIMEOUT_S = 30.0
 PURGE_TIMEOUT_S = 15.0

@@ -12,15 +12,15 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
-from harness.chat.node_report import NodeRecording
-from harness.chat.oracle import chat_model
-from harness.chat.oracle.commands import BY_NAME
-from harness.report.recorded_run import TEXT_COLUMNS, short_text
 from linearizability.history import CheckError, History, Operation, Outcome, by_call, validated
 from linearizability.report.formatting import count, plural, shortened, visible
 from linearizability.report.html_document import Column, note, section, table
 from linearizability.report.log_length_plot import LogPlot, select_plots
 from linearizability.report.sections import copyable
+from telegraft.harness.chat.node_report import NodeRecording
+from telegraft.harness.chat.oracle import chat_model
+from telegraft.harness.chat.oracle.commands import BY_NAME
+from telegraft.harness.report.recorded_run import TEXT_COLUMNS, short_text
 
 TAIL_DIGITS = 6
 """The number of last digits that distinguish an id from others: ids of one run share their leading digits."""

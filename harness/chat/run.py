@@ -1,8 +1,9 @@
 """Runs the chat workload against Telegraft: clients send, read, subscribe and move read markers, optionally in
 sessions.
 
-The oracle checks the history, ``harness.chat.replay`` every request, and ``harness.chat.workloads.users`` the rest. A
-*secured* run uses TLS everywhere, and its cluster requires a token for every request from its start.
+The oracle checks the history, ``telegraft.harness.chat.replay`` every request, and
+``telegraft.harness.chat.workloads.users`` the rest. A *secured* run uses TLS everywhere, and its cluster requires a
+token for every request from its start.
 """
 
 from __future__ import annotations
@@ -16,46 +17,46 @@ import httpx2
 import msgspec
 import trio
 
-from harness.chat.cluster import Cluster
-from harness.chat.demo.guest_chat import open_chat
-from harness.chat.demo.web_access import FaultFeed, RedirectServer
-from harness.chat.oracle.commands import COMMANDS
-from harness.chat.params import NodeParams
-from harness.chat.registration import claim_secrets
-from harness.chat.replay.coverage import ADMINISTRATIVE, accepted_counts, required_names
-from harness.chat.replay.recording import Recording
-from harness.chat.replicas import unexplained_divergence, wait_until_equal, wait_until_purged
-from harness.chat.system import prepare
-from harness.chat.workloads.api_calls import CALLS, UNRECORDABLE
-from harness.chat.workloads.chat import KINDS
-from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, CLIENT_ERRORS, Service
-from harness.chat.workloads.files import SMALL_QUOTA
-from harness.chat.workloads.scenarios import ADMIN
-from harness.chat.workloads.subscribers import Behavior
-from harness.chat.workloads.users import ChatUsers
-from harness.faults.family import FaultPlan
-from harness.faults.ledger import Effect
-from harness.faults.schedule import Schedule
-from harness.message import suffixed
-from harness.report.doubts import CheckIncomplete
-from harness.run.checker_process import HistoryCheck
-from harness.run.display import Display
-from harness.run.node_status import NodeView, StatusObserver
-from harness.run.params import Params
-from harness.run.recorded_calls import PINNED_WRITERS
-from harness.run.recorder import Recorder
-from harness.run.run_folder import RunFolder, saving_evidence
-from harness.run.runner import Run
-from harness.run.verdict import Findings, SanityRow, success_row
-from impl.chat.secrets import CLAIM_REQUEST_FILE
-from impl.chat.store.logical_state import UnusableEntry
-from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
-from impl.client.client import Client
-from impl.client.connections import Transport, open_http, status_of
-from impl.client.errors import NotDone, OutcomeUnknown
-from impl.node.service import NodeStatus
-from impl.runtime.config import NodeConfig
 from linearizability.report.formatting import plural
+from telegraft.harness.chat.cluster import Cluster
+from telegraft.harness.chat.demo.guest_chat import open_chat
+from telegraft.harness.chat.demo.web_access import FaultFeed, RedirectServer
+from telegraft.harness.chat.oracle.commands import COMMANDS
+from telegraft.harness.chat.params import NodeParams
+from telegraft.harness.chat.registration import claim_secrets
+from telegraft.harness.chat.replay.coverage import ADMINISTRATIVE, accepted_counts, required_names
+from telegraft.harness.chat.replay.recording import Recording
+from telegraft.harness.chat.replicas import unexplained_divergence, wait_until_equal, wait_until_purged
+from telegraft.harness.chat.system import prepare
+from telegraft.harness.chat.workloads.api_calls import CALLS, UNRECORDABLE
+from telegraft.harness.chat.workloads.chat import KINDS
+from telegraft.harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, CLIENT_ERRORS, Service
+from telegraft.harness.chat.workloads.files import SMALL_QUOTA
+from telegraft.harness.chat.workloads.scenarios import ADMIN
+from telegraft.harness.chat.workloads.subscribers import Behavior
+from telegraft.harness.chat.workloads.users import ChatUsers
+from telegraft.harness.faults.family import FaultPlan
+from telegraft.harness.faults.ledger import Effect
+from telegraft.harness.faults.schedule import Schedule
+from telegraft.harness.message import suffixed
+from telegraft.harness.report.doubts import CheckIncomplete
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.node_status import NodeView, StatusObserver
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.recorded_calls import PINNED_WRITERS
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import RunFolder, saving_evidence
+from telegraft.harness.run.runner import Run
+from telegraft.harness.run.verdict import Findings, SanityRow, success_row
+from telegraft.impl.chat.secrets import CLAIM_REQUEST_FILE
+from telegraft.impl.chat.store.logical_state import UnusableEntry
+from telegraft.impl.cli.connection_hints import cluster_view_instructions, connection_instructions
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import Transport, open_http, status_of
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown
+from telegraft.impl.node.service import NodeStatus
+from telegraft.impl.runtime.config import NodeConfig
 
 POLL_INTERVAL_S = 0.15
 """A shorter leadership may be missed, but faster polling costs too much CPU on two cores."""
@@ -211,7 +212,7 @@ class ChatRun(Run[Cluster]):
         return max(self.params.check_deadline_s, self.duration_s) * self.time_scale
 
     def prepare_for_replay(self, cluster: Cluster) -> Cluster:
-        """Set up the nodes of a chat run for ``harness.chat.replay``, and return the cluster."""
+        """Set up the nodes of a chat run for ``telegraft.harness.chat.replay``, and return the cluster."""
         if self.params.model_name == "chat":
             self._setup_file.touch()
             for node in cluster.nodes.values():

@@ -2,7 +2,7 @@
 
 Every run with proxies builds its cluster from this class. ``--system chat`` uses the generic workloads, with one chat
 per key and one message per value: a register is the newest message of its chat, and a set is all of them. Without
-``--system``, the chat's own workload and oracle are used (``harness.chat.run``).
+``--system``, the chat's own workload and oracle are used (``telegraft.harness.chat.run``).
 """
 
 from __future__ import annotations
@@ -21,20 +21,20 @@ from urllib.parse import quote
 import httpx2
 import trio
 
-from harness.chat.cluster import SEGMENT_BYTES, Cluster, Node, format_address, node_command, prepare_node
-from harness.systems.cluster import prepare as prepare_system
-from harness.systems.http_pool import HttpPool
-from harness.systems.system import HOST, Capabilities, NotDone, Site, System
-from impl.chat.out_of_process.server import address_of
-from impl.client import errors
-from impl.client.client import Client
-from impl.client.connections import decode_status
-from impl.client.exchange import AsyncHttp, HttpRequest, HttpResponse
-from impl.http.header_formats import ID_MAX
-from impl.http.limits import PAGE_MAX_ITEMS
-from impl.node.service import Consistency, NodeStatus
-from impl.storage.initialization import STATE_FILE
-from model_checks.mutants.demo_bug_names import AFTER_SNAPSHOTS
+from telegraft.harness.chat.cluster import SEGMENT_BYTES, Cluster, Node, format_address, node_command, prepare_node
+from telegraft.harness.systems.cluster import prepare as prepare_system
+from telegraft.harness.systems.http_pool import HttpPool
+from telegraft.harness.systems.system import HOST, Capabilities, NotDone, Site, System
+from telegraft.impl.chat.out_of_process.server import address_of
+from telegraft.impl.client import errors
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import decode_status
+from telegraft.impl.client.exchange import AsyncHttp, HttpRequest, HttpResponse
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS
+from telegraft.impl.node.service import Consistency, NodeStatus
+from telegraft.impl.storage.initialization import STATE_FILE
+from telegraft.model_checks.mutants.demo_bug_names import AFTER_SNAPSHOTS
 
 STATUS_TIMEOUT_S = 0.5
 ATTEMPT_TIMEOUT_S = 1.0
@@ -111,9 +111,9 @@ class Chat(System):
         disk_faults=True,
         traces=True,
         runs={
-            "run": "harness.chat.run:ChatRun",
-            "state-machine": "harness.chat.plugin_run:PluginRun",
-            "day": "harness.chat.day.run:DayRun",
+            "run": "telegraft.harness.chat.run:ChatRun",
+            "state-machine": "telegraft.harness.chat.plugin_run:PluginRun",
+            "day": "telegraft.harness.chat.day.run:DayRun",
         },
     )
 
@@ -175,7 +175,7 @@ class Chat(System):
         """Issue the node's certificate and return its TLS config keys.
 
         A certificate names no port, so it is valid behind the proxies and after a restart on other ports."""
-        from impl.cli.certificates import Authority  # cryptography is slow to import
+        from telegraft.impl.cli.certificates import Authority  # cryptography is slow to import
 
         authority = Authority(folder, self.settings.cluster)
         if not authority.file_of(node_id).exists():
@@ -280,7 +280,8 @@ async def prepare(
 ) -> Cluster:
     """Create a Telegraft cluster with dedicated proxies, without starting it.
 
-    See ``NodeSettings`` for the arguments; ``instruments`` are passed to ``harness.systems.cluster.prepare``."""
+    See ``NodeSettings`` for the arguments; ``instruments`` are passed to
+    ``telegraft.harness.systems.cluster.prepare``."""
     system = Chat()
     system.settings = NodeSettings(name, bug, options or {}, secured, out_of_process_node, folder_per_node=False)
     cluster = await prepare_system(system, directory, nodes, dedicated_proxies=True, **instruments)

@@ -1,8 +1,9 @@
 """Controls a node's disk faults: full, slow, hung or failing.
 
 A control file holds the active faults; a missing file means none. Overlapping faults heal independently. The node's
-tracer applies them to its syncs (``harness.cluster.tracer.tracer_main``). A system with ``Capabilities.disk_faults``
-simulates the first three itself, as Telegraft does in ``harness.chat.faulty_disk``.
+tracer applies them to its syncs (``telegraft.harness.cluster.tracer.tracer_main``). A system with
+``Capabilities.disk_faults`` simulates the first three itself, as Telegraft does in
+``telegraft.harness.chat.faulty_disk``.
 """
 
 from __future__ import annotations

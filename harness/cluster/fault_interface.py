@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Protocol
 
-from harness.cluster.network.links import Links
+from telegraft.harness.cluster.network.links import Links
 
 
 class NodeFailed(RuntimeError):

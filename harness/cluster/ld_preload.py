@@ -1,7 +1,8 @@
 """Steps a node's wall clock, with a library that the node loads through ``LD_PRELOAD``.
 
-The library is compiled when a run needs it. Go programs bypass the C library, so ``harness.cluster.vdso`` shifts
-their clocks. ``bypassed_by`` detects programs that neither reaches, so that a run never claims a fault without effect.
+The library is compiled when a run needs it. Go programs bypass the C library, so ``telegraft.harness.cluster.vdso``
+shifts their clocks. ``bypassed_by`` detects programs that neither reaches, so that a run never claims a fault without
+effect.
 """
 
 from __future__ import annotations
@@ -18,9 +19,9 @@ from contextlib import suppress
 from importlib.resources import as_file, files
 from pathlib import Path
 
-from harness.cluster import vdso
-from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.vdso import SECONDS, has_go_code
+from telegraft.harness.cluster import vdso
+from telegraft.harness.cluster.fault_interface import FaultUnsupported
+from telegraft.harness.cluster.vdso import SECONDS, has_go_code
 
 PRELOAD = "LD_PRELOAD"
 
@@ -101,7 +102,7 @@ class SteppedClock:
         if compiler is None:
             raise FaultUnsupported("to step clocks, the harness compiles a small library: install gcc")
         library = folder / "stepped_clock.so"
-        with as_file(files("harness.cluster") / "stepped_clock.c") as path:
+        with as_file(files("telegraft.harness.cluster") / "stepped_clock.c") as path:
             command = [compiler, "-O2", "-shared", "-fPIC", "-o", str(library), str(path)]
             done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode != 0:

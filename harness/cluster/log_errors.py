@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from harness.cluster.log_entries import Entry, Form, last_entries
 from linearizability.report.formatting import shortened, visible
+from telegraft.harness.cluster.log_entries import Entry, Form, last_entries
 
 LINES_SEARCHED = 200
 

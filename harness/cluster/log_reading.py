@@ -1,4 +1,4 @@
-"""Reads a log in bounded memory, even while it grows or loses its middle (``harness.cluster.reaper``).
+"""Reads a log in bounded memory, even while it grows or loses its middle (``telegraft.harness.cluster.reaper``).
 
 An offset counts all bytes that were ever written to the log. After a cut, it is no position in the file.
 """
@@ -12,9 +12,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.cluster import reaper
-from harness.cluster.log_entries import ANSI_COLOR
-from harness.message import quotable
+from telegraft.harness.cluster import reaper
+from telegraft.harness.cluster.log_entries import ANSI_COLOR
+from telegraft.harness.message import quotable
 
 CHUNK_BYTES = 1 << 20
 

@@ -2,7 +2,7 @@
 
 Each line of ``nodes/log-times.jsonl`` is ``[nanoseconds, {node: bytes, ...}]``, on the history's clock. A log line was
 written no later than the first entry whose length is beyond the line's start. A length includes what the log has
-omitted (``harness.cluster.log_reading``).
+omitted (``telegraft.harness.cluster.log_reading``).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 import trio
 
-from harness.cluster.log_reading import written_bytes
+from telegraft.harness.cluster.log_reading import written_bytes
 
 FILE = "log-times.jsonl"
 

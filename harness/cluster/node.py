@@ -25,21 +25,21 @@ from typing import TYPE_CHECKING, Generic, Literal, Self, TypeAlias, TypeVar
 
 import trio
 
-from harness.cluster.disk_control import DiskControl
-from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
-from harness.cluster.ld_preload import SteppedClock, merge_environments
-from harness.cluster.log_errors import LINES_READ, buried_error
-from harness.cluster.log_reading import LineSearch, last_lines, written_bytes
-from harness.cluster.network.links import Links
-from harness.cluster.network.ports import is_free
-from harness.cluster.process_tree import ProcessTree
-from harness.cluster.restart_policy import RestartPolicy
-from harness.cluster.step_log import StepLog
-from harness.cluster.stop_signal import StopSignal
-from harness.cluster.tracer.refused_calls import ADVICE, describe_refusal
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.message import Message, as_message, joined, with_log
-from impl.runtime.supervisor import (
+from telegraft.harness.cluster.disk_control import DiskControl
+from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFailed
+from telegraft.harness.cluster.ld_preload import SteppedClock, merge_environments
+from telegraft.harness.cluster.log_errors import LINES_READ, buried_error
+from telegraft.harness.cluster.log_reading import LineSearch, last_lines, written_bytes
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.network.ports import is_free
+from telegraft.harness.cluster.process_tree import ProcessTree
+from telegraft.harness.cluster.restart_policy import RestartPolicy
+from telegraft.harness.cluster.step_log import StepLog
+from telegraft.harness.cluster.stop_signal import StopSignal
+from telegraft.harness.cluster.tracer.refused_calls import ADVICE, describe_refusal
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.message import Message, as_message, joined, with_log
+from telegraft.impl.runtime.supervisor import (
     POLL_S,
     REAP_TIMEOUT_S,
     Process,
@@ -52,7 +52,7 @@ from impl.runtime.supervisor import (
 )
 
 if TYPE_CHECKING:
-    from harness.cluster.machines.machine import Machine
+    from telegraft.harness.cluster.machines.machine import Machine
 
 HOST = "127.0.0.1"
 

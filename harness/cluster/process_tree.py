@@ -12,8 +12,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.cluster.reaper import HOLD, STANDARD_OUTPUT, fork_below_reaper, reset_signals
-from impl.runtime.supervisor import Process, children_of
+from telegraft.harness.cluster.reaper import HOLD, STANDARD_OUTPUT, fork_below_reaper, reset_signals
+from telegraft.impl.runtime.supervisor import Process, children_of
 
 STANDARD_INPUT = 0
 

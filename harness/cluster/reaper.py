@@ -8,8 +8,8 @@ The reaper also copies the command's output from a pipe to the log. If the comma
 ``> /dev/stderr`` would open it again, and truncate it.
 
 A log that outgrows ``MAX_LOG_BYTES`` loses its middle. A note at a fixed place then counts the omitted bytes, so that
-an offset in all that was written stays valid (``harness.cluster.log_reading``). A log may have several writers. They
-and its readers hold a shared lock, and the writer that cuts it holds an exclusive one.
+an offset in all that was written stays valid (``telegraft.harness.cluster.log_reading``). A log may have several
+writers. They and its readers hold a shared lock, and the writer that cuts it holds an exclusive one.
 
 This file also runs as a script, and imports little so that it starts quickly.
 """

@@ -15,7 +15,7 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from harness.cluster.log_timestamps import Growth
+from telegraft.harness.cluster.log_timestamps import Growth
 
 FILE = "steps.jsonl"
 

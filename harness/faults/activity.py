@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 
 import trio
 
-from harness.faults.family import Target
+from telegraft.harness.faults.family import Target
 
 ACTIVITY_S = 10.0
 """The longest wait for a sign of work. A node may have nothing to send, so the faults then go on."""

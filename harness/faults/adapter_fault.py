@@ -9,8 +9,8 @@ from typing import Any
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.faults.family import FaultMissed, FaultPlan, NodeFamily, Target, Track, format_nodes
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.faults.family import FaultMissed, FaultPlan, NodeFamily, Target, Track, format_nodes
 
 TRACK = Track("adapter", window_s=6.0, fault_s=(1.0, 3.0))
 """Shared by all of an adapter's faults that leave the quorum alone, so that they never overlap each other."""

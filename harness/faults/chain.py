@@ -24,14 +24,14 @@ from typing import get_args
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.links import Links
-from harness.cluster.network.proxy import delayed
-from harness.cluster.tracer.crash_points import CrashPoint
-from harness.faults.family import Chain, ChainFault, Fault, FaultMissed, FaultPlan, Target, group_sizes
-from harness.faults.kill import GRACE_S, restart
-from harness.faults.registry import FAMILIES
-from harness.message import as_message, joined, prefixed
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.network.proxy import delayed
+from telegraft.harness.cluster.tracer.crash_points import CrashPoint
+from telegraft.harness.faults.family import Chain, ChainFault, Fault, FaultMissed, FaultPlan, Target, group_sizes
+from telegraft.harness.faults.kill import GRACE_S, restart
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.message import as_message, joined, prefixed
 
 STEP = "chain"
 """The name under which a history records the steps."""

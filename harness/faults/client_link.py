@@ -17,8 +17,17 @@ from collections.abc import Hashable
 
 import trio
 
-from harness.cluster.network.proxy import BOTH, Direction, Exemption, Link
-from harness.faults.family import Draw, FaultMissed, FaultPlan, LinkFamily, Target, Track, format_nodes, require_traffic
+from telegraft.harness.cluster.network.proxy import BOTH, Direction, Exemption, Link
+from telegraft.harness.faults.family import (
+    Draw,
+    FaultMissed,
+    FaultPlan,
+    LinkFamily,
+    Target,
+    Track,
+    format_nodes,
+    require_traffic,
+)
 
 LOSE_REPLIES = "lose-replies"
 LOSE_REPLIES_CLOSE = "lose-replies-close"

@@ -9,7 +9,7 @@ program, C code that waits until a time of day is early or late by the step.
 
 from __future__ import annotations
 
-from harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes
+from telegraft.harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes
 
 STEPS_S = (60, -60, 2, -2, 3600, -3600)
 """Longer than most leases, shorter than most, and a wrong time zone. The plan selects one."""

@@ -20,8 +20,16 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster.fault_interface import DamageableNode
-from harness.faults.family import Draw, FaultMissed, FaultPlan, NodeFamily, Target, describe_kill, format_nodes
+from telegraft.harness.cluster.fault_interface import DamageableNode
+from telegraft.harness.faults.family import (
+    Draw,
+    FaultMissed,
+    FaultPlan,
+    NodeFamily,
+    Target,
+    describe_kill,
+    format_nodes,
+)
 
 BLOCK_BYTES = 2**20
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.faults.family import FaultMissed, FaultPlan, NodeFamily, Target
+from telegraft.harness.faults.family import FaultMissed, FaultPlan, NodeFamily, Target
 
 NOT_SCHEDULED = "{name} covers the whole run, and has no place in a schedule; use --faults {name}"
 

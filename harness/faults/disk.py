@@ -10,9 +10,18 @@ from dataclasses import replace
 
 import trio
 
-from harness.cluster.disk_control import DiskState
-from harness.cluster.tracer.messages import SyncFault
-from harness.faults.family import Draw, FaultMissed, FaultPlan, NodeFamily, Target, Track, describe_kill, format_nodes
+from telegraft.harness.cluster.disk_control import DiskState
+from telegraft.harness.cluster.tracer.messages import SyncFault
+from telegraft.harness.faults.family import (
+    Draw,
+    FaultMissed,
+    FaultPlan,
+    NodeFamily,
+    Target,
+    Track,
+    describe_kill,
+    format_nodes,
+)
 
 SLOW_MS = (40, 150, 400)
 """Sync delays: a busy disk, a bad disk, and more than the minimum election timeout. The plan selects one."""

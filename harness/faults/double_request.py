@@ -4,7 +4,7 @@ Concurrent scripts collide on the rows that they share, but each has keys of its
 checks for a name, a vote or a payment and then inserts it. Only the user's ``check`` judges the result, because a
 correct application may store two records for two requests. For the same reason, the family is never a default.
 
-``harness.systems.request_copier`` chooses and sends the copies.
+``telegraft.harness.systems.request_copier`` chooses and sends the copies.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import random
 
 import trio
 
-from harness.faults.family import Copier, Draw, Family, FaultMissed, FaultPlan, Target, Track
+from telegraft.harness.faults.family import Copier, Draw, Family, FaultMissed, FaultPlan, Target, Track
 
 ROUND_TRIPS_MS = (20, 10)
 """What an open copy adds to each round trip to a tier. The plan selects one."""

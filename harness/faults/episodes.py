@@ -15,12 +15,12 @@ from collections import Counter
 import trio
 from msgspec.structs import replace
 
-from harness.cluster.topology import ALL_TIERS
-from harness.faults.activity import wait_until
-from harness.faults.family import FaultPlan, Target
-from harness.faults.ledger import FaultLedger
-from harness.faults.timeline import LEAD_IN_S, ScheduleParams
-from harness.randomness import substream
+from telegraft.harness.cluster.topology import ALL_TIERS
+from telegraft.harness.faults.activity import wait_until
+from telegraft.harness.faults.family import FaultPlan, Target
+from telegraft.harness.faults.ledger import FaultLedger
+from telegraft.harness.faults.timeline import LEAD_IN_S, ScheduleParams
+from telegraft.harness.randomness import substream
 
 BRIEF = "brief-episode"
 LONG = "long-episode"

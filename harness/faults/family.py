@@ -6,7 +6,8 @@ the front of the order, ``follower`` moves it to the end, and ``anyone`` keeps t
 ``Family.prepare`` takes the first ``count`` nodes and returns a ``Fault`` that can be started and healed.
 In a system with tiers, most plans order only the nodes of one tier.
 
-To add a family, subclass ``NodeFamily`` or ``LinkFamily`` in a new module and list it in ``harness.faults.registry``.
+To add a family, subclass ``NodeFamily`` or ``LinkFamily`` in a new module and list it in
+``telegraft.harness.faults.registry``.
 """
 
 from __future__ import annotations
@@ -21,10 +22,10 @@ from typing import Any, ClassVar, Literal, Protocol, TypeAlias, get_args
 
 import msgspec
 
-from harness.cluster.fault_interface import FaultableCluster
-from harness.cluster.topology import ALL_TIERS, NO_TIERS, Topology, list_nodes
-from harness.cluster.tracer.crash_points import Count, CrashPoint
-from harness.randomness import substream
+from telegraft.harness.cluster.fault_interface import FaultableCluster
+from telegraft.harness.cluster.topology import ALL_TIERS, NO_TIERS, Topology, list_nodes
+from telegraft.harness.cluster.tracer.crash_points import Count, CrashPoint
+from telegraft.harness.randomness import substream
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
 
@@ -47,7 +48,7 @@ class FaultMissed(Exception):
 
 
 class Chain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What follows the kill of one node; see ``harness.faults.chain``."""
+    """What follows the kill of one node; see ``telegraft.harness.faults.chain``."""
 
     source: ChainFault = "kill"  # what happens to the peer from which the node was copying
     after_bytes: Count = 2048  # the node is killed again once one peer has sent it this much more than any other
@@ -69,11 +70,11 @@ class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
     reset: bool  # whether connections it held are reset when it heals, instead of resuming
     seed: int | None = None  # of the choices that can be made only during the run; None in schedules before 0.6
     strength_offset: int = 0  # see ``select``
-    crashes: tuple[CrashPoint, ...] = ()  # see ``harness.faults.kill``
+    crashes: tuple[CrashPoint, ...] = ()  # see ``telegraft.harness.faults.kill``
     chain: Chain | None = None
     tier: str = ALL_TIERS
-    callers: Callers = ()  # see ``harness.faults.tier_links``
-    awaits_workers: bool = False  # see ``harness.faults.workers``
+    callers: Callers = ()  # see ``telegraft.harness.faults.tier_links``
+    awaits_workers: bool = False  # see ``telegraft.harness.faults.workers``
 
     @property
     def is_aimed(self) -> bool:

@@ -15,8 +15,8 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from harness.cluster.tracer.crash_points import CrashPoint
-from harness.faults.family import FaultPlan
+from telegraft.harness.cluster.tracer.crash_points import CrashPoint
+from telegraft.harness.faults.family import FaultPlan
 
 SECOND_LOSS = CrashPoint(group=0, skip=8, after_timer=True)
 """Follows the restart in a fault that has no other to take turns with. Its group makes it prefer an unsynced copy."""

@@ -17,11 +17,12 @@ from contextlib import asynccontextmanager, suppress
 import trio
 from msgspec.structs import replace
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.tracer.crash_points import CrashPoint
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.faults.episodes import LONG
-from harness.faults.family import (
+from linearizability.report.formatting import visible
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.tracer.crash_points import CrashPoint
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.episodes import LONG
+from telegraft.harness.faults.family import (
     PLAIN_KILL,
     POWER_LOSS,
     Family,
@@ -31,8 +32,7 @@ from harness.faults.family import (
     describe_kill,
     format_nodes,
 )
-from harness.faults.outage import WHEN_IDLE, is_outage
-from linearizability.report.formatting import visible
+from telegraft.harness.faults.outage import WHEN_IDLE, is_outage
 
 POLL_S = 0.01
 

@@ -15,10 +15,10 @@ from collections.abc import Iterable
 import trio
 from msgspec.structs import replace
 
-from harness.cluster.topology import FRONT
-from harness.faults.activity import wait_until
-from harness.faults.family import FaultPlan, Jobs, Target, format_nodes
-from harness.faults.tier_links import used_links
+from telegraft.harness.cluster.topology import FRONT
+from telegraft.harness.faults.activity import wait_until
+from telegraft.harness.faults.family import FaultPlan, Jobs, Target, format_nodes
+from telegraft.harness.faults.tier_links import used_links
 
 UNDER_LOAD = "outage"
 WHEN_IDLE = "idle-outage"

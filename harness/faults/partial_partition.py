@@ -9,8 +9,17 @@ from __future__ import annotations
 import random
 from itertools import combinations, product
 
-from harness.faults.family import Aim, Draw, FaultMissed, FaultPlan, LinkFamily, Target, format_nodes, require_traffic
-from harness.faults.partition import LEADER_SHARE, RESET_SHARE
+from telegraft.harness.faults.family import (
+    Aim,
+    Draw,
+    FaultMissed,
+    FaultPlan,
+    LinkFamily,
+    Target,
+    format_nodes,
+    require_traffic,
+)
+from telegraft.harness.faults.partition import LEADER_SHARE, RESET_SHARE
 
 MIN_RING_NODES = 5
 """With fewer nodes, a ring cuts no link or only two separate links."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import random
 
-from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, format_nodes, require_traffic
+from telegraft.harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, format_nodes, require_traffic
 
 KINDS = ("isolate-one", "halves", "one-way-out", "one-way-in")
 

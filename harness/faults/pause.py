@@ -5,7 +5,7 @@ This exposes bugs in clock-based leases: a leader that was paused for seconds st
 
 from __future__ import annotations
 
-from harness.faults.family import FaultPlan, NodeFamily, Target, format_nodes
+from telegraft.harness.faults.family import FaultPlan, NodeFamily, Target, format_nodes
 
 
 class Pause(NodeFamily):

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster.fault_interface import DamageableNode, NodeFailed
-from harness.faults.corrupt_file import DamageFamily, is_own_file
-from harness.faults.family import FaultMissed, FaultPlan, Target, describe_kill, format_nodes
+from telegraft.harness.cluster.fault_interface import DamageableNode, NodeFailed
+from telegraft.harness.faults.corrupt_file import DamageFamily, is_own_file
+from telegraft.harness.faults.family import FaultMissed, FaultPlan, Target, describe_kill, format_nodes
 
 RUN_TIMES_S = (2, 4)
 """How long the node runs after the copy: enough to rejoin and to acknowledge writes."""

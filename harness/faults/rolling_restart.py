@@ -17,9 +17,18 @@ from collections.abc import Sequence
 
 import trio
 
-from harness.faults.activity import ACTIVITY_S, have_resumed, wait_until
-from harness.faults.family import POWER_LOSS, Draw, Family, FaultPlan, Target, describe_kill, format_nodes, group_sizes
-from harness.faults.tier_links import calling_nodes
+from telegraft.harness.faults.activity import ACTIVITY_S, have_resumed, wait_until
+from telegraft.harness.faults.family import (
+    POWER_LOSS,
+    Draw,
+    Family,
+    FaultPlan,
+    Target,
+    describe_kill,
+    format_nodes,
+    group_sizes,
+)
+from telegraft.harness.faults.tier_links import calling_nodes
 
 DOWN_SHARE = 1 / 3
 

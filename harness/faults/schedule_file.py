@@ -10,17 +10,17 @@ from typing import Annotated, Any
 
 import msgspec
 
-from harness.cluster.topology import ALL_TIERS, FRONT, Topology
-from harness.cluster.tracer.crash_points import CrashPoint
-from harness.faults.client_link import ENDINGS, ClientLink
-from harness.faults.crash_images import NOT_SCHEDULED
-from harness.faults.family import Chain, Draw, Family, FaultPlan, group_sizes, target_names
-from harness.faults.kill import Kill
-from harness.faults.outage import is_outage
-from harness.faults.rolling_restart import RollingRestart
-from harness.faults.schedule import GAP_S
-from harness.faults.timeline import LEAD_IN_S, ScheduleParams, fault_length_s
-from harness.randomness import substream
+from telegraft.harness.cluster.topology import ALL_TIERS, FRONT, Topology
+from telegraft.harness.cluster.tracer.crash_points import CrashPoint
+from telegraft.harness.faults.client_link import ENDINGS, ClientLink
+from telegraft.harness.faults.crash_images import NOT_SCHEDULED
+from telegraft.harness.faults.family import Chain, Draw, Family, FaultPlan, group_sizes, target_names
+from telegraft.harness.faults.kill import Kill
+from telegraft.harness.faults.outage import is_outage
+from telegraft.harness.faults.rolling_restart import RollingRestart
+from telegraft.harness.faults.schedule import GAP_S
+from telegraft.harness.faults.timeline import LEAD_IN_S, ScheduleParams, fault_length_s
+from telegraft.harness.randomness import substream
 
 MAX_FILE_BYTES = 4 * 2**20
 """Several times the size of the schedule.json of the longest run."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes, require_traffic
+from telegraft.harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes, require_traffic
 
 DELAYS_MS = (200, 40, 800)
 """Intercontinental, continental, and about an election timeout. The plan selects one."""

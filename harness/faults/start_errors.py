@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from harness.faults.crash_images import CrashImages
-from harness.faults.family import FaultPlan, Target
+from telegraft.harness.faults.crash_images import CrashImages
+from telegraft.harness.faults.family import FaultPlan, Target
 
 
 class StartErrors(CrashImages):

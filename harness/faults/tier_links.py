@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from harness.cluster.network.links import Links
-from harness.cluster.topology import ALL_TIERS, Topology
-from harness.faults.activity import wait_until
-from harness.faults.family import FaultPlan, Target
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.topology import ALL_TIERS, Topology
+from telegraft.harness.faults.activity import wait_until
+from telegraft.harness.faults.family import FaultPlan, Target
 
 TRAFFIC_S = 2.0
 """How long a fault waits for replies on its link. The callers may still be reconnecting after the last fault."""

@@ -5,7 +5,7 @@ would often miss it. So the schedule begins as a list of wanted faults, the most
 dropped replies on each link with either ending, one fault of every other family, and replies that come late. It takes
 those that fit, adds random ones if there is time left, and runs them one at a time. Within each ``Stage``, their order
 is random.
-The outages of ``harness.faults.outage`` follow after ``duration_s``, so they displace nothing.
+The outages of ``telegraft.harness.faults.outage`` follow after ``duration_s``, so they displace nothing.
 
 The gaps are short, because the schedule stops after each fault until the tiers are at work again.
 Disk faults, clock steps and slow links keep their own timelines, and go through the tiers in turn.
@@ -19,16 +19,24 @@ from enum import IntEnum
 from itertools import cycle
 from typing import NamedTuple
 
-from harness.cluster.topology import ALL_TIERS, FRONT
-from harness.faults.client_link import ENDINGS, LOSE_REPLIES, ClientLink
-from harness.faults.family import Callers, Draw, Family, group_sizes
-from harness.faults.kill import Kill
-from harness.faults.outage import OUTAGE_S, UNDER_LOAD, WHEN_IDLE
-from harness.faults.partial_partition import PartialPartition
-from harness.faults.partition import Partition
-from harness.faults.rolling_restart import GRACEFUL, RollingRestart
-from harness.faults.timeline import Placed, ScheduleParams, Slot, fault_interval, fault_length_s, track_slots, tracks_of
-from harness.randomness import substream
+from telegraft.harness.cluster.topology import ALL_TIERS, FRONT
+from telegraft.harness.faults.client_link import ENDINGS, LOSE_REPLIES, ClientLink
+from telegraft.harness.faults.family import Callers, Draw, Family, group_sizes
+from telegraft.harness.faults.kill import Kill
+from telegraft.harness.faults.outage import OUTAGE_S, UNDER_LOAD, WHEN_IDLE
+from telegraft.harness.faults.partial_partition import PartialPartition
+from telegraft.harness.faults.partition import Partition
+from telegraft.harness.faults.rolling_restart import GRACEFUL, RollingRestart
+from telegraft.harness.faults.timeline import (
+    Placed,
+    ScheduleParams,
+    Slot,
+    fault_interval,
+    fault_length_s,
+    track_slots,
+    tracks_of,
+)
+from telegraft.harness.randomness import substream
 
 GAP_S = 0.3
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from harness.cluster.topology import Topology
-from harness.faults.family import Draw, Family, FaultPlan, Track
+from telegraft.harness.cluster.topology import Topology
+from telegraft.harness.faults.family import Draw, Family, FaultPlan, Track
 
 LEAD_IN_S = 2.0
 """Fault-free time at the start, as a baseline; at most a tenth of the run."""
@@ -18,7 +18,7 @@ LEAD_OUT_S = 1.0
 
 
 class ScheduleParams(Protocol):
-    """The parameters of a run that determine its schedule; see ``harness.run.params.Params``."""
+    """The parameters of a run that determine its schedule; see ``telegraft.harness.run.params.Params``."""
 
     seed: int
     duration_s: float

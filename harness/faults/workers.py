@@ -18,10 +18,10 @@ from typing import NamedTuple
 
 import trio
 
-from harness.faults.activity import WORKING_S, wait_until
-from harness.faults.family import Target, format_nodes
-from harness.faults.ledger import Entry, Unreached
-from harness.faults.tier_links import calling_nodes, worker_nodes
+from telegraft.harness.faults.activity import WORKING_S, wait_until
+from telegraft.harness.faults.family import Target, format_nodes
+from telegraft.harness.faults.ledger import Entry, Unreached
+from telegraft.harness.faults.tier_links import calling_nodes, worker_nodes
 
 START_S = 20.0
 """The longest wait for a worker. After one in vain, faults do not wait for it again until it has worked."""

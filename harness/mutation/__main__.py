@@ -1,4 +1,4 @@
-"""Command line of mutation testing: ``python -m harness.mutation``.
+"""Command line of mutation testing: ``python -m telegraft.harness.mutation``.
 
 A sample is noisy: 80% of 60 mutants means 80 ± 5%. Editing a function can change which of its mutants a seed selects.
 
@@ -19,13 +19,13 @@ from pathlib import Path
 
 import trio
 
-from harness.mutation.chat_check import check_mutants
-from harness.mutation.mutants import Mutant
-from harness.mutation.runner import BaselineFailed, Trial, all_mutants, draw, run_mutants
-from harness.mutation.simulation import simulate_mutants
-from impl.runtime.output import crash_guard
-from impl.runtime.shutdown import sigterm_as_interrupt
 from linearizability.verdict import EXIT_CODES
+from telegraft.harness.mutation.chat_check import check_mutants
+from telegraft.harness.mutation.mutants import Mutant
+from telegraft.harness.mutation.runner import BaselineFailed, Trial, all_mutants, draw, run_mutants
+from telegraft.harness.mutation.simulation import simulate_mutants
+from telegraft.impl.runtime.output import crash_guard
+from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
 
 FOLDERS = ("impl/raft", "impl/node", "impl/storage", "impl/http", "impl/api", "linearizability")
 MAX_SIMULATION_S = 3600
@@ -36,7 +36,7 @@ DEVIATIONS = 3.0
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
-        prog="python -m harness.mutation",
+        prog="python -m telegraft.harness.mutation",
         description="Measure how many random changes to the sources the tests detect.",
     )
     parser.add_argument("paths", nargs="*", default=FOLDERS, metavar="PATH", help=f"default: {' '.join(FOLDERS)}")
@@ -135,7 +135,7 @@ def survivor(trial: Trial) -> str:
     mutant = trial.mutant
     return (
         f"\n{mutant.path}:{mutant.line} in {mutant.where or 'the module'}: {trial.note}\n{diff(mutant)}"
-        f"to retest: python -m harness.mutation --only {mutant.id} {shlex.quote(str(mutant.path))}"
+        f"to retest: python -m telegraft.harness.mutation --only {mutant.id} {shlex.quote(str(mutant.path))}"
     )
 
 

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import trio
 
-from harness.mutation.mutants import Mutant
-from harness.mutation.project_copy import ProjectCopy
-from harness.mutation.runner import STARTUP_S, BaselineFailed, Trial
+from telegraft.harness.mutation.mutants import Mutant
+from telegraft.harness.mutation.project_copy import ProjectCopy
+from telegraft.harness.mutation.runner import STARTUP_S, BaselineFailed, Trial
 
 MAX_SLOWDOWN = 10
 """A check hangs if it takes this many times as long as on the original code."""
@@ -56,7 +56,7 @@ async def check_mutants(root: Path, drawn: Sequence[tuple[str, Mutant]], minutes
 
 async def _check(copy: ProjectCopy, timeout_s: float) -> tuple[str, str]:
     """Run the check in the copy, and return its verdict and reason."""
-    command = [sys.executable, "-P", "-m", "impl", "model", "chat", "--json", "--no-shrink"]
+    command = [sys.executable, "-P", "-m", "telegraft.impl", "model", "chat", "--json", "--no-shrink"]
     with trio.move_on_after(timeout_s):
         done = await trio.run_process(
             command, cwd=copy.root, env=copy.environment(), capture_stdout=True, capture_stderr=True, check=False

@@ -21,9 +21,9 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
-from harness.code_blocks import block_at, blocks_in, blocks_of, last_line, preamble_of
-from harness.mutation.mutants import Mutant
-from harness.mutation.project_copy import ProjectCopy
+from telegraft.harness.code_blocks import block_at, blocks_in, blocks_of, last_line, preamble_of
+from telegraft.harness.mutation.mutants import Mutant
+from telegraft.harness.mutation.project_copy import IMPORT_ROOT, ProjectCopy
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "telegraft" / "mutation"
 FILE_LIMIT_S = 60
@@ -76,8 +76,8 @@ class Sources:
 
     def mark(self, copy: ProjectCopy) -> None:
         """Replace the sources in a project copy with instrumented ones."""
-        copy.write(f"{MODULE}.py", SOURCE.encode())
-        copy.write(FILE, bytes(len(self._by_number) + 1))
+        copy.write(f"{IMPORT_ROOT}/{MODULE}.py", SOURCE.encode())
+        copy.write(f"{IMPORT_ROOT}/{FILE}", bytes(len(self._by_number) + 1))
         for path, text in self.texts.items():
             copy.write(path, instrumented(text, self.numbers[path].start))
 

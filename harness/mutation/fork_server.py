@@ -5,8 +5,8 @@ the project; each fork does, and so sees the current mutant. Requests and respon
 
 A request gives the test files, the tests to run in order (default: all) and a CPU time limit. A fork that fails,
 crashes or hangs has killed the mutant. With ``marks``, all tests run and the response has each test's CPU time and
-coverage marks (see ``harness.mutation.coverage``). Limits use CPU time, which does not depend on machine load; the
-wall clock only stops a fork that blocks forever.
+coverage marks (see ``telegraft.harness.mutation.coverage``). Limits use CPU time, which does not depend on machine
+load; the wall clock only stops a fork that blocks forever.
 """
 
 from __future__ import annotations

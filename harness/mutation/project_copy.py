@@ -1,6 +1,6 @@
 """Runs tests in a temporary copy of the project, so that mutants never touch the working tree.
 
-The copy comes first in ``PYTHONPATH``, so child processes of the tests import the mutant too.
+The copy's import root comes first in ``PYTHONPATH``, so child processes of the tests import the mutant too.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Any
 import trio
 
 SERVER = Path(__file__).with_name("fork_server.py")
+IMPORT_ROOT = "src"
 IGNORED = shutil.ignore_patterns(".*", "runs", "dist", "*.egg-info")
 
 
@@ -37,7 +38,7 @@ class ProjectCopy:
 
     def environment(self) -> dict[str, str]:
         """Return the environment variables with which a process imports this copy."""
-        environment = os.environ | {"PYTHONPATH": str(self.root), "TMPDIR": str(self._folder / "tmp")}
+        environment = os.environ | {"PYTHONPATH": str(self.root / IMPORT_ROOT), "TMPDIR": str(self._folder / "tmp")}
         environment.pop("PYTHONDONTWRITEBYTECODE", None)  # recompiling takes longer than most tests
         return environment
 

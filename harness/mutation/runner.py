@@ -19,9 +19,9 @@ from pathlib import Path
 
 import trio
 
-from harness.mutation.coverage import Coverage, Sources, folder_distance
-from harness.mutation.mutants import Mutant, mutants_of
-from harness.mutation.project_copy import ProjectCopy
+from telegraft.harness.mutation.coverage import Coverage, Sources, folder_distance
+from telegraft.harness.mutation.mutants import Mutant, mutants_of
+from telegraft.harness.mutation.project_copy import ProjectCopy
 
 EQUIVALENT = Path(__file__).with_name("equivalent.txt")
 TEST_BUDGET_S = 30.0

@@ -11,7 +11,7 @@ import sys
 
 import msgspec
 
-from harness.simulation.code_coverage import BlockId, instrument_imports
+from telegraft.harness.simulation.code_coverage import BlockId, instrument_imports
 
 CPU_LIMIT_S = 120
 """For this process alone, in which a mutant may loop as it is imported. Each seed has a limit of its own."""
@@ -29,9 +29,9 @@ def main(budget_s: float, seeds: list[int]) -> None:
     """Run seeds until one fails or would exceed ``budget_s`` of CPU time. The first seed always counts."""
     resource.setrlimit(resource.RLIMIT_CPU, (CPU_LIMIT_S, CPU_LIMIT_S))
     instrument_imports()
-    from harness.campaign.processes import NoResult
-    from harness.campaign.simulated.processes import DEFAULT_SANDBOX, run_in_child, warm_up
-    from harness.simulation.cluster.draw import draw_plan
+    from telegraft.harness.campaign.processes import NoResult
+    from telegraft.harness.campaign.simulated.processes import DEFAULT_SANDBOX, run_in_child, warm_up
+    from telegraft.harness.simulation.cluster.draw import draw_plan
 
     warm_up()
     gc.freeze()

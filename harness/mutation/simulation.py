@@ -17,12 +17,12 @@ from pathlib import Path
 import msgspec
 import trio
 
-from harness.code_blocks import block_at, blocks_of
-from harness.mutation.mutants import Mutant
-from harness.mutation.project_copy import ProjectCopy
-from harness.mutation.runner import BaselineFailed, Trial
-from harness.mutation.simulated_seeds import SeedResult
-from harness.simulation.code_coverage import is_measured
+from telegraft.harness.code_blocks import block_at, blocks_of
+from telegraft.harness.mutation.mutants import Mutant
+from telegraft.harness.mutation.project_copy import ProjectCopy
+from telegraft.harness.mutation.runner import BaselineFailed, Trial
+from telegraft.harness.mutation.simulated_seeds import SeedResult
+from telegraft.harness.simulation.code_coverage import is_measured
 
 MIN_SEED_CPU_S = 0.25
 """Below the average cost of a seed on any machine. It only bounds the list of seeds to try."""

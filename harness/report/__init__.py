@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from harness.report.page import contradiction_as_text, render
-from harness.report.recorded_run import ReportError, read_run
 from linearizability.report.html_document import write_atomically
+from telegraft.harness.report.page import contradiction_as_text, render
+from telegraft.harness.report.recorded_run import ReportError, read_run
 
 __all__ = ["ReportError", "contradiction_text", "write_report"]
 

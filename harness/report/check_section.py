@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from harness.report.crash_section import listing
-from harness.report.event_chart import Event, event_chart
-from harness.report.recorded_run import RecordedRun
 from linearizability.report.html_document import note, section
+from telegraft.harness.report.crash_section import listing
+from telegraft.harness.report.event_chart import Event, event_chart
+from telegraft.harness.report.recorded_run import RecordedRun
 
 LEGEND = (
     "Time runs to the right. The complaint arose between the two calls, and faults shade the time that they lasted."

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import shlex
 
-from harness.report.recorded_run import RecordedRun, as_text
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import Column, block, note, section, table
+from telegraft.harness.report.recorded_run import RecordedRun, as_text
 
 ADAPTER_COPY = "adapter.txt"
 """In a run folder, the user's adapter or TOML file as it was when the run began."""

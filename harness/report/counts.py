@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from harness.report import start_faults
-from harness.report.result import Result
-from harness.report.result_keys import CrashOutcome, OperationCounts
 from linearizability.report.formatting import plural
+from telegraft.harness.report import start_faults
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.result_keys import CrashOutcome, OperationCounts
 
 OPERATION_LABELS = {"ok": "ok", "rejected": "ok, rejected", "fail": "fail", "unknown": "unknown"}
 """By key in verdict.json. Rejected operations are among those that are ok."""

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import msgspec
 
-from harness.report import start_faults
-from harness.report.result import Result
-from harness.report.result_keys import CrashFinding, CrashOutcome
-from harness.report.violations import FAILED_RESTART, NON_DURABLE_READ, CrashImage
-from impl.cli.portable_paths import portable
 from linearizability.report.formatting import plural, shortened
 from linearizability.report.html_document import sentence
+from telegraft.harness.report import start_faults
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.result_keys import CrashFinding, CrashOutcome
+from telegraft.harness.report.violations import FAILED_RESTART, NON_DURABLE_READ, CrashImage
+from telegraft.impl.cli.portable_paths import portable
 
 FOLDER = "crash-images"
 """In a run folder, it has a numbered subfolder for each finding."""

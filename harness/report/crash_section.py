@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from harness.report.crash_findings import ATTACH, ShownFinding, reminders
-from harness.report.result_keys import CrashOutcome
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, note, section
 from linearizability.report.sections import copyable
+from telegraft.harness.report.crash_findings import ATTACH, ShownFinding, reminders
+from telegraft.harness.report.result_keys import CrashOutcome
 
 
 def crash_section(findings: Sequence[ShownFinding], notes: Iterable[str]) -> str:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from harness.cluster.topology import list_nodes, node_label
-from harness.message import Message, as_message, joined
-from harness.report.remarks import Advice, Command, Detail, Doubt, Hint
+from telegraft.harness.cluster.topology import list_nodes, node_label
+from telegraft.harness.message import Message, as_message, joined
+from telegraft.harness.report.remarks import Advice, Command, Detail, Doubt, Hint
 
 
 class Interrupted(Doubt, code="interrupted"):

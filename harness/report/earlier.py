@@ -9,10 +9,10 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from harness.report.hints import JobsNotArrived, ProcessingStopped
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result_keys import CrashFinding, Outline
-from harness.report.violations import (
+from telegraft.harness.report.hints import JobsNotArrived, ProcessingStopped
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result_keys import CrashFinding, Outline
+from telegraft.harness.report.violations import (
     FAILED_RESTART,
     LOST_WRITE,
     NOT_DETERMINISTIC,
@@ -29,7 +29,7 @@ from harness.report.violations import (
 )
 
 if TYPE_CHECKING:
-    from harness.report.result import Result
+    from telegraft.harness.report.result import Result
 
 _QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z]|#\d)""")
 _LOG_INTRODUCTION = re.compile(r"(; [^;:]*)?:$")

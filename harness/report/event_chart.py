@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from harness.report.recorded_run import RecordedRun
 from linearizability.report.fault_intervals import Fault
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import note
+from telegraft.harness.report.recorded_run import RecordedRun
 
 MARGIN_SHARE = 0.1
 MIN_BAR_PERCENT = 0.8

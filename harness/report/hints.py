@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from typing import ClassVar
 
-from harness.cluster.topology import FRONT
-from harness.report.remarks import Command, Hint
 from linearizability.report.formatting import plural
 from linearizability.report.headline import MAX_FAULTS_LISTED
 from linearizability.report.html_document import sentence
+from telegraft.harness.cluster.topology import FRONT
+from telegraft.harness.report.remarks import Command, Hint
 
 ROUTES_LISTED = 12
 

@@ -10,17 +10,17 @@ import shlex
 from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
-from harness.cluster.log_reading import contains
-from harness.report.crash_findings import findings_of
-from harness.report.hints import DoublingSuspected, FurtherSearch, ProcessingStopped, SyncSuspected
-from harness.report.recorded_run import RecordedRun
-from harness.report.result import FAILED_SYNCS
-from harness.report.violations import FAILED_RESTART, REJOIN, FailedRestart, MissingJobs
-from impl.cli.portable_paths import portable
 from linearizability.history import Operation
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import section
 from linearizability.report.sections import copyable
+from telegraft.harness.cluster.log_reading import contains
+from telegraft.harness.report.crash_findings import findings_of
+from telegraft.harness.report.hints import DoublingSuspected, FurtherSearch, ProcessingStopped, SyncSuspected
+from telegraft.harness.report.recorded_run import RecordedRun
+from telegraft.harness.report.result import FAILED_SYNCS
+from telegraft.harness.report.violations import FAILED_RESTART, REJOIN, FailedRestart, MissingJobs
+from telegraft.impl.cli.portable_paths import portable
 
 TRACE_PURPOSE = "This finds the first step that violates the specification, if there is one."
 

@@ -12,16 +12,16 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from pathlib import Path
 
-from harness.cluster import log_timestamps
-from harness.cluster.log_entries import ANSI_COLOR, format_line
-from harness.cluster.log_errors import MAX_COLUMNS, NUMBER
-from harness.cluster.log_reading import read_from
-from harness.cluster.log_timestamps import Growth
-from harness.cluster.topology import node_label, short_name
-from harness.report.recorded_run import RecordedRun, ReportError
 from linearizability.history import Operation
 from linearizability.report.formatting import NS_PER_S, count, escaped, plural, shortened
 from linearizability.report.html_document import note, section
+from telegraft.harness.cluster import log_timestamps
+from telegraft.harness.cluster.log_entries import ANSI_COLOR, format_line
+from telegraft.harness.cluster.log_errors import MAX_COLUMNS, NUMBER
+from telegraft.harness.cluster.log_reading import read_from
+from telegraft.harness.cluster.log_timestamps import Growth
+from telegraft.harness.cluster.topology import node_label, short_name
+from telegraft.harness.report.recorded_run import RecordedRun, ReportError
 
 MARGIN_NS = 1_000_000_000
 """The time shown before and after the operations and their faults."""

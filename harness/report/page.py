@@ -6,32 +6,6 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping
 from typing import Any
 
-from harness.cluster.topology import short_name
-from harness.report import violation_headline
-from harness.report.check_section import check_section
-from harness.report.configuration import configuration
-from harness.report.counts import (
-    OPERATION_LABELS,
-    crash_facts,
-    operation_totals,
-    real_fault_totals,
-    restart_counts,
-    survived,
-    with_outcomes,
-)
-from harness.report.crash_findings import cluster_recovery, method_notes, shown_findings, valid_outcome
-from harness.report.crash_section import covered_section, crash_section
-from harness.report.hints import FaultsEndedEarly, FaultsNotTried, MachineBusy, RateLimited, RequestsDoubled
-from harness.report.next_steps import next_steps
-from harness.report.node_logs import node_logs
-from harness.report.protocol_steps import protocol_steps
-from harness.report.recorded_run import RecordedRun, as_text
-from harness.report.remarks import NO_COMMAND
-from harness.report.result import Result
-from harness.report.result_keys import OperationCounts
-from harness.report.scope import has_history
-from harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
-from harness.shape import format_parts
 from linearizability.history import Operation
 from linearizability.report import outcome_symbols, sections
 from linearizability.report.chart_data import pack
@@ -43,6 +17,32 @@ from linearizability.report.history_view import DISPLAY_OUTCOMES
 from linearizability.report.html_document import Column, Html, note, section, sentence, table
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.verdict import AnomalyExample
+from telegraft.harness.cluster.topology import short_name
+from telegraft.harness.report import violation_headline
+from telegraft.harness.report.check_section import check_section
+from telegraft.harness.report.configuration import configuration
+from telegraft.harness.report.counts import (
+    OPERATION_LABELS,
+    crash_facts,
+    operation_totals,
+    real_fault_totals,
+    restart_counts,
+    survived,
+    with_outcomes,
+)
+from telegraft.harness.report.crash_findings import cluster_recovery, method_notes, shown_findings, valid_outcome
+from telegraft.harness.report.crash_section import covered_section, crash_section
+from telegraft.harness.report.hints import FaultsEndedEarly, FaultsNotTried, MachineBusy, RateLimited, RequestsDoubled
+from telegraft.harness.report.next_steps import next_steps
+from telegraft.harness.report.node_logs import node_logs
+from telegraft.harness.report.protocol_steps import protocol_steps
+from telegraft.harness.report.recorded_run import RecordedRun, as_text
+from telegraft.harness.report.remarks import NO_COMMAND
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.result_keys import OperationCounts
+from telegraft.harness.report.scope import has_history
+from telegraft.harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
+from telegraft.harness.shape import format_parts
 
 COUNTS_DIFFER = (
     '<p class="warning">The counts in verdict.json differ from those of history.jsonl, which are shown here. '

@@ -18,7 +18,6 @@ from typing import Any
 import msgspec
 from pydantic import ValidationError
 
-from harness.report.result import Result
 from linearizability.formats import jsonl
 from linearizability.formats.files import numbered_lines, open_history
 from linearizability.formats.reader import END_OF_RUN
@@ -27,8 +26,12 @@ from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
+from telegraft.harness.report.result import Result
 
-RUN_CLASSES = {"chat": "harness.chat.report:ChatRecording", "kv": "harness.chat.node_report:NodeRecording"}
+RUN_CLASSES = {
+    "chat": "telegraft.harness.chat.report:ChatRecording",
+    "kv": "telegraft.harness.chat.node_report:NodeRecording",
+}
 """The subclass of ``RecordedRun`` for each model of a run without ``--system``, imported on demand."""
 
 TEXT_COLUMNS = 200

@@ -11,7 +11,7 @@ from typing import Annotated, Any, ClassVar, NamedTuple, Self
 
 from pydantic import BaseModel, ConfigDict, PlainSerializer, PlainValidator, WrapValidator
 
-from harness.message import Message, as_message, joined, prefixed
+from telegraft.harness.message import Message, as_message, joined, prefixed
 
 
 class Command(NamedTuple):

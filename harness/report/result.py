@@ -8,12 +8,12 @@ from typing import Self
 
 from pydantic import model_validator
 
-from harness.message import Message, as_message
-from harness.report import doubts, earlier, hints, warnings
-from harness.report.hints import ProcessingStopped
-from harness.report.remarks import HARNESS_RUN, Command, Hint, Problem, Suspicion
-from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
-from harness.report.violations import FAILED_RESTART, CrashImage, Violation
+from telegraft.harness.message import Message, as_message
+from telegraft.harness.report import doubts, earlier, hints, warnings
+from telegraft.harness.report.hints import ProcessingStopped
+from telegraft.harness.report.remarks import HARNESS_RUN, Command, Hint, Problem, Suspicion
+from telegraft.harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
+from telegraft.harness.report.violations import FAILED_RESTART, CrashImage, Violation
 
 FAILED_SYNCS = "disk-failing"
 """The fault family that makes syncs fail."""
@@ -146,7 +146,7 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
 
     @property
     def fault_totals(self) -> Counter[str]:
-        """The number of faults by outcome (see ``harness.faults.ledger``), and under ``all`` their sum."""
+        """The number of faults by outcome (see ``telegraft.harness.faults.ledger``), and under ``all`` their sum."""
         totals = Counter(all=sum(self.faults.values()))
         if self.fault_outcomes:
             for row in self.fault_outcomes.values():

@@ -11,9 +11,9 @@ from typing import Annotated, Any, Literal, Self, TypeAlias
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, ValidationError, model_validator
 
-from harness.report.remarks import CODED, Doubt, Hint, Suspicion, coded
-from harness.report.violations import CrashImage, OtherViolation, Violation
 from linearizability.verdict import Case, Dependency
+from telegraft.harness.report.remarks import CODED, Doubt, Hint, Suspicion, coded
+from telegraft.harness.report.violations import CrashImage, OtherViolation, Violation
 
 VerdictName: TypeAlias = Literal["valid", "invalid", "unknown"]
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from harness.report.result import Result
-from harness.report.result_keys import CrashOutcome, VerdictName
 from linearizability.report.formatting import plural
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.result_keys import CrashOutcome, VerdictName
 
 CHECK_COMMAND = "`check`"
 POWER_LOSS = "power-loss"

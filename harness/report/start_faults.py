@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from harness.report.result_keys import StartFaults
 from linearizability.report.formatting import plural
+from telegraft.harness.report.result_keys import StartFaults
 
 METHOD = (
     "After the workload, Telegraft killed the node, and started it on copies of its files. In each start, one file "

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from harness.message import as_message
-from harness.report.crash_findings import POWER_LOSS_NOT_TRIED, extent
-from harness.report.hints import (
+from linearizability.report.headline import NO_FAULT_YET, counts_sentence
+from telegraft.harness.message import as_message
+from telegraft.harness.report.crash_findings import POWER_LOSS_NOT_TRIED, extent
+from telegraft.harness.report.hints import (
     DoublingSuspected,
     FaultsEndedEarly,
     FilesLost,
@@ -12,10 +13,9 @@ from harness.report.hints import (
     StartupNamesLost,
     SyncSuspected,
 )
-from harness.report.remarks import Command
-from harness.report.result import Result
-from harness.report.violations import FAILED_RESTART, LOST_WRITE, CrashImage, InvalidHistory, Loss, LostWrites
-from linearizability.report.headline import NO_FAULT_YET, counts_sentence
+from telegraft.harness.report.remarks import Command
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.violations import FAILED_RESTART, LOST_WRITE, CrashImage, InvalidHistory, Loss, LostWrites
 
 COINCIDENCE = "A fault at that time need not be the cause; `telegraft harness shrink` shows which ones are needed."
 

@@ -10,10 +10,10 @@ from typing import Self
 
 from pydantic import Field
 
-from harness.report import doubts
-from harness.report.hints import JobsNotArrived, ProcessingStopped
-from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Advice, Command, Doubt, Remark
 from linearizability.report import headline
+from telegraft.harness.report import doubts
+from telegraft.harness.report.hints import JobsNotArrived, ProcessingStopped
+from telegraft.harness.report.remarks import HARNESS_RUN, NO_COMMAND, Advice, Command, Doubt, Remark
 
 FAILED_CHECK = "failed-check"
 FAILED_RESTART = "failed-restart"

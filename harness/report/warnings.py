@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.report.remarks import Command, PossibleCause, Suspicion
+from telegraft.harness.report.remarks import Command, PossibleCause, Suspicion
 
 
 class AboutFile(Suspicion, code="about-file"):

@@ -13,10 +13,10 @@ from typing import Any
 import msgspec
 import trio
 
-from harness.message import as_message, one_line
-from harness.run.words import Words, words_of
-from harness.run.workload import Workload
-from impl.runtime.output import leaf_exceptions
+from telegraft.harness.message import as_message, one_line
+from telegraft.harness.run.words import Words, words_of
+from telegraft.harness.run.workload import Workload
+from telegraft.impl.runtime.output import leaf_exceptions
 
 MODULE = "telegraft_system_"
 """Prefix of the module names of adapters that are loaded from files."""

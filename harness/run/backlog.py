@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from itertools import pairwise, product
 from typing import Any, NamedTuple
 
-from harness.run.recorder import EndType
-from harness.run.workload import Request
 from linearizability.values import as_integer, as_value
+from telegraft.harness.run.recorder import EndType
+from telegraft.harness.run.workload import Request
 
 RECENT_SHARE = 1 / 4
 """A gain in this last part of the wait is recent, whatever the pauses between earlier gains."""

@@ -9,8 +9,8 @@ import random
 from contextlib import suppress
 from typing import Any
 
-from harness.run.workload import CONTROL, BuiltInWorkload, Client, Request
-from harness.shape import ShapeRanges
+from telegraft.harness.run.workload import CONTROL, BuiltInWorkload, Client, Request
+from telegraft.harness.shape import ShapeRanges
 
 BANK_TOTAL = "bank-total"
 
@@ -40,7 +40,7 @@ class Transfers(BuiltInWorkload):
     partition_by = ""
 
     def run_checks(self) -> list[str]:
-        checks = ["harness.systems.checks.bank:Bank"]
+        checks = ["telegraft.harness.systems.checks.bank:Bank"]
         return [*checks, CONTROL] if type(self) is Transfers else checks
 
     def shape_ranges(self) -> ShapeRanges:

@@ -13,9 +13,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from harness.run.bank_workload import BANK_TOTAL, Transfers
-from harness.run.workload import CONTROL, BuiltInWorkload, Client, Request, Workload
-from harness.shape import ShapeRanges
+from telegraft.harness.run.bank_workload import BANK_TOTAL, Transfers
+from telegraft.harness.run.workload import CONTROL, BuiltInWorkload, Client, Request, Workload
+from telegraft.harness.shape import ShapeRanges
 
 KEYS = 4
 """The number of keys in use at a time."""
@@ -63,10 +63,10 @@ KEY_PARTS = ("keys", "skew", "key_updates")
 # A user's subclass gets none of these, because its keys and values may mean something else.
 KEY_CHECKS = [
     CONTROL,
-    "harness.systems.checks.initial_data:EmptyKeys",
-    "harness.systems.checks.health_check:HealthCheck",
+    "telegraft.harness.systems.checks.initial_data:EmptyKeys",
+    "telegraft.harness.systems.checks.health_check:HealthCheck",
 ]
-VALUE_CHECKS = [*KEY_CHECKS, "harness.systems.checks.read_values:WrittenValues"]
+VALUE_CHECKS = [*KEY_CHECKS, "telegraft.harness.systems.checks.read_values:WrittenValues"]
 
 
 def _overrides(workload: Workload, base: type[Workload], name: str) -> bool:
@@ -174,7 +174,7 @@ class DigitCounter(Mix):
     """
 
     def run_checks(self) -> Iterable[str]:
-        checks = [*VALUE_CHECKS, "harness.systems.checks.counter_digits:CounterDigits"]
+        checks = [*VALUE_CHECKS, "telegraft.harness.systems.checks.counter_digits:CounterDigits"]
         return checks if type(self) is DigitCounter else ()
 
     def generate(self, client: Client) -> Request:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from harness.run.adapter_error import call_method, require_json, wrong_result
-from harness.run.workload import Client, Request, Workload
+from telegraft.harness.run.adapter_error import call_method, require_json, wrong_result
+from telegraft.harness.run.workload import Client, Request, Workload
 
 
 class CheckedWorkload:

@@ -1,6 +1,7 @@
 """Checks a recorded history in a separate process, so that a checker that crashes or hangs yields ``unknown``.
 
-``python -m harness.run.checker_process HISTORY DEADLINE_S MODEL FIELD OPTIONS`` prints the result as one JSON object.
+``python -m telegraft.harness.run.checker_process HISTORY DEADLINE_S MODEL FIELD OPTIONS`` prints the result as one JSON
+object.
 """
 
 from __future__ import annotations
@@ -18,12 +19,12 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 import msgspec
 import trio
 
-from harness.message import Message, beginning_with
-from impl.runtime.supervisor import TimeLimit
 from linearizability._reasons import violated
 from linearizability.display.output import displayed
 from linearizability.history import HistoryError
 from linearizability.verdict import AnomalyExample, Case, Dependency, reason_of
+from telegraft.harness.message import Message, beginning_with
+from telegraft.impl.runtime.supervisor import TimeLimit
 
 if TYPE_CHECKING:
     from linearizability import History, Model, Operation
@@ -125,7 +126,9 @@ async def check_in_subprocess(
     ``options``: see ``Workload.check_options``.
     """
     arguments = [str(history), str(deadline_s), model, partition_by, json.dumps(dict(options or {}))]
-    return await run_checker(["harness.run.checker_process", *arguments], HistoryCheck, deadline_s, move_on_after)
+    return await run_checker(
+        ["telegraft.harness.run.checker_process", *arguments], HistoryCheck, deadline_s, move_on_after
+    )
 
 
 async def run_checker(
@@ -288,7 +291,7 @@ def _shared_key(recorded: History, core: Sequence[Operation], labels: Mapping[in
     """Return the key of all recorded operations in ``core``, or "". A transaction, which has a label, has none."""
     if not core or labels:
         return ""
-    from harness.run.workload import Request
+    from telegraft.harness.run.workload import Request
 
     # The model has rewritten the operations of the core, and may have removed their keys.
     indices = {operation.index for operation in core}

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
-from harness.cluster.reaper import append_to_log
+from telegraft.harness.cluster.reaper import append_to_log
 
 
 class _BoundedLog(logging.Handler):

@@ -7,16 +7,16 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from harness.cluster.topology import NO_TIERS, Topology, node_label
-from harness.cluster.tracer.lost_files import DATA_DROPPED, DATA_LOST
-from harness.cluster.tracer.messages import LostFile, TracerStatus
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.message import joined, prefixed
-from harness.report.hints import PowerLossesLeftOut, tier_label
-from harness.report.remarks import Hint
-from harness.report.result_keys import PowerLossKeys, UnjudgedFile
-from harness.run.words import ADAPTER, Words
 from linearizability.report.formatting import plural, visible
+from telegraft.harness.cluster.topology import NO_TIERS, Topology, node_label
+from telegraft.harness.cluster.tracer.lost_files import DATA_DROPPED, DATA_LOST
+from telegraft.harness.cluster.tracer.messages import LostFile, TracerStatus
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.message import joined, prefixed
+from telegraft.harness.report.hints import PowerLossesLeftOut, tier_label
+from telegraft.harness.report.remarks import Hint
+from telegraft.harness.report.result_keys import PowerLossKeys, UnjudgedFile
+from telegraft.harness.run.words import ADAPTER, Words
 
 FILES_NAMED = 3
 """In the reason of a verdict. ``unjudged_files`` has them all."""

@@ -15,12 +15,12 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from harness.cluster.node import SupervisedCluster
-from harness.cluster.topology import short_name
-from harness.faults.nemesis import Nemesis
-from harness.run.node_status import StatusObserver
-from harness.run.params import Params
-from harness.run.recorder import Recorder
+from telegraft.harness.cluster.node import SupervisedCluster
+from telegraft.harness.cluster.topology import short_name
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.run.node_status import StatusObserver
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.recorder import Recorder
 
 REFRESH_S = 0.25
 

@@ -1,7 +1,7 @@
 """Follows a run's history in a separate process, up to its first violation.
 
-``python -m harness.run.follower_process HISTORY DEADLINE_S MODEL FIELD OPTIONS`` prints a ``HistoryCheck``. It is
-invalid if the ordinary check confirms the violation in the history so far. Otherwise it is unknown, and says why.
+``python -m telegraft.harness.run.follower_process HISTORY DEADLINE_S MODEL FIELD OPTIONS`` prints a ``HistoryCheck``.
+It is invalid if the ordinary check confirms the violation in the history so far. Otherwise it is unknown, and says why.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from pathlib import Path
 import msgspec
 import trio
 
-from harness.run.checker_process import HistoryCheck, check_history, load_model, run_checker
 from linearizability.history import CheckError
+from telegraft.harness.run.checker_process import HistoryCheck, check_history, load_model, run_checker
 
 POLL_S = 0.5
 """Each look at the history costs CPU time that the nodes could use, and a run gains little from a quicker one."""
@@ -31,7 +31,9 @@ async def follow_in_subprocess(
 ) -> HistoryCheck:
     """Wait for the first violation; never raises. The arguments are those of ``check_in_subprocess``."""
     arguments = [str(history), str(deadline_s), model, partition_by, json.dumps(dict(options))]
-    return await run_checker(["harness.run.follower_process", *arguments], HistoryCheck, math.inf, trio.move_on_after)
+    return await run_checker(
+        ["telegraft.harness.run.follower_process", *arguments], HistoryCheck, math.inf, trio.move_on_after
+    )
 
 
 def follow_history(

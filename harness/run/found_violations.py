@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from harness.report.remarks import HARNESS_RUN
-from harness.report.violations import (
+from linearizability.report.headline import UNCLASSIFIED
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.violations import (
     FAILED_RESTART,
     LOST_WRITE,
     TWO_LEADERS,
@@ -17,8 +18,7 @@ from harness.report.violations import (
     ViolationText,
     violation_of,
 )
-from harness.run.checker_process import HistoryCheck
-from linearizability.report.headline import UNCLASSIFIED
+from telegraft.harness.run.checker_process import HistoryCheck
 
 NO_VIOLATION = OtherViolation(anomaly="", detail="")
 

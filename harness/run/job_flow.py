@@ -5,8 +5,8 @@ finish, so they wait while the jobs exceed a limit. That limit is a few seconds 
 something to lose.
 
 A job that is lost or leased must not hold the clients for ever. So when nothing arrives, single adds get through, and
-the jobs that a later one has overtaken no longer count. All this only steers the run: ``harness.run.backlog`` and the
-checker judge the final reads.
+the jobs that a later one has overtaken no longer count. All this only steers the run: ``telegraft.harness.run.backlog``
+and the checker judge the final reads.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from typing import Any
 
 import trio
 
-from harness.run.workload import Request
 from linearizability.values import as_integer, as_value
+from telegraft.harness.run.workload import Request
 
 MIN_BACKLOG = 20
 """The jobs that may wait before any has arrived."""
@@ -56,7 +56,7 @@ class _Key:
 
 
 class JobFlow:
-    """Implements ``harness.faults.family.Jobs``. Unless ``is_paced``, only ``draining`` holds the clients."""
+    """Implements ``telegraft.harness.faults.family.Jobs``. Unless ``is_paced``, only ``draining`` holds the clients."""
 
     def __init__(self, *, is_counter: bool, is_paced: bool, initial: Any = None) -> None:
         self._is_counter = is_counter

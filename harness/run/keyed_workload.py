@@ -17,13 +17,13 @@ from typing import Any
 
 import trio
 
-from harness.randomness import substream
-from harness.run.backlog import Backlog, Shortfall
-from harness.run.checked_workload import CheckedWorkload
-from harness.run.job_flow import JobFlow
-from harness.run.operation_effects import OperationEffects
-from harness.run.params import Params
-from harness.run.recorded_calls import (
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.backlog import Backlog, Shortfall
+from telegraft.harness.run.checked_workload import CheckedWorkload
+from telegraft.harness.run.job_flow import JobFlow
+from telegraft.harness.run.operation_effects import OperationEffects
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.recorded_calls import (
     FINAL_READ_TIMEOUT_S,
     PINNED_SHARE,
     PROGRESS_TIMEOUT_S,
@@ -33,10 +33,10 @@ from harness.run.recorded_calls import (
     pinned_nodes,
     repeat_at_rate,
 )
-from harness.run.recorder import Recorder
-from harness.run.workload import FINAL_READ, Client, Request, Workload
-from harness.shape import KeyPool
-from impl.runtime.supervisor import TimeLimit
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.workload import FINAL_READ, Client, Request, Workload
+from telegraft.harness.shape import KeyPool
+from telegraft.impl.runtime.supervisor import TimeLimit
 
 OPERATIONS_PER_KEY_SET = 40
 """Operations per client before all clients move to new keys."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from harness.run.workload import Client, Request, Workload
 from linearizability.history import Operation, Outcome
 from linearizability.model import Model
 from linearizability.verdict import Decision, Verdict
+from telegraft.harness.run.workload import Client, Request, Workload
 
 LOAD = "load"
 """The name of the key, of its operation, and of the model in ``--model``."""

@@ -10,8 +10,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from harness.report.violations import TwoLeaders, ViolationText
-from harness.run.recorder import Recorder
+from telegraft.harness.report.violations import TwoLeaders, ViolationText
+from telegraft.harness.run.recorder import Recorder
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""Tells which keys a successful operation of a ``Workload`` has read or changed, for ``harness.faults.ledger``.
+"""Tells which keys a successful operation of a ``Workload`` has read or changed, for ``harness/faults/ledger.py``.
 
 Operations are recognized by the names that the built-in models use. Any other is an update, unless it replies False. In
 a workload without reads, such as a lock, it is also a read, because only its success shows the state.
@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any
 
-from harness.faults.ledger import Effect
-from harness.run.workload import FINAL_READ, Request, Workload
 from linearizability.models.register import is_mismatch
 from linearizability.values import is_transaction
+from telegraft.harness.faults.ledger import Effect
+from telegraft.harness.run.workload import FINAL_READ, Request, Workload
 
 OVERWRITES = ("write", "put", "w")
 ADDITIONS = ("add", "append", "enqueue")

@@ -11,17 +11,17 @@ from typing import Any
 import pydantic
 import typer
 
-from harness.faults.corrupt_file import DamageFamily
-from harness.faults.double_request import DoubleRequest
-from harness.faults.family import TARGETS, group_sizes
-from harness.faults.kill import Kill
-from harness.faults.registry import FAMILIES
-from harness.faults.start_errors import StartErrors
-from harness.faults.tier_schedule import possible_victims
-from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, KINDS, RUNS, Params
-from harness.shape import Shape, part_name
-from impl.cli.arguments import given_arguments
-from impl.cli.portable_paths import portable
+from telegraft.harness.faults.corrupt_file import DamageFamily
+from telegraft.harness.faults.double_request import DoubleRequest
+from telegraft.harness.faults.family import TARGETS, group_sizes
+from telegraft.harness.faults.kill import Kill
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.faults.start_errors import StartErrors
+from telegraft.harness.faults.tier_schedule import possible_victims
+from telegraft.harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, KINDS, RUNS, Params
+from telegraft.harness.shape import Shape, part_name
+from telegraft.impl.cli.arguments import given_arguments
+from telegraft.impl.cli.portable_paths import portable
 
 LINK_FAULTS = frozenset({"partition", "partial-partition", "slow-link", "client-link"})
 

@@ -18,30 +18,30 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator, model_validator
 
-from harness.cluster.network.wire import Distance
-from harness.cluster.topology import Topology
-from harness.faults.adapter_fault import AdapterFamily, AdapterFault
-from harness.faults.family import Family, FaultPlan, target_names
-from harness.faults.registry import FAMILIES
-from harness.faults.schedule import FAULT_S
-from harness.faults.timeline import fault_room_s
-from harness.run.defaults import DEFAULT_CLIENTS as DEFAULT_CLIENTS
-from harness.run.defaults import MAX_CLIENTS as MAX_CLIENTS
-from harness.run.defaults import RUNS as RUNS
-from harness.shape import Shape, format_parts
-from impl.cli.portable_paths import portable, working_directory
 from linearizability.transactions.levels import LEVELS, SEQUENTIAL, allows_stale_reads
+from telegraft.harness.cluster.network.wire import Distance
+from telegraft.harness.cluster.topology import Topology
+from telegraft.harness.faults.adapter_fault import AdapterFamily, AdapterFault
+from telegraft.harness.faults.family import Family, FaultPlan, target_names
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.faults.schedule import FAULT_S
+from telegraft.harness.faults.timeline import fault_room_s
+from telegraft.harness.run.defaults import DEFAULT_CLIENTS as DEFAULT_CLIENTS
+from telegraft.harness.run.defaults import MAX_CLIENTS as MAX_CLIENTS
+from telegraft.harness.run.defaults import RUNS as RUNS
+from telegraft.harness.shape import Shape, format_parts
+from telegraft.impl.cli.portable_paths import portable, working_directory
 
 if TYPE_CHECKING:
-    from harness.cluster.tracer.messages import CrashState
-    from harness.run.user_code import CodeFinder
-    from harness.run.workload import Workload
+    from telegraft.harness.cluster.tracer.messages import CrashState
+    from telegraft.harness.run.user_code import CodeFinder
+    from telegraft.harness.run.workload import Workload
 
 KINDS = {
-    "run": "harness.chat.params:ChatParams",
-    "day": "harness.chat.day.params:DayParams",
-    "state-machine": "harness.chat.params:PluginParams",
-    "system": "harness.systems.params:SystemParams",
+    "run": "telegraft.harness.chat.params:ChatParams",
+    "day": "telegraft.harness.chat.day.params:DayParams",
+    "state-machine": "telegraft.harness.chat.params:PluginParams",
+    "system": "telegraft.harness.systems.params:SystemParams",
 }
 """The subclass of ``Params`` for each ``kind`` in params.json, imported on demand."""
 
@@ -98,7 +98,7 @@ class Checker(BaseModel):
 class Subject:
     """What a run tests. The fields with defaults are features that a subject may lack."""
 
-    system: str  # a name in ``harness.systems.registry``, or the path of an adapter
+    system: str  # a name in ``telegraft.harness.systems.registry``, or the path of an adapter
     checker: Checker
     operations: tuple[str, ...]  # each must succeed; empty if the run's findings name them
     default_faults: tuple[str, ...]  # the families that ``--faults all`` selects
@@ -338,7 +338,7 @@ class Params(BaseModel):
 
     @property
     def paces_adds(self) -> bool:
-        """Whether the clients slow down while the workers lag; see ``harness.run.job_flow``."""
+        """Whether the clients slow down while the workers lag; see ``telegraft.harness.run.job_flow``."""
         return False
 
     @property

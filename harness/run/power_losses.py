@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.faults.kill import certain_losses
-from harness.faults.schedule import Schedule
-from harness.run.params import Params
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.kill import certain_losses
+from telegraft.harness.faults.schedule import Schedule
+from telegraft.harness.run.params import Params
 
 
 def set_up_power_losses(disk: TracedDisk, node: int, params: Params, schedule: Schedule) -> None:

@@ -15,10 +15,10 @@ from typing import Protocol
 
 import trio
 
-from harness.run.params import Params
-from harness.run.recorder import EndType, Recorder, Value
-from harness.shape import Shape
-from impl.runtime import event_loop
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.recorder import EndType, Recorder, Value
+from telegraft.harness.shape import Shape
+from telegraft.impl.runtime import event_loop
 
 PAUSE_CAP = 4.0
 """Maximum pause between operations, as a multiple of the mean. An idle client observes nothing."""

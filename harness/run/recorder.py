@@ -21,9 +21,9 @@ from typing import Any, BinaryIO, Literal, TypeAlias
 
 import msgspec
 
-from harness.faults.ledger import Effect, FaultLedger
 from linearizability.formats.fields import FINAL
 from linearizability.formats.reader import END_OF_RUN
+from telegraft.harness.faults.ledger import Effect, FaultLedger
 
 Value: TypeAlias = dict[str, Any]
 EndType: TypeAlias = Literal["ok", "fail", "info"]

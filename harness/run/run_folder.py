@@ -40,13 +40,13 @@ from typing import Any
 
 import msgspec
 
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.report.configuration import ADAPTER_COPY
-from harness.run.params import KINDS, Params
-from harness.run.user_code import save_code
-from impl.cli.portable_paths import portable
-from impl.runtime.output import print_error
 from linearizability.saved_runs.folders import LOAD_MODEL
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.report.configuration import ADAPTER_COPY
+from telegraft.harness.run.params import KINDS, Params
+from telegraft.harness.run.user_code import save_code
+from telegraft.impl.cli.portable_paths import portable
+from telegraft.impl.runtime.output import print_error
 
 CAMPAIGN_FILE = "campaign.txt"
 """The file that marks the folder of a campaign of real runs."""

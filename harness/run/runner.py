@@ -16,8 +16,8 @@ other phase that ends the run. After a failure, SIGINT, SIGTERM or SIGHUP, the n
 the cause; a second signal kills them at once. A signal while the report is written loses only the report.
 A full disk ends the run in the same way. The history so far is checked, and the verdict is shown, saved or not.
 
-Subclasses supply the workload and any further checks. ``harness.systems.system_run`` has the generic ones, and a system
-may bring its own (``Capabilities.runs``).
+Subclasses supply the workload and any further checks. ``telegraft.harness.systems.system_run`` has the generic ones,
+and a system may bring its own (``Capabilities.runs``).
 """
 
 from __future__ import annotations
@@ -39,45 +39,45 @@ from typing import Any, Generic, Protocol, TypeVar
 import msgspec
 import trio
 
-from harness import report as reports
-from harness.cluster import log_timestamps
-from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
-from harness.cluster.node import CRASH_POLL_S, Failure, NodeState, SupervisedCluster, SupervisedNode
-from harness.cluster.topology import node_label
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.faults.adapter_fault import AdapterFamily
-from harness.faults.family import Family, FaultPlan, Target
-from harness.faults.kill import PowerCut
-from harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.start_errors import StartErrors
-from harness.faults.tier_links import calling_nodes
-from harness.message import as_message
-from harness.report import doubts
-from harness.report.remarks import HARNESS_RUN, Command, Doubt, DoubtText
-from harness.report.result import Result
-from harness.run import disk_findings
-from harness.run.adapter_error import describe_mistake, summarize
-from harness.run.checker_process import HistoryCheck, check_in_subprocess
-from harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
-from harness.run.failed_restarts import RestartCheck
-from harness.run.history_file import HistoryFile
-from harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
-from harness.run.node_status import StatusObserver
-from harness.run.params import Params
-from harness.run.power_losses import set_up_power_losses
-from harness.run.rate_monitor import RateMonitor
-from harness.run.recorded_calls import SetUpFailed
-from harness.run.recorder import Recorder
-from harness.run.run_folder import RunFolder, create, replay_command, save_schedule, saving_evidence
-from harness.run.summary import headline
-from harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, PowerLoss, result_of
-from harness.run.words import ADAPTER, Words
-from impl.runtime import event_loop
-from impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
-from impl.runtime.shutdown import termination_signals
 from linearizability.report.formatting import visible
 from linearizability.verdict import EXIT_CODES
+from telegraft.harness import report as reports
+from telegraft.harness.cluster import log_timestamps
+from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFailed
+from telegraft.harness.cluster.node import CRASH_POLL_S, Failure, NodeState, SupervisedCluster, SupervisedNode
+from telegraft.harness.cluster.topology import node_label
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.adapter_fault import AdapterFamily
+from telegraft.harness.faults.family import Family, FaultPlan, Target
+from telegraft.harness.faults.kill import PowerCut
+from telegraft.harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.faults.start_errors import StartErrors
+from telegraft.harness.faults.tier_links import calling_nodes
+from telegraft.harness.message import as_message
+from telegraft.harness.report import doubts
+from telegraft.harness.report.remarks import HARNESS_RUN, Command, Doubt, DoubtText
+from telegraft.harness.report.result import Result
+from telegraft.harness.run import disk_findings
+from telegraft.harness.run.adapter_error import describe_mistake, summarize
+from telegraft.harness.run.checker_process import HistoryCheck, check_in_subprocess
+from telegraft.harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
+from telegraft.harness.run.failed_restarts import RestartCheck
+from telegraft.harness.run.history_file import HistoryFile
+from telegraft.harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
+from telegraft.harness.run.node_status import StatusObserver
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.power_losses import set_up_power_losses
+from telegraft.harness.run.rate_monitor import RateMonitor
+from telegraft.harness.run.recorded_calls import SetUpFailed
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import RunFolder, create, replay_command, save_schedule, saving_evidence
+from telegraft.harness.run.summary import headline
+from telegraft.harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, PowerLoss, result_of
+from telegraft.harness.run.words import ADAPTER, Words
+from telegraft.impl.runtime import event_loop
+from telegraft.impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
+from telegraft.impl.runtime.shutdown import termination_signals
 
 START_ATTEMPTS = 2
 """Another program may take a free port before a node binds it, so the start is retried once."""
@@ -375,7 +375,7 @@ class Run(ABC, Generic[C]):
 
     @property
     def cluster_options(self) -> dict[str, Any]:
-        """The keyword arguments for ``harness.systems.cluster.prepare`` that enable this run's faults and tracing."""
+        """The arguments for ``telegraft.harness.systems.cluster.prepare`` that enable this run's faults and tracing."""
         required = {self.params.families[name].requires for name in self.params.faults}
         return {
             "lose_unsynced": self.params.lose_unsynced,

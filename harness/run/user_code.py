@@ -21,10 +21,10 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from harness.run.defaults import RUNS
-from harness.run.wrappers import Wrapper, is_wrapper_path, read_wrapper, write_wrapper
-from impl.cli.portable_paths import portable
-from impl.runtime.output import ERROR
+from telegraft.harness.run.defaults import RUNS
+from telegraft.harness.run.wrappers import Wrapper, is_wrapper_path, read_wrapper, write_wrapper
+from telegraft.impl.cli.portable_paths import portable
+from telegraft.impl.runtime.output import ERROR
 
 CODE_FILE = "code.json"
 

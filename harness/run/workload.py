@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from harness.run.defaults import DEFAULT_CLIENTS, MAX_CLIENTS
-from harness.shape import KeyPool, Shape, ShapeRanges
+from telegraft.harness.run.defaults import DEFAULT_CLIENTS, MAX_CLIENTS
+from telegraft.harness.shape import KeyPool, Shape, ShapeRanges
 
 if TYPE_CHECKING:
     from linearizability.model import Model
@@ -23,7 +23,7 @@ RECENT_VALUES = 4
 
 READS = ("read", "get")
 
-CONTROL = "harness.systems.checks.control:Control"
+CONTROL = "telegraft.harness.systems.checks.control:Control"
 """The check that every ``BuiltInWorkload`` has, unless a user has changed it in a subclass."""
 
 FINAL_READ = "final-read"

@@ -16,8 +16,8 @@ from types import ModuleType
 
 import msgspec
 
-from impl.cli.portable_paths import portable
 from linearizability.python_file import run_file
+from telegraft.impl.cli.portable_paths import portable
 
 FOLDER = "adapters"
 
@@ -31,7 +31,7 @@ paths = [os.path.normpath(os.path.join(here, path)) for path in {paths!r}]
 sys.path[:0] = [path for path in paths if path not in sys.path]
 """
 
-SYSTEM = """from harness.run.wrappers import import_module_at
+SYSTEM = """from telegraft.harness.run.wrappers import import_module_at
 
 Base = import_module_at(os.path.normpath(os.path.join(here, {file!r})), {module!r}).{name}
 
@@ -40,7 +40,7 @@ class {name}(Base):
     pass
 """
 
-SERVICE = """from harness.simulation.service.loading import import_file
+SERVICE = """from telegraft.harness.simulation.service.loading import import_file
 
 module = import_file(os.path.normpath(os.path.join(here, {file!r})), {module!r})
 service = {expression}
@@ -73,7 +73,9 @@ def is_installed(path: str) -> bool:
 
 def _has_telegraft(folder: str) -> bool:
     """Return whether a folder is of a checkout of Telegraft, which a replay's subprocesses must not switch to."""
-    return any(os.path.isfile(Path(folder, inside, "telegraft", "compat.py")) for inside in ("", "impl/library"))
+    return any(
+        os.path.isfile(Path(folder, inside, "telegraft", "embedded.py")) for inside in ("", "src", "impl/library")
+    )
 
 
 def import_path() -> tuple[str, ...]:

@@ -10,11 +10,11 @@ from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from harness.run.backlog import Backlog, Content, content_of_collection
-from harness.run.operation_effects import OVERWRITES, READ_STEPS, are_steps
-from harness.run.recorder import EndType
-from harness.run.workload import Request
 from linearizability.values import as_value
+from telegraft.harness.run.backlog import Backlog, Content, content_of_collection
+from telegraft.harness.run.operation_effects import OVERWRITES, READ_STEPS, are_steps
+from telegraft.harness.run.recorder import EndType
+from telegraft.harness.run.workload import Request
 
 
 @dataclass

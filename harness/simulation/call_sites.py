@@ -21,9 +21,9 @@ from typing import NamedTuple, TypeAlias
 
 import trio
 
-from harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, run_deterministically
+from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, run_deterministically
 
-PRODUCT_PACKAGES = ("impl.", "telegraft.embedded")
+PRODUCT_PACKAGES = ("telegraft.impl.", "telegraft.embedded")
 """Not all of ``telegraft``, which in a wheel also contains the simulator."""
 
 COMPREHENSIONS = ("<listcomp>", "<setcomp>", "<dictcomp>")

@@ -16,7 +16,7 @@ from typing import Any
 
 import msgspec
 
-from harness.code_blocks import blocks_in, preamble_of
+from telegraft.harness.code_blocks import blocks_in, preamble_of
 
 PACKAGES = (
     "impl/raft",
@@ -31,7 +31,7 @@ PACKAGES = (
 """The measured code. It includes the few parts that the simulator replaces, such as real threads."""
 
 ROOT = Path(__file__).resolve().parents[2]
-PREFIX = __name__.partition("harness")[0]  # a wheel installs the packages inside of ``telegraft``
+PREFIX = "telegraft."
 MARKS = "_block_marks"
 
 BYTECODE_SUFFIX = ".marked-1.pyc"

@@ -34,7 +34,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from random import Random
 
-from impl.storage.disk import AlreadyLocked
+from telegraft.impl.storage.disk import AlreadyLocked
 
 #: How finely a write may tear, in bytes: within a word, at sectors, at pages.
 TEAR_BYTES = (1, 8, 512, 4096)

@@ -17,8 +17,8 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple, TypeVar
 
-from harness.simulation.call_sites import CallSites
-from harness.simulation.disk import SimulatedDisk, SimulatedFile, SimulatedLock
+from telegraft.harness.simulation.call_sites import CallSites
+from telegraft.harness.simulation.disk import SimulatedDisk, SimulatedFile, SimulatedLock
 
 T = TypeVar("T")
 

@@ -1,9 +1,9 @@
 """Systems under test: the ``System`` interface, the built-in adapters, and runs with generic workloads."""
 
-from harness.faults.adapter_fault import AdapterFault
-from harness.run.workload import Client, Request, Workload
-from harness.shape import Shape
-from harness.systems.system import Aborted, Capabilities, NotDone, Site, System
+from telegraft.harness.faults.adapter_fault import AdapterFault
+from telegraft.harness.run.workload import Client, Request, Workload
+from telegraft.harness.shape import Shape
+from telegraft.harness.systems.system import Aborted, Capabilities, NotDone, Site, System
 
 __all__ = [
     "Aborted",

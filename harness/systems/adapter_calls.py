@@ -18,8 +18,8 @@ from typing import Any
 
 import trio
 
-from harness.message import one_line
-from harness.run.adapter_error import (
+from telegraft.harness.message import one_line
+from telegraft.harness.run.adapter_error import (
     ERROR_COLUMNS,
     AdapterError,
     describe_method,
@@ -29,13 +29,13 @@ from harness.run.adapter_error import (
     summarize,
     wrong_result,
 )
-from harness.run.params import OPERATION_TIMEOUT_S
-from harness.run.recorded_calls import Completion
-from harness.run.recorder import EndType, Value
-from harness.run.words import words_of
-from harness.run.workload import FINAL_READ, READS, Request
-from harness.systems.reply_limits import ReplyRefused, noting_refusals, recordable
-from harness.systems.system import Aborted, NotConnected, NotDone, Site, System, UnknownOutcome
+from telegraft.harness.run.params import OPERATION_TIMEOUT_S
+from telegraft.harness.run.recorded_calls import Completion
+from telegraft.harness.run.recorder import EndType, Value
+from telegraft.harness.run.words import words_of
+from telegraft.harness.run.workload import FINAL_READ, READS, Request
+from telegraft.harness.systems.reply_limits import ReplyRefused, noting_refusals, recordable
+from telegraft.harness.systems.system import Aborted, NotConnected, NotDone, Site, System, UnknownOutcome
 
 MAX_THREADS = 10_000
 """An abandoned thread lives as long as its library blocks. The most clients abandon this many in a few minutes."""

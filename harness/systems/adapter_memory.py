@@ -19,8 +19,8 @@ from operator import is_
 from types import FunctionType, MemberDescriptorType, ModuleType, SimpleNamespace
 from typing import Any
 
-from harness.cluster.node import SupervisedNode
-from harness.systems.system import System
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.systems.system import System
 
 CONTAINERS = (dict, list, set, deque)
 

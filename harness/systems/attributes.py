@@ -6,8 +6,8 @@ import os
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, NamedTuple
 
-from harness.run.params import MAX_OPERATION_TIMEOUT_S
-from harness.systems.system import Capabilities
+from telegraft.harness.run.params import MAX_OPERATION_TIMEOUT_S
+from telegraft.harness.systems.system import Capabilities
 
 
 class Form(NamedTuple):

@@ -24,9 +24,9 @@ from typing import Annotated, TypeVar
 
 import msgspec
 
-from harness.run.params import SYSTEM_FILES
-from impl.cli.portable_paths import portable
-from impl.runtime.config import ConfigError, read_toml
+from telegraft.harness.run.params import SYSTEM_FILES
+from telegraft.impl.cli.portable_paths import portable
+from telegraft.impl.runtime.config import ConfigError, read_toml
 
 T = TypeVar("T")
 

@@ -19,10 +19,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from harness.cluster.network.proxy import Address
-from harness.systems import adapter_connections, socket_owners
-from harness.systems.system import Site
-from impl.runtime.supervisor import with_descendants
+from telegraft.harness.cluster.network.proxy import Address
+from telegraft.harness.systems import adapter_connections, socket_owners
+from telegraft.harness.systems.system import Site
+from telegraft.impl.runtime.supervisor import with_descendants
 
 UNKNOWN = 0
 """Node id for a process that is unknown or belongs to no node."""

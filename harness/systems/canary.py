@@ -10,13 +10,13 @@ from typing import Any, Literal
 
 import trio
 
-from harness.randomness import substream
-from harness.run.checked_workload import CheckedWorkload
-from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S, Completion
-from harness.run.workload import Client, Request
-from harness.systems.adapter_calls import SystemCaller, call_adapter
-from harness.systems.system import Site, System
-from impl.runtime.supervisor import TimeLimit
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.checked_workload import CheckedWorkload
+from telegraft.harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S, Completion
+from telegraft.harness.run.workload import Client, Request
+from telegraft.harness.systems.adapter_calls import SystemCaller, call_adapter
+from telegraft.harness.systems.system import Site, System
+from telegraft.impl.runtime.supervisor import TimeLimit
 
 CANARY_KEYS = 2**31
 

@@ -6,9 +6,9 @@ import math
 import re
 from dataclasses import dataclass
 
-from harness.faults.nemesis import RECOVERY_S, Nemesis
-from harness.systems.service.commands import QUOTED_CHARS, Call
 from linearizability.report.formatting import NS_PER_S, plural, shortened
+from telegraft.harness.faults.nemesis import RECOVERY_S, Nemesis
+from telegraft.harness.systems.service.commands import QUOTED_CHARS, Call
 
 NOT_EXECUTED = (126, 127)
 """The statuses with which a shell says that it could not run a program."""

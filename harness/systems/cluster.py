@@ -11,17 +11,17 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster.ld_preload import SteppedClock
-from harness.cluster.network.links import Links, dedicated_routes
-from harness.cluster.network.ports import free_ports, own_hosts
-from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
-from harness.cluster.topology import Topology, node_label, short_name
-from harness.cluster.tracer.messages import TracerSettings
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.run.adapter_error import call_method, describe_method, wrong_result
-from harness.systems.service.adapter import scratch_patterns, tier_sizes
-from harness.systems.shared_proxies import SharedProxies
-from harness.systems.system import Site, System
+from telegraft.harness.cluster.ld_preload import SteppedClock
+from telegraft.harness.cluster.network.links import Links, dedicated_routes
+from telegraft.harness.cluster.network.ports import free_ports, own_hosts
+from telegraft.harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
+from telegraft.harness.cluster.topology import Topology, node_label, short_name
+from telegraft.harness.cluster.tracer.messages import TracerSettings
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.run.adapter_error import call_method, describe_method, wrong_result
+from telegraft.harness.systems.service.adapter import scratch_patterns, tier_sizes
+from telegraft.harness.systems.shared_proxies import SharedProxies
+from telegraft.harness.systems.system import Site, System
 
 
 class SystemCluster(SupervisedCluster[SupervisedNode]):
@@ -77,7 +77,7 @@ async def prepare(
     network = None
     links: Links
     if system.own_network:
-        from harness.systems.own_network import OwnNetwork  # only Linux has what it imports
+        from telegraft.harness.systems.own_network import OwnNetwork  # only Linux has what it imports
 
         network = OwnNetwork(system, home, resources or ExitStack())
         links = await network.open(sites, topology)

@@ -1,8 +1,8 @@
 """Starts all members of a cluster on the files that a crash has left, and finds out which of them is broken.
 
 A member may need its peers: some exit if they find no majority, and none serves without one. So a member is blamed
-only if it fails again when it is restarted while its peers serve. ``harness.systems.rejoining`` has that rule for a
-member that stays up.
+only if it fails again when it is restarted while its peers serve. ``telegraft.harness.systems.rejoining`` has that rule
+for a member that stays up.
 
 The peers cannot serve without a majority, or without a leader that is never replaced. A member is then blamed only if
 it exits again, after they have had all of ``patience_s`` or if none of them runs. With a supervisor, a member must
@@ -24,16 +24,16 @@ from typing import Any
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.log_errors import LINES_SEARCHED
-from harness.cluster.topology import list_nodes
-from harness.systems import rejoining
-from harness.systems.checks.check import Context
-from harness.systems.checks.check_command import CheckCommand
-from harness.systems.cluster import SystemCluster
-from harness.systems.recovery import HEALTH_POLL_S, Recovery, Symptom, not_healthy, signature
-from harness.systems.recovery_clients import RecoveryClients
-from harness.systems.service.adapter import DescribedService
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.log_errors import LINES_SEARCHED
+from telegraft.harness.cluster.topology import list_nodes
+from telegraft.harness.systems import rejoining
+from telegraft.harness.systems.checks.check import Context
+from telegraft.harness.systems.checks.check_command import CheckCommand
+from telegraft.harness.systems.cluster import SystemCluster
+from telegraft.harness.systems.recovery import HEALTH_POLL_S, Recovery, Symptom, not_healthy, signature
+from telegraft.harness.systems.recovery_clients import RecoveryClients
+from telegraft.harness.systems.service.adapter import DescribedService
 
 FIRST_STALL_S = 5.0
 FIRST_STALL_SHARE = 0.25

@@ -1,6 +1,6 @@
 """Test each installed system repeatedly, with and without each option, and print a table of the verdicts.
 
-    python -m harness.systems.expected_verdicts --rounds 5 --duration 30 etcd zookeeper
+    python -m telegraft.harness.systems.expected_verdicts --rounds 5 --duration 30 etcd zookeeper
 
 Rounds use consecutive seeds from ``--seed``, and runs are kept in ``--out``. Verdicts are compared with
 ``System.expected``. Exit codes: 0 all as expected; 1 an unexpected violation, or one without a short explanation; 3
@@ -23,18 +23,18 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from harness.faults.schedule import GAP_S
-from harness.faults.timeline import LEAD_IN_S, LEAD_OUT_S
-from harness.report.result import Result
-from harness.run.params import RUNS
-from harness.systems import registry
-from harness.systems.bug_catalog import load_catalog
-from harness.systems.harness_process import NO_VERDICT, run_harness
-from harness.systems.track_record import SEQUENTIAL, TrackRecord
-from impl.runtime.config import ConfigError
-from impl.runtime.output import crash_guard
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.verdict import ExitCode
+from telegraft.harness.faults.schedule import GAP_S
+from telegraft.harness.faults.timeline import LEAD_IN_S, LEAD_OUT_S
+from telegraft.harness.report.result import Result
+from telegraft.harness.run.params import RUNS
+from telegraft.harness.systems import registry
+from telegraft.harness.systems.bug_catalog import load_catalog
+from telegraft.harness.systems.harness_process import NO_VERDICT, run_harness
+from telegraft.harness.systems.track_record import SEQUENTIAL, TrackRecord
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.runtime.output import crash_guard
 
 ROUNDS = 5
 DURATION_S = 30.0
@@ -48,7 +48,7 @@ FAULT_FREE_S = LEAD_IN_S + GAP_S[1] + LEAD_OUT_S
 def main(arguments: Sequence[str]) -> int:
     """Run all cases, print a Markdown table, and return the exit code. A usage error raises ``SystemExit(2)``."""
     parser = argparse.ArgumentParser(
-        prog="python -m harness.systems.expected_verdicts",
+        prog="python -m telegraft.harness.systems.expected_verdicts",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

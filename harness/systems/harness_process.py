@@ -9,14 +9,14 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from impl.runtime.shutdown import parent_death_hook
+from telegraft.impl.runtime.shutdown import parent_death_hook
 
 NO_VERDICT = "no verdict"
 
 
 def run_harness(flags: Sequence[str], variables: Mapping[str, str] | None = None) -> dict[str, Any]:
     """Return the JSON verdict of a run or a campaign, or else a ``NO_VERDICT`` record with its last error line."""
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", *flags]
+    command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "harness", "run", "--json", *flags]
     environment = {**os.environ, **(variables or {})}
     done = subprocess.run(
         command, env=environment, capture_output=True, text=True, check=False, preexec_fn=parent_death_hook()

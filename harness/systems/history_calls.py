@@ -9,14 +9,14 @@ from typing import Any
 
 import msgspec
 
-from harness.run.keyed_workload import PROGRESS_KEY
-from harness.run.recorder import NEMESIS
-from harness.run.workload import Request
 from linearizability import Operation
 from linearizability.formats import jsonl
 from linearizability.report.fault_intervals import Fault, FaultPairing
 from linearizability.report.formatting import plural, shortened
 from linearizability.values import as_value
+from telegraft.harness.run.keyed_workload import PROGRESS_KEY
+from telegraft.harness.run.recorder import NEMESIS
+from telegraft.harness.run.workload import Request
 
 QUOTED_CHARACTERS = 60
 

@@ -14,9 +14,9 @@ from urllib.parse import urlsplit
 import httpx2
 import trio
 
-from harness.cluster.network.direct_stream import DirectStream, connect
-from harness.http1 import encode_http
-from harness.systems.http_response import InvalidResponse, Response, ResponseReader
+from telegraft.harness.cluster.network.direct_stream import DirectStream, connect
+from telegraft.harness.http1 import encode_http
+from telegraft.harness.systems.http_response import InvalidResponse, Response, ResponseReader
 
 
 class HttpPool:

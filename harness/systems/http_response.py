@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import h11
 
-from harness.systems.reply_limits import MAX_REPLY_BYTES, TOO_LARGE, ReplyRefused
+from telegraft.harness.systems.reply_limits import MAX_REPLY_BYTES, TOO_LARGE, ReplyRefused
 
 MAX_HEAD_BYTES = 2**20
 """Parsed headers take many times their size."""

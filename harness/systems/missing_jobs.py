@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from harness.run.workload import FINAL_READ
 from linearizability import Operation, Outcome
 from linearizability.report.fault_intervals import Fault
 from linearizability.report.history_view import HistoryView
 from linearizability.values import as_integer, as_value
+from telegraft.harness.run.workload import FINAL_READ
 
 MIN_STOPPED = 10
 """The adds without a later arrival that show a stop."""

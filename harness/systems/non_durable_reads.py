@@ -17,15 +17,15 @@ from typing import Any
 
 import msgspec
 
-from harness.report.violations import NON_DURABLE_READ
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checker_process import HistoryCheck
-from harness.run.workload import READS, Request
-from harness.systems.checks.check import Context
-from harness.systems.history_calls import quoted
 from linearizability import Operation, Outcome
 from linearizability.formats import jsonl
 from linearizability.values import as_value
+from telegraft.harness.report.violations import NON_DURABLE_READ
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.workload import READS, Request
+from telegraft.harness.systems.checks.check import Context
+from telegraft.harness.systems.history_calls import quoted
 
 MODELS = ("register", "cas-register", "kv", "set", "counter")
 """The built-in workloads in which a reply tells which updates it has seen."""

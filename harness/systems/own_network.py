@@ -16,24 +16,24 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.machines.image import Image, ImageError, unpack
-from harness.cluster.machines.machine import Machine
-from harness.cluster.machines.node_network import NodeNetwork
-from harness.cluster.machines.node_root import NodeRoot, remove_tree
-from harness.cluster.machines.private_network import (
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.machines.image import Image, ImageError, unpack
+from telegraft.harness.cluster.machines.machine import Machine
+from telegraft.harness.cluster.machines.node_network import NodeNetwork
+from telegraft.harness.cluster.machines.node_root import NodeRoot, remove_tree
+from telegraft.harness.cluster.machines.private_network import (
     create_interface,
     publish_host_names,
     use_own_host_names,
     write_host_names,
 )
-from harness.cluster.network.forwarder import Forwarder
-from harness.cluster.network.links import CLIENTS
-from harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
-from harness.cluster.topology import FRONT, Topology
-from harness.systems.service.adapter import DescribedService
-from harness.systems.service.node_program import steps_file
-from harness.systems.system import Site, System
+from telegraft.harness.cluster.network.forwarder import Forwarder
+from telegraft.harness.cluster.network.links import CLIENTS
+from telegraft.harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
+from telegraft.harness.cluster.topology import FRONT, Topology
+from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.service.node_program import steps_file
+from telegraft.harness.systems.system import Site, System
 
 FIRST_PORT = 17_001
 """Of the ports that an adapter names. They stay below the ephemeral ones, and away from well-known defaults."""

@@ -10,17 +10,18 @@ from typing import Any, ClassVar, Self
 
 import pydantic
 
-from harness.faults.adapter_fault import AdapterFault
-from harness.faults.registry import FAMILIES
-from harness.faults.rolling_restart import RollingRestart
-from harness.faults.schedule import FAULT_S
-from harness.randomness import substream
-from harness.run.adapter_error import AdapterError, call_method
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checker_process import load_model
-from harness.run.load_workload import LOAD, LOAD_WEIGHT
-from harness.run.options import describe_invalid_part
-from harness.run.params import (
+from linearizability.history import CheckError
+from telegraft.harness.faults.adapter_fault import AdapterFault
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.faults.rolling_restart import RollingRestart
+from telegraft.harness.faults.schedule import FAULT_S
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.adapter_error import AdapterError, call_method
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.checker_process import load_model
+from telegraft.harness.run.load_workload import LOAD, LOAD_WEIGHT
+from telegraft.harness.run.options import describe_invalid_part
+from telegraft.harness.run.params import (
     ALL_FAULTS,
     DEFAULT_CHATS,
     DEFAULT_CLIENTS,
@@ -32,12 +33,12 @@ from harness.run.params import (
     Params,
     Subject,
 )
-from harness.run.user_code import CodeFinder
-from harness.run.words import words_of
-from harness.run.workload import Workload
-from harness.shape import Shape
-from harness.systems import attributes
-from harness.systems.registry import (
+from telegraft.harness.run.user_code import CodeFinder
+from telegraft.harness.run.words import words_of
+from telegraft.harness.run.workload import Workload
+from telegraft.harness.shape import Shape
+from telegraft.harness.systems import attributes
+from telegraft.harness.systems.registry import (
     SystemUnusable,
     check_attributes,
     create,
@@ -48,10 +49,9 @@ from harness.systems.registry import (
     option_ranges,
     reporting_errors,
 )
-from harness.systems.system import System
-from impl.cli.portable_paths import portable
-from impl.runtime.output import print_warning
-from linearizability.history import CheckError
+from telegraft.harness.systems.system import System
+from telegraft.impl.cli.portable_paths import portable
+from telegraft.impl.runtime.output import print_warning
 
 SYSTEM_FAULTS = tuple(name for name in DEFAULT_FAULTS if not FAMILIES[name].requires)
 """The default fault families with ``--system``: those that work with any program."""
@@ -68,7 +68,7 @@ class SystemParams(Params):
 
     kind: ClassVar[str] = "system"
 
-    adapter: str  # a name in ``harness.systems.registry``, or the path of a file
+    adapter: str  # a name in ``telegraft.harness.systems.registry``, or the path of a file
     model: str
     options: dict[str, str] = pydantic.Field(default_factory=dict)
     drawn_options: dict[str, str] = pydantic.Field(default_factory=dict)  # from the seed; ``options`` take precedence
@@ -245,7 +245,7 @@ def params_for(
             raise SystemUnusable(f"{system} does not exist")
         system = str(path)
 
-    from harness.systems.service.adapter import file_warnings  # its HTTP client would slow down every command
+    from telegraft.harness.systems.service.adapter import file_warnings  # its HTTP client would slow down every command
 
     adapter = load(system)
     if misspelled := next(misspellings(adapter), ""):  # the run would test something else than its author intends
@@ -287,7 +287,7 @@ def params_for(
 
 
 def _tiers(system: str) -> dict[str, int]:
-    from harness.systems.service.adapter import tier_sizes
+    from telegraft.harness.systems.service.adapter import tier_sizes
 
     return tier_sizes(load(system)) if system.endswith(".toml") else {}
 

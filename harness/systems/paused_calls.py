@@ -14,8 +14,8 @@ from dataclasses import dataclass
 
 import trio
 
-from harness.run.recorded_calls import Caller, Completion
-from harness.run.recorder import Value
+from telegraft.harness.run.recorded_calls import Caller, Completion
+from telegraft.harness.run.recorder import Value
 
 STOPPING_SHARE = 0.25
 """Calls in this first part of a pause do not count. On a busy machine, some threads run on briefly after SIGSTOP."""

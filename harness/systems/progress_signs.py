@@ -19,11 +19,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.cluster.log_entries import ANSI_COLOR, format_line
-from harness.cluster.log_errors import MAX_COLUMNS, NUMBER
-from harness.cluster.log_reading import read_end, written_bytes
-from harness.run.machine_load import CpuTimes, cpu_times_of
 from linearizability.report.formatting import shortened, visible
+from telegraft.harness.cluster.log_entries import ANSI_COLOR, format_line
+from telegraft.harness.cluster.log_errors import MAX_COLUMNS, NUMBER
+from telegraft.harness.cluster.log_reading import read_end, written_bytes
+from telegraft.harness.run.machine_load import CpuTimes, cpu_times_of
 
 MAX_REMEMBERED = 200_000
 """The most lines, file versions or pieces of traffic that are remembered. Any other counts as new."""

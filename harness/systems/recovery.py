@@ -1,10 +1,10 @@
 """Starts nodes on the files that a crash has left, reads every key, and writes once more.
 
-A failure is blamed on those files by the rules of ``harness.run.failed_restarts``: it recurs at another start, and not
-after a kill in an empty directory. A node that runs may only be slow, so it must also call itself healthy, and answer
-with errors for all of ``patience_s``. Timeouts never count, and neither do errors that say to wait.
+A failure is blamed on those files by the rules of ``telegraft.harness.run.failed_restarts``: it recurs at another
+start, and not after a kill in an empty directory. A node that runs may only be slow, so it must also call itself
+healthy, and answer with errors for all of ``patience_s``. Timeouts never count, and neither do errors that say to wait.
 
-``harness.systems.cluster_recovery`` adds the rules for several nodes that depend on each other.
+``telegraft.harness.systems.cluster_recovery`` adds the rules for several nodes that depend on each other.
 """
 
 from __future__ import annotations
@@ -19,24 +19,24 @@ from typing import Any, Literal, NamedTuple
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.log_errors import LINES_SEARCHED, NUMBER
-from harness.cluster.node import SupervisedNode
-from harness.randomness import substream
-from harness.run.checked_workload import CheckedWorkload
-from harness.run.failed_restarts import exit_error, run_control, stop_quietly
-from harness.run.keyed_workload import CLOSING_OPERATIONS, progress_key
-from harness.run.recorded_calls import RETRY_PAUSE_S, Caller, RecordedCaller
-from harness.run.recorder import Recorder, Value
-from harness.run.workload import FINAL_READ, Client, Request
-from harness.shape import KeyPool
-from harness.systems.adapter_calls import SystemCaller, call_adapter
-from harness.systems.checks.check import Context
-from harness.systems.checks.check_command import CheckCommand, Complaint, evidence_of
-from harness.systems.cluster import SystemCluster
-from harness.systems.recovery_clients import RecoveryClients
-from harness.systems.service.adapter import DescribedService
 from linearizability.report.formatting import visible
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.log_errors import LINES_SEARCHED, NUMBER
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.checked_workload import CheckedWorkload
+from telegraft.harness.run.failed_restarts import exit_error, run_control, stop_quietly
+from telegraft.harness.run.keyed_workload import CLOSING_OPERATIONS, progress_key
+from telegraft.harness.run.recorded_calls import RETRY_PAUSE_S, Caller, RecordedCaller
+from telegraft.harness.run.recorder import Recorder, Value
+from telegraft.harness.run.workload import FINAL_READ, Client, Request
+from telegraft.harness.shape import KeyPool
+from telegraft.harness.systems.adapter_calls import SystemCaller, call_adapter
+from telegraft.harness.systems.checks.check import Context
+from telegraft.harness.systems.checks.check_command import CheckCommand, Complaint, evidence_of
+from telegraft.harness.systems.cluster import SystemCluster
+from telegraft.harness.systems.recovery_clients import RecoveryClients
+from telegraft.harness.systems.service.adapter import DescribedService
 
 HEALTH_POLL_S = 0.02
 

@@ -14,9 +14,9 @@ has seen later updates than they have.
 
 from __future__ import annotations
 
-from harness.systems.adapter_memory import AdapterMemory
-from harness.systems.service.adapter import DescribedService
-from harness.systems.system import System
+from telegraft.harness.systems.adapter_memory import AdapterMemory
+from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.system import System
 
 QUICK_START_S = 0.1
 """A client program that gives its first response within this time is replaced for every image."""

@@ -13,12 +13,12 @@ from difflib import get_close_matches
 from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 
-from harness.run.adapter_error import MODULE, AdapterError, call_method, is_interruption
-from harness.run.params import SYSTEM_FILES
-from harness.systems import attributes
-from harness.systems.adapter_calls import describe_error
-from harness.systems.system import System
 from linearizability.python_file import Neighbors, run_file, subclasses_in
+from telegraft.harness.run.adapter_error import MODULE, AdapterError, call_method, is_interruption
+from telegraft.harness.run.params import SYSTEM_FILES
+from telegraft.harness.systems import attributes
+from telegraft.harness.systems.adapter_calls import describe_error
+from telegraft.harness.systems.system import System
 
 GROUP = "telegraft.systems"
 
@@ -26,17 +26,17 @@ MIN_SIMILARITY = 0.85
 """Names that are at least this similar differ in about one letter."""
 
 BUILT_IN = {
-    "chat": "harness.chat.system:Chat",
-    "etcd": "harness.systems.adapters.etcd:Etcd",
-    "nats": "harness.systems.adapters.nats:Nats",
-    "patroni": "harness.systems.adapters.patroni:Patroni",
-    "mariadb": "harness.systems.adapters.mariadb:MariaDB",
-    "postgresql": "harness.systems.adapters.postgresql:PostgreSQL",
-    "pysyncobj": "harness.systems.adapters.pysyncobj:PySyncObj",
-    "rabbitmq": "harness.systems.adapters.rabbitmq:RabbitMQ",
-    "redis": "harness.systems.adapters.redis:Redis",
-    "valkey": "harness.systems.adapters.redis:Valkey",
-    "zookeeper": "harness.systems.adapters.zookeeper:ZooKeeper",
+    "chat": "telegraft.harness.chat.system:Chat",
+    "etcd": "telegraft.harness.systems.adapters.etcd:Etcd",
+    "nats": "telegraft.harness.systems.adapters.nats:Nats",
+    "patroni": "telegraft.harness.systems.adapters.patroni:Patroni",
+    "mariadb": "telegraft.harness.systems.adapters.mariadb:MariaDB",
+    "postgresql": "telegraft.harness.systems.adapters.postgresql:PostgreSQL",
+    "pysyncobj": "telegraft.harness.systems.adapters.pysyncobj:PySyncObj",
+    "rabbitmq": "telegraft.harness.systems.adapters.rabbitmq:RabbitMQ",
+    "redis": "telegraft.harness.systems.adapters.redis:Redis",
+    "valkey": "telegraft.harness.systems.adapters.redis:Valkey",
+    "zookeeper": "telegraft.harness.systems.adapters.zookeeper:ZooKeeper",
 }
 
 _NEIGHBORS = Neighbors()  # an adapter is often named after the library that it imports
@@ -101,7 +101,7 @@ def create(system: str, model: str = "", chosen: Mapping[str, str] | None = None
         instance = adapter(model, chosen)
         problem = attributes.describe_wrong_attribute(instance, attributes.OF_INSTANCE) or call_method(instance.missing)
     if not problem and adapter.own_network:
-        from harness.cluster.machines.private_network import describe_obstacle
+        from telegraft.harness.cluster.machines.private_network import describe_obstacle
 
         problem = describe_obstacle()
     if problem:
@@ -110,8 +110,8 @@ def create(system: str, model: str = "", chosen: Mapping[str, str] | None = None
 
 
 def _from_description(path: Path) -> type[System]:
-    from harness.systems.service.adapter import adapter_for
-    from impl.runtime.config import ConfigError
+    from telegraft.harness.systems.service.adapter import adapter_for
+    from telegraft.impl.runtime.config import ConfigError
 
     try:
         return adapter_for(path)

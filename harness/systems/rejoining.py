@@ -2,7 +2,8 @@
 
 A member is stuck on this evidence:
 
-1. It neither serves nor makes progress for ``patience_s``. ``harness.systems.progress_signs`` defines progress.
+1. It neither serves nor makes progress for ``patience_s``. ``telegraft.harness.systems.progress_signs`` defines
+   progress.
 2. Its peers serve. It is then killed and started once more, and the same happens again.
 3. Its peers still serve.
 
@@ -19,11 +20,11 @@ from typing import Literal, NamedTuple, TypeAlias
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.links import Links
-from harness.cluster.node import SupervisedNode
-from harness.run.failed_restarts import exit_error
-from harness.systems.progress_signs import Files, Messages, Output, Traffic, Usage
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.run.failed_restarts import exit_error
+from telegraft.harness.systems.progress_signs import Files, Messages, Output, Traffic, Usage
 
 POLL_S = 0.1
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from harness.systems.system import System, UnknownOutcome
+from telegraft.harness.systems.system import System, UnknownOutcome
 
 MAX_REPLY_BYTES = 16 * 2**20
 """As it arrives, with any headers and framing. An adapter's reply is measured as JSON."""

@@ -35,14 +35,20 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from harness.cluster.fault_interface import FaultableCluster
-from harness.cluster.network.direct_stream import DirectStream, connect
-from harness.cluster.network.http_streams import FIRST_ERROR, MAX_REQUEST_BYTES, OtherProtocol, Request, RequestReader
-from harness.cluster.network.proxy import Address, Direction, Stream, Tap, delayed, tapped
-from harness.cluster.topology import FRONT, Topology
-from harness.systems.http_response import InvalidResponse, ResponseReader
-from harness.systems.reply_limits import ReplyRefused
 from linearizability.report.formatting import NS_PER_S, shortened
+from telegraft.harness.cluster.fault_interface import FaultableCluster
+from telegraft.harness.cluster.network.direct_stream import DirectStream, connect
+from telegraft.harness.cluster.network.http_streams import (
+    FIRST_ERROR,
+    MAX_REQUEST_BYTES,
+    OtherProtocol,
+    Request,
+    RequestReader,
+)
+from telegraft.harness.cluster.network.proxy import Address, Direction, Stream, Tap, delayed, tapped
+from telegraft.harness.cluster.topology import FRONT, Topology
+from telegraft.harness.systems.http_response import InvalidResponse, ResponseReader
+from telegraft.harness.systems.reply_limits import ReplyRefused
 
 METHODS = ("POST", "PUT", "PATCH", "DELETE")
 

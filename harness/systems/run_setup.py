@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from harness.faults.schedule_file import InvalidSchedule, read_schedule
-from harness.run.options import check_faults
-from harness.run.params import DEFAULT_FAULTS, Params
-from harness.run.user_code import CodeFinder, CodeNotFound
-from harness.run.words import words_of
-from harness.shape import ShapeRanges, part_name
-from harness.systems.params import params_for
-from harness.systems.registry import SystemUnusable, load
+from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
+from telegraft.harness.run.options import check_faults
+from telegraft.harness.run.params import DEFAULT_FAULTS, Params
+from telegraft.harness.run.user_code import CodeFinder, CodeNotFound
+from telegraft.harness.run.words import words_of
+from telegraft.harness.shape import ShapeRanges, part_name
+from telegraft.harness.systems.params import params_for
+from telegraft.harness.systems.registry import SystemUnusable, load
 
 if TYPE_CHECKING:
-    from harness.run.runner import Run
+    from telegraft.harness.run.runner import Run
 
 BURSTS = (1, 1, 4, 10)
 
@@ -106,7 +106,7 @@ def check_shape(params: Params) -> None:
 def run_class(params: Params) -> type[Run[Any]]:
     """Return the ``Run`` subclass for these parameters: the tested system's own if it has one, else ``SystemRun``."""
     runs = load(params.system_name).capabilities.runs
-    run: type[Run[Any]] = resolve_name(runs.get(params.kind, "harness.systems.system_run:SystemRun"))
+    run: type[Run[Any]] = resolve_name(runs.get(params.kind, "telegraft.harness.systems.system_run:SystemRun"))
     return run
 
 
@@ -117,7 +117,7 @@ def enter_network(params: Params) -> None:
     """
     if not load(params.system_name).own_network:
         return
-    from harness.cluster.machines.private_network import describe_obstacle, leave_host_network
+    from telegraft.harness.cluster.machines.private_network import describe_obstacle, leave_host_network
 
     if obstacle := describe_obstacle():
         raise SystemUnusable(obstacle)

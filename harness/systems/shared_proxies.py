@@ -3,15 +3,16 @@
 The harness listens on that address (``Site.advertise``), looks up the process at the other end of each connection, and
 hands the connection to the link from that process's node, or from the clients. For systems that publish the address
 they listen on, each link between nodes also listens on the node's real port, at another loopback host
-(``Site.host_of``). Datagrams are attributed in the same way, and relayed by ``harness.cluster.network.datagram_proxy``.
+(``Site.host_of``). Datagrams are attributed in the same way, and relayed by
+``telegraft.harness.cluster.network.datagram_proxy``.
 
 A node's proxies listen from just before it starts until it is killed. So a port that has just opened is never refused,
 and a node that is down refuses connections. A connection to a closed port of a running node is reset, unless it is the
-adapter's (``harness.systems.adapter_connections``).
+adapter's (``telegraft.harness.systems.adapter_connections``).
 
 Traffic that goes straight from node to node is a *bypass*, which no partition can cut.
-``harness.systems.bypass_detection`` looks for it twice a second. A short-lived connection is seen when it hangs at a
-paused node; and if all traffic bypasses the proxies, their counters show it.
+``telegraft.harness.systems.bypass_detection`` looks for it twice a second. A short-lived connection is seen when it
+hangs at a paused node; and if all traffic bypasses the proxies, their counters show it.
 """
 
 from __future__ import annotations
@@ -27,14 +28,14 @@ from typing import TypeAlias
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.datagram_proxy import DatagramProxy, Relay
-from harness.cluster.network.links import CLIENTS, Links
-from harness.cluster.network.proxy import LISTEN_BACKLOG, Address, close_with_reset
-from harness.systems import adapter_connections, socket_owners
-from harness.systems.bypass_detection import UNKNOWN, Bypass, BypassDetector, udp_socket
-from harness.systems.system import Site
-from impl.runtime.supervisor import with_descendants
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.datagram_proxy import DatagramProxy, Relay
+from telegraft.harness.cluster.network.links import CLIENTS, Links
+from telegraft.harness.cluster.network.proxy import LISTEN_BACKLOG, Address, close_with_reset
+from telegraft.harness.systems import adapter_connections, socket_owners
+from telegraft.harness.systems.bypass_detection import UNKNOWN, Bypass, BypassDetector, udp_socket
+from telegraft.harness.systems.system import Site
+from telegraft.impl.runtime.supervisor import with_descendants
 
 ACCEPT_RETRY_S = 0.1
 

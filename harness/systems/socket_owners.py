@@ -21,7 +21,7 @@ from ipaddress import IPv6Address
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.cluster.network.proxy import Address
+from telegraft.harness.cluster.network.proxy import Address
 
 PROC = Path("/proc")
 

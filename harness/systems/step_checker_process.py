@@ -16,23 +16,23 @@ from pathlib import Path
 
 import msgspec
 
-from harness.cluster.log_timestamps import Growth
-from harness.report.recorded_run import short_text
-from harness.report.result_keys import ShownStep
-from harness.systems.checks.steps import StepCheck, StepRequest
-from harness.systems.service.protocol_file import load_protocol
 from linearizability.formats import jsonl
 from linearizability.report.formatting import plural, visible
 from linearizability.report.headline import faults_during
 from linearizability.report.history_view import HistoryView
 from linearizability.verdict import Verdict
-from model_checks.conformance.program_logs import report
-from model_checks.conformance.program_logs.lost_lines import Kill
-from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.reader import LogReader
-from model_checks.conformance.program_logs.validation import LogResult, validate
-from model_checks.counterexamples.annotated_trace import Trace
-from model_checks.model_source import describe_error
+from telegraft.harness.cluster.log_timestamps import Growth
+from telegraft.harness.report.recorded_run import short_text
+from telegraft.harness.report.result_keys import ShownStep
+from telegraft.harness.systems.checks.steps import StepCheck, StepRequest
+from telegraft.harness.systems.service.protocol_file import load_protocol
+from telegraft.model_checks.conformance.program_logs import report
+from telegraft.model_checks.conformance.program_logs.lost_lines import Kill
+from telegraft.model_checks.conformance.program_logs.model import LogModel
+from telegraft.model_checks.conformance.program_logs.reader import LogReader
+from telegraft.model_checks.conformance.program_logs.validation import LogResult, validate
+from telegraft.model_checks.counterexamples.annotated_trace import Trace
+from telegraft.model_checks.model_source import describe_error
 
 EVIDENCE_STEPS = 6
 """The steps that the terminal shows. The report has more."""

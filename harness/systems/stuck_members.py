@@ -1,7 +1,7 @@
 """Examines the members that a run's crashes have left running, but not serving, and runs the controls.
 
-``harness.systems.rejoining`` decides whether a member is stuck. Two controls then show that its files are the cause,
-and not its command, the clients or the harness:
+``telegraft.harness.systems.rejoining`` decides whether a member is stuck. Two controls then show that its files are the
+cause, and not its command, the clients or the harness:
 
 1. A peer that serves is killed, and serves again after its restart.
 2. The member joins from an empty directory. It is killed, misses as many updates as in the run, and serves again.
@@ -20,22 +20,22 @@ from functools import partial
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.node import SupervisedNode
-from harness.randomness import substream
-from harness.report.violations import REJOIN
-from harness.run.checked_workload import CheckedWorkload
-from harness.run.failed_restarts import describe_failure, run_control, stop_quietly
-from harness.run.keyed_workload import progress_key
-from harness.run.workload import Client, Request
-from harness.shape import KeyPool
-from harness.systems import rejoining
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.checks.check import Context
-from harness.systems.cluster import SystemCluster
-from harness.systems.rejoining import Member, Rejoining
-from harness.systems.service.adapter import DescribedService
 from linearizability.report.formatting import visible
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.randomness import substream
+from telegraft.harness.report.violations import REJOIN
+from telegraft.harness.run.checked_workload import CheckedWorkload
+from telegraft.harness.run.failed_restarts import describe_failure, run_control, stop_quietly
+from telegraft.harness.run.keyed_workload import progress_key
+from telegraft.harness.run.workload import Client, Request
+from telegraft.harness.shape import KeyPool
+from telegraft.harness.systems import rejoining
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.checks.check import Context
+from telegraft.harness.systems.cluster import SystemCluster
+from telegraft.harness.systems.rejoining import Member, Rejoining
+from telegraft.harness.systems.service.adapter import DescribedService
 
 CONTROL_SHARE = 0.5
 """The share of ``patience_s`` for each step of a control."""

@@ -1,4 +1,4 @@
-"""Runs a generic workload against any ``System``, with the checks in ``harness.systems.checks``.
+"""Runs a generic workload against any ``System``, with the checks in ``telegraft.harness.systems.checks``.
 
 The system must be healthy before clients begin, and again after the last fault. If it does not recover, clients still
 read what they can, because a lost write is a violation with or without progress.
@@ -20,57 +20,57 @@ from typing import Any
 
 import trio
 
-from harness.cluster.log_errors import LINES_READ, LINES_SEARCHED, error_line
-from harness.cluster.node import NodeState, SupervisedNode
-from harness.faults import outage
-from harness.faults.crash_images import CrashImages
-from harness.faults.double_request import DoubleRequest
-from harness.faults.family import Family, FaultMissed, Target
-from harness.faults.schedule import UNAIMED_EVERY
-from harness.message import Message, joined, prefixed, suffixed, with_log
-from harness.report.hints import FurtherSearch, TryCrashImages, TryDoubleRequest
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result_keys import Example, SystemDescription, SystemKeys
-from harness.report.warnings import AboutHistory
-from harness.run.adapter_error import call_method, wrong_result
-from harness.run.backlog import Backlog
-from harness.run.built_in_workloads import Mix
-from harness.run.checker_process import HistoryCheck
-from harness.run.client_log import logging_to
-from harness.run.display import CRASH_COLOR
-from harness.run.job_flow import JobFlow
-from harness.run.keyed_workload import BacklogWait, KeyedWorkload
-from harness.run.node_status import StatusObserver
-from harness.run.params import DEFAULT_CLIENTS, Params
-from harness.run.recorded_calls import PINNED_WRITERS, Caller, SetUpFailed
-from harness.run.runner import Run
-from harness.run.verdict import Findings
-from harness.run.words import Words, words_of
-from harness.run.workload import BuiltInWorkload, Workload
-from harness.run.write_backlog import WriteBacklog
-from harness.systems import registry
-from harness.systems.adapter_calls import (
+from linearizability.explaining.explanation import MAX_CORE_SIZE
+from linearizability.report.contradiction import MAX_ROWS
+from linearizability.report.formatting import visible
+from linearizability.transactions.levels import SEQUENTIAL
+from telegraft.harness.cluster.log_errors import LINES_READ, LINES_SEARCHED, error_line
+from telegraft.harness.cluster.node import NodeState, SupervisedNode
+from telegraft.harness.faults import outage
+from telegraft.harness.faults.crash_images import CrashImages
+from telegraft.harness.faults.double_request import DoubleRequest
+from telegraft.harness.faults.family import Family, FaultMissed, Target
+from telegraft.harness.faults.schedule import UNAIMED_EVERY
+from telegraft.harness.message import Message, joined, prefixed, suffixed, with_log
+from telegraft.harness.report.hints import FurtherSearch, TryCrashImages, TryDoubleRequest
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result_keys import Example, SystemDescription, SystemKeys
+from telegraft.harness.report.warnings import AboutHistory
+from telegraft.harness.run.adapter_error import call_method, wrong_result
+from telegraft.harness.run.backlog import Backlog
+from telegraft.harness.run.built_in_workloads import Mix
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.client_log import logging_to
+from telegraft.harness.run.display import CRASH_COLOR
+from telegraft.harness.run.job_flow import JobFlow
+from telegraft.harness.run.keyed_workload import BacklogWait, KeyedWorkload
+from telegraft.harness.run.node_status import StatusObserver
+from telegraft.harness.run.params import DEFAULT_CLIENTS, Params
+from telegraft.harness.run.recorded_calls import PINNED_WRITERS, Caller, SetUpFailed
+from telegraft.harness.run.runner import Run
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.run.words import Words, words_of
+from telegraft.harness.run.workload import BuiltInWorkload, Workload
+from telegraft.harness.run.write_backlog import WriteBacklog
+from telegraft.harness.systems import registry
+from telegraft.harness.systems.adapter_calls import (
     FAILOVER_SHARE,
     AdaptiveLimit,
     SystemCaller,
     call_adapter,
     describe_error,
 )
-from harness.systems.canary import data_survives
-from harness.systems.checks.check import Check, Context
-from harness.systems.checks.merge import Comment, merge
-from harness.systems.checks.registry import checks_of
-from harness.systems.checks.smoke_test import next_command
-from harness.systems.cluster import SystemCluster, prepare
-from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
-from harness.systems.history_calls import contradiction_lines, recorded_faults
-from harness.systems.non_durable_reads import with_non_durable_reads
-from harness.systems.params import SystemParams
-from harness.systems.system import Site, System
-from linearizability.explaining.explanation import MAX_CORE_SIZE
-from linearizability.report.contradiction import MAX_ROWS
-from linearizability.report.formatting import visible
-from linearizability.transactions.levels import SEQUENTIAL
+from telegraft.harness.systems.canary import data_survives
+from telegraft.harness.systems.checks.check import Check, Context
+from telegraft.harness.systems.checks.merge import Comment, merge
+from telegraft.harness.systems.checks.registry import checks_of
+from telegraft.harness.systems.checks.smoke_test import next_command
+from telegraft.harness.systems.cluster import SystemCluster, prepare
+from telegraft.harness.systems.damaged_leader import needs_promotion, promote_damaged_node
+from telegraft.harness.systems.history_calls import contradiction_lines, recorded_faults
+from telegraft.harness.systems.non_durable_reads import with_non_durable_reads
+from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.systems.system import Site, System
 
 HEALTH_CHECK_TIMEOUTS = 2
 """The operation timeouts that a health check gets at first. It may be slow while the system is unhealthy."""

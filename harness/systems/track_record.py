@@ -20,14 +20,14 @@ from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
-from harness.report.result import Result as RunResult
-from harness.report.result_keys import CrashFinding
-from harness.run.run_folder import RunFolder
-from harness.systems import registry
-from harness.systems.bug_catalog import Bug, Catalog, Control
-from harness.systems.harness_process import NO_VERDICT, run_harness
 from linearizability.report.formatting import plural
 from linearizability.verdict import ExitCode
+from telegraft.harness.report.result import Result as RunResult
+from telegraft.harness.report.result_keys import CrashFinding
+from telegraft.harness.run.run_folder import RunFolder
+from telegraft.harness.systems import registry
+from telegraft.harness.systems.bug_catalog import Bug, Catalog, Control
+from telegraft.harness.systems.harness_process import NO_VERDICT, run_harness
 
 HEADER = "| bug | version | found | median time | misses | control | its verdict |\n|---|---|--:|--:|---|---|---|"
 

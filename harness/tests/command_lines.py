@@ -9,7 +9,7 @@ from typing import Any
 
 import typer
 
-from impl.cli.app import build
+from telegraft.impl.cli.app import build
 
 
 @cache

@@ -5,11 +5,11 @@ from __future__ import annotations
 import subprocess
 import sys
 
-from harness.tests.local_cluster import PATIENCE_S
+from telegraft.harness.tests.local_cluster import PATIENCE_S
 
 
 def telegraft(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-P", "-m", "impl.cli.app", *words]
+    command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", *words]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert "Traceback" not in done.stderr
     return done

@@ -1,6 +1,6 @@
 import pytest
 
-from harness.tests.installation import Installation
+from telegraft.harness.tests.installation import Installation
 
 
 @pytest.fixture(scope="session")

@@ -19,7 +19,7 @@ from hatchling.builders.wheel import WheelBuilder
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
 REQUIRED = PROJECT["dependencies"]
 EXTRAS = PROJECT["optional-dependencies"]
@@ -108,7 +108,7 @@ class Installation:
         return activated(self._environment, *search_path)
 
     def variables_as_target(self, cwd, *search_path):
-        """As after ``pip install --target``: the files are on a relative PYTHONPATH, so telegraft.pth is not read."""
+        """As after ``pip install --target``: the files are on a relative PYTHONPATH."""
 
         def create(environment):
             venv.create(environment, symlinks=True)

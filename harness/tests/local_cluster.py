@@ -16,8 +16,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from harness.cluster.network.ports import is_free
-from impl.raft.messages import NodeId
+from telegraft.harness.cluster.network.ports import is_free
+from telegraft.impl.raft.messages import NodeId
 
 PATIENCE_S = 240.0
 """For anything a busy machine takes its time for."""
@@ -43,7 +43,7 @@ class Cluster:
 
     @contextmanager
     def up(self, *options: str) -> Iterator[None]:
-        command = [sys.executable, "-P", "-m", "impl.cli.app", "cluster", "up", "--nodes", "3", *options]
+        command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "cluster", "up", "--nodes", "3", *options]
         command += ["--http-port", str(self.first), "--peer-port", str(self.first + 3)]
         self.output.write_text("")
         with self.output.open("ab") as output:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from impl.chat.node.node import ChatNode
-from impl.cli import node_process
-from impl.runtime.shutdown import end_with_parent
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.cli import node_process
+from telegraft.impl.runtime.shutdown import end_with_parent
 
 
 class NodeWithoutTransfer(ChatNode):

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from impl.cli.dev_cluster import node_command
+from telegraft.impl.cli.dev_cluster import node_command
 
 pytestmark = pytest.mark.long
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 ROOMS = ("spec", "impl", "linearizability", "model_checks", "harness")
 
 

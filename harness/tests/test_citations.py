@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from harness.tools.reference.commands import contexts
-from impl.cli.manual import pages
+from telegraft.harness.tools.reference.commands import contexts
+from telegraft.impl.cli.manual import pages
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("spec", "impl", "model_checks", "linearizability", "harness")
 FOR_MAINTAINERS = {"tests", "tools", "mutation", "__pycache__"}
 
@@ -46,7 +46,7 @@ def messages():
         text = file.read_text("utf-8", "replace")
         if any(word in text for word in ("docs/", ".md", "manual")):  # parsing every file would take seconds
             name = file.relative_to(ROOT).as_posix()
-            has_public_docstrings = name.startswith(("impl/library/", "impl/api/endpoints/"))  # in help() and OpenAPI
+            has_public_docstrings = name.startswith(("src/", "impl/api/endpoints/"))  # in help() and OpenAPI
             texts[name] = strings_in(text) if file.suffix == ".py" and not has_public_docstrings else text
     return texts
 

@@ -11,18 +11,18 @@ import trio
 import typer
 from typer.testing import CliRunner
 
-from harness import cli
-from harness.chat.day.params import DayParams
-from harness.chat.day.run import DayRun
-from harness.chat.demo import guest_chat
-from harness.chat.params import ChatParams
-from harness.chat.run import ChatRun
-from harness.cli import register
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.run.params import DEFAULT_FAULTS
-from harness.run.run_folder import create
-from harness.systems import run_setup
-from model_checks.mutants.demo_bug_names import DEMONSTRATED
+from telegraft.harness import cli
+from telegraft.harness.chat.day.params import DayParams
+from telegraft.harness.chat.day.run import DayRun
+from telegraft.harness.chat.demo import guest_chat
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.cli import register
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.run.params import DEFAULT_FAULTS
+from telegraft.harness.run.run_folder import create
+from telegraft.harness.systems import run_setup
+from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
 
 app = typer.Typer()
 register(app)

@@ -10,7 +10,7 @@ These tests do not cover what only some commands need:
 
 - Without ``tokens=True``: ``DENIED_TO_TOKENS`` in ``spec/chat/types.py``.
 - A new type of reply: ``impl/chat/commands/replies.py``, ``impl/api/schemas/responses.py`` and
-  ``impl/library/telegraft/__init__.py``.
+  ``src/telegraft/__init__.py``.
 - A new reason for a rejection: ``REASONS`` on both sides, ``impl/http/problems.py`` and ``impl/api/error_mapping.py``.
 - A new table: ``database.py`` and ``logical_state.py`` in ``impl/chat/store``, and
   ``model_checks/conformance/chat_lockstep.py``.
@@ -28,20 +28,20 @@ from typing import get_args
 
 import pytest
 
-from harness.chat.replay.api_model import is_specified
-from harness.chat.workloads.api_calls import CALLS, DRAWN_CALLS
-from harness.tools.released_commands import current, problems, recorded, released_version
-from impl.api.openapi import OPERATIONS
-from impl.chat import commands
-from impl.chat.commands import DECLARATIONS, MESSAGE_KINDS
-from impl.chat.rules.dispatch import HANDLERS
-from impl.client.client import Client
-from impl.client.sync import SyncClient
-from impl.ui.terminal import controller
-from model_checks.conformance.chat_lockstep import MISMATCHES, SPECIFIED_ELSEWHERE
-from spec.chat import account_types, accounts, chats, directory, file_types, files, user_views
+from telegraft.harness.chat.replay.api_model import is_specified
+from telegraft.harness.chat.workloads.api_calls import CALLS, DRAWN_CALLS
+from telegraft.harness.tools.released_commands import current, problems, recorded, released_version
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import DECLARATIONS, MESSAGE_KINDS
+from telegraft.impl.chat.rules.dispatch import HANDLERS
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.sync import SyncClient
+from telegraft.impl.ui.terminal import controller
+from telegraft.model_checks.conformance.chat_lockstep import MISMATCHES, SPECIFIED_ELSEWHERE
+from telegraft.spec.chat import account_types, accounts, chats, directory, file_types, files, user_views
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 DECLARING = "impl/chat/commands/declarations"
 
 
@@ -108,7 +108,7 @@ def test_every_command_is_specified():
     ],
 )
 def test_every_specified_command_has_its_case_and_its_function(module, union):
-    file = f"{module.__name__.replace('.', '/')}.py"
+    file = Path(module.__file__).resolve().relative_to(ROOT)
     nodes = ast.walk(ast.parse((ROOT / file).read_text(encoding="utf-8")))
     cases = [node for node in nodes if isinstance(node, ast.match_case)]
 

@@ -5,7 +5,6 @@ import subprocess
 import sys
 
 import pytest
-
 from conftest import catch_ignored_signals
 
 STOPPING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)

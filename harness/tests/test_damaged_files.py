@@ -10,18 +10,18 @@ from typing import NamedTuple
 import pytest
 import trio
 
-from harness.simulation.cluster.machines import CLUSTER_NAME, DATA_DIR, SIMULATED_LIMITS, SimulatedCluster
-from harness.simulation.disk import SimulatedDisk
-from harness.simulation.runtime.scheduler import VirtualClock
-from impl.cli.doctor.inspection import examine
-from impl.cli.recover import NOTHING_LOST, recover
-from impl.node.tests.chatting import Chat, chatting
-from impl.node.tests.log_damage import alarms, assert_repaired, files_of, flip_text
-from impl.node.tests.scripted_cluster import ScriptedCluster
-from impl.runtime.config import NodeConfig
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.storage import reserved_space
-from impl.storage.errors import StorageError
+from telegraft.harness.simulation.cluster.machines import CLUSTER_NAME, DATA_DIR, SIMULATED_LIMITS, SimulatedCluster
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock
+from telegraft.impl.cli.doctor.inspection import examine
+from telegraft.impl.cli.recover import NOTHING_LOST, recover
+from telegraft.impl.node.tests.chatting import Chat, chatting
+from telegraft.impl.node.tests.log_damage import alarms, assert_repaired, files_of, flip_text
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.storage import reserved_space
+from telegraft.impl.storage.errors import StorageError
 
 pytestmark = pytest.mark.long
 

@@ -3,20 +3,18 @@
 import ast
 import re
 import sys
-import tomllib
 from collections.abc import Iterable
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from harness.tests.installation import EXTRAS, REQUIRED, ROOT, distributions_for
 from linearizability.tests.test_wheel import NEWER_STANDARD_MODULES
+from telegraft.harness.tests.installation import EXTRAS, REQUIRED, ROOT, distributions_for
 
-SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text())
-PACKAGES = SETTINGS["tool"]["importlinter"]["root_packages"]
+FOLDERS = ("spec", "impl", "model_checks", "linearizability", "harness", "src")
 
-NOT_LIBRARIES = {*sys.stdlib_module_names, *NEWER_STANDARD_MODULES, *PACKAGES, "telegraft", "conftest", "hatch_build"}
+NOT_LIBRARIES = {*sys.stdlib_module_names, *NEWER_STANDARD_MODULES, "linearizability", "telegraft", "conftest"}
 
 DISTRIBUTIONS = {
     "argon2": "argon2-cffi",
@@ -48,10 +46,10 @@ def undeclared_imports(source: str, declared: set[str]) -> set[str]:
     return undeclared(plain + [node.module for node in nodes if isinstance(node, ast.ImportFrom) and not node.level])
 
 
-@pytest.mark.parametrize("package", PACKAGES)
+@pytest.mark.parametrize("package", FOLDERS)
 def test_every_imported_library_is_declared(package: str) -> None:
     everything = names(REQUIRED).union(*map(names, EXTRAS.values()))
-    for_sources = names(REQUIRED + EXTRAS["push"]) if package == "impl" else everything
+    for_sources = names(REQUIRED + EXTRAS["push"]) if package in ("impl", "src") else everything
     files = sorted((ROOT / package).rglob("*.py"))
     assert files
     for file in files:

@@ -13,19 +13,19 @@ from typing import Any
 import pytest
 import trio
 
-from harness.tests.command_lines import flags_of, mistake_in, telegraft
-from impl.api.metrics import metrics_of
-from impl.cli.options import TOKEN_VARIABLE, URL_VARIABLE
-from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
-from impl.http.counters import HttpCounters
-from impl.node import alarms
-from impl.node.tests.scripted_cluster import ScriptedCluster
-from impl.runtime.config import PREFIX, NodeConfig
-from impl.storage.disk import RealDisk
-from impl.transport.plaintext import check_encryption, option_source
-from impl.transport.tcp import NetworkStatistics
+from telegraft.harness.tests.command_lines import flags_of, mistake_in, telegraft
+from telegraft.impl.api.metrics import metrics_of
+from telegraft.impl.cli.options import TOKEN_VARIABLE, URL_VARIABLE
+from telegraft.impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
+from telegraft.impl.http.counters import HttpCounters
+from telegraft.impl.node import alarms
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster
+from telegraft.impl.runtime.config import PREFIX, NodeConfig
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.transport.plaintext import check_encryption, option_source
+from telegraft.impl.transport.tcp import NetworkStatistics
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 PAGES = sorted((ROOT / "docs").rglob("*.md"))
 DOCUMENTS = (*sorted(ROOT.glob("*.md")), ROOT / "linearizability/README.md", *PAGES)
 TEXTS = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in DOCUMENTS}

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.bench.failover import LeaderWatch
-from harness.chat.cluster import SEGMENT_BYTES, prepare_direct
-from impl.client.connections import open_http
 from telegraft import Client
+from telegraft.harness.bench.failover import LeaderWatch
+from telegraft.harness.chat.cluster import SEGMENT_BYTES, prepare_direct
+from telegraft.impl.client.connections import open_http
 
-PAGE = (Path(__file__).parents[2] / "docs/chat/subscriptions.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).resolve().parents[2] / "docs/chat/subscriptions.md").read_text(encoding="utf-8")
 ASYNC_BOT, BLOCKING_BOT = (code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "pong" in code)
 TRIO_BOT = ASYNC_BOT.replace("asyncio.run(main(int(sys.argv[1])))", "trio.run(main, int(sys.argv[1]))")
 

@@ -8,13 +8,13 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from harness.tools.reference.commands import contexts
-from impl.cli.app import build
-from impl.runtime.output import ERROR_PREFIX
 from linearizability import __main__ as checker
 from linearizability.display.output import error_line
+from telegraft.harness.tools.reference.commands import contexts
+from telegraft.impl.cli.app import build
+from telegraft.impl.runtime.output import ERROR_PREFIX
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("harness", "impl", "linearizability", "model_checks", "spec")
 
 OTHER_PREFIX = re.compile(r"""["}](telegraft|Error|ERROR|fatal): """)

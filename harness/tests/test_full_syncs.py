@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-import impl
-from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import open_reader
-from impl.cli import certificates
+from telegraft import impl
+from telegraft.impl.chat.search_index import SearchIndex
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import open_reader
+from telegraft.impl.cli import certificates
 
 
 @pytest.mark.long

@@ -9,10 +9,10 @@ import pytest
 import typer
 from typer.core import TyperGroup
 
-from harness.bench.cli import CheckPart
-from harness.bench.load.registry import WORKLOADS
-from harness.tools.reference.commands import contexts
-from impl.cli.help import help_page
+from telegraft.harness.bench.cli import CheckPart
+from telegraft.harness.bench.load.registry import WORKLOADS
+from telegraft.harness.tools.reference.commands import contexts
+from telegraft.impl.cli.help import help_page
 
 ALIASES = {
     "--workers": "--jobs",
@@ -89,7 +89,7 @@ def test_the_help_of_a_run_begins_with_the_toml_file_and_ends_with_the_chats_bug
 
 
 def test_the_help_the_readme_and_the_package_describe_the_project_alike(commands):
-    root = Path(__file__).parents[2]
+    root = Path(__file__).resolve().parents[2]
     description = tomllib.loads((root / "pyproject.toml").read_text("utf-8"))["project"]["description"]
     assert help_page(commands["telegraft"]).paragraphs[0] == f"{description}."
     assert f"Telegraft is a{description.removeprefix('A')}." in (root / "README.md").read_text("utf-8")

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.bench.tests.tla_sketch import SKETCH
+from telegraft.harness.bench.tests.tla_sketch import SKETCH
 
 pytestmark = pytest.mark.long
 
@@ -37,22 +37,28 @@ from types import SimpleNamespace
 """
 
 CALLS = {
-    "tlc": "from harness.bench.explorer import TWO_SERVERS, run_tlc; "
+    "tlc": "from telegraft.harness.bench.explorer import TWO_SERVERS, run_tlc; "
     "run_tlc(Path('x.jar'), '', TWO_SERVERS, symmetry=False, workers=1)",
-    "any program of a benchmark": "from harness.bench.framework import run; run('java', ['java'], timeout_s=100.0)",
-    "the explorer": "from harness.bench.explorer import TWO_SERVERS, run_explorer; "
+    "any program of a benchmark": (
+        "from telegraft.harness.bench.framework import run; run('java', ['java'], timeout_s=100.0)"
+    ),
+    "the explorer": "from telegraft.harness.bench.explorer import TWO_SERVERS, run_explorer; "
     "run_explorer(TWO_SERVERS, symmetry=False, workers=1)",
-    "a scaling case": "from harness.bench.checker import scaling; scaling.measure(scaling.QUICK, rounds=1, log=print)",
-    "log recovery": "from harness.bench import storage; storage._recover_in_new_processes(Path('.'), 1)",
-    "a run": "from harness.systems import expected_verdicts as v; v.run_once('etcd', '', 1, 1.0, Path('out'))",
+    "a scaling case": (
+        "from telegraft.harness.bench.checker import scaling; scaling.measure(scaling.QUICK, rounds=1, log=print)"
+    ),
+    "log recovery": "from telegraft.harness.bench import storage; storage._recover_in_new_processes(Path('.'), 1)",
+    "a run": (
+        "from telegraft.harness.systems import expected_verdicts as v; v.run_once('etcd', '', 1, 1.0, Path('out'))"
+    ),
 }
 """Code that starts a process and waits for it."""
 
 WORKERS = """
 import os
-from model_checks.explorer.explore import explore
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.tests.toys import Counting
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.limits import Limits
+from telegraft.model_checks.explorer.tests.toys import Counting
 
 began_in = os.getpid()
 limits = Limits(interrupted=lambda: os.getpid() != began_in and fake_program())
@@ -60,7 +66,7 @@ explore(Counting(2, 30), None, workers=2, crew_from=50, limits=limits)
 """
 
 CONTRACT = """
-from model_checks.contracts.run import explore_in_worker
+from telegraft.model_checks.contracts.run import explore_in_worker
 
 explore_in_worker(SimpleNamespace(predicate=SimpleNamespace(__module__="fake_program"), name="any"), 100.0)
 """
@@ -131,7 +137,7 @@ def test_a_benchmark_that_is_terminated_leaves_neither_processes_nor_files(ctrl_
     before = sorted(tmp_path.iterdir())
     code = (
         f"import signal; signal.signal(signal.SIGINT, signal.{ctrl_c}); "
-        "from harness.bench import cli, explorer; explorer.run_explorer = lambda *_, **__: None; "
+        "from telegraft.harness.bench import cli, explorer; explorer.run_explorer = lambda *_, **__: None; "
         "cli.bench_app(['model', '--quick', '--tlc', 'tla2tools.jar', '--raft-tla', 'raft.tla'])"
     )
     assert output_after_exit([sys.executable, "-P", "-c", code], signal.SIGTERM, server, tmp_path) == b""

@@ -15,12 +15,12 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.bench.failover import WRITE_PAUSE_S, LeaderWatch
-from harness.chat.cluster import Cluster, prepare_direct
-from harness.run.machine_load import LoadMonitor
-from impl.client.client import Client
-from impl.client.connections import open_http
-from impl.client.errors import NotDone, OutcomeUnknown
+from telegraft.harness.bench.failover import WRITE_PAUSE_S, LeaderWatch
+from telegraft.harness.chat.cluster import Cluster, prepare_direct
+from telegraft.harness.run.machine_load import LoadMonitor
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown
 
 ELECTION_TICKS = 150
 TICK_MS = 10
@@ -102,7 +102,7 @@ async def ended(folder: Path, *, planted: bool = False) -> Ended:
         node.move_on_after = lambda seconds: trio.move_on_after(PATIENCE_S)
     if planted:
         for node in cluster.nodes.values():
-            program = [sys.executable, "-P", "-m", "harness.tests.node_without_transfer"]
+            program = [sys.executable, "-P", "-m", "telegraft.harness.tests.node_without_transfer"]
             node.command = [*program, str(node.config_path.resolve())]
     try:
         with trio.fail_after(PATIENCE_S):

@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 import pytest
 
-from harness.tests.local_cluster import PATIENCE_S, Cluster
-from impl.cli.dev_cluster import node_command
-from impl.raft.messages import NodeId
+from telegraft.harness.tests.local_cluster import PATIENCE_S, Cluster
+from telegraft.impl.cli.dev_cluster import node_command
+from telegraft.impl.raft.messages import NodeId
 
 pytestmark = pytest.mark.long
 
@@ -91,7 +91,7 @@ def test_node_that_lost_its_data_is_reported_with_replacement_steps(running: Clu
 
 def telegraft(*words: str, **environment: str) -> str:
     """What a command answers."""
-    command = [sys.executable, "-P", "-m", "impl.cli.app", *words]
+    command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", *words]
     environment = {**os.environ, **environment}
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, env=environment, check=False)
     assert done.returncode == 0, done.stderr

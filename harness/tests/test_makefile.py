@@ -10,7 +10,7 @@ import pytest
 
 pytestmark = pytest.mark.long
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 
 TOOL = """#!/bin/sh
 [ "$1" = -c ] || seq -f "Collecting detail %g" 40

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from harness.tests.command_process import telegraft
-from harness.tests.local_cluster import Cluster
+from telegraft.harness.tests.command_process import telegraft
+from telegraft.harness.tests.local_cluster import Cluster
 
 pytestmark = pytest.mark.long
 

@@ -4,13 +4,13 @@ from functools import partial
 
 import pytest
 
-from harness.tests.new_commands import unless_commands_are_new
-from harness.tests.test_completeness import ROUTES, SERVED, require
-from harness.tools.released_commands import released_version
-from impl.api.error_mapping import REJECTIONS, rejection
-from impl.chat.commands import DECLARATIONS, ReadChunk, Rejected, RemoveFiles
-from impl.chat.rules.dispatch import HANDLERS
-from model_checks.conformance.chat_rules.check import SIZES, check, parts_of
+from telegraft.harness.tests.new_commands import unless_commands_are_new
+from telegraft.harness.tests.test_completeness import ROUTES, SERVED, require
+from telegraft.harness.tools.released_commands import released_version
+from telegraft.impl.api.error_mapping import REJECTIONS, rejection
+from telegraft.impl.chat.commands import DECLARATIONS, ReadChunk, Rejected, RemoveFiles
+from telegraft.impl.chat.rules.dispatch import HANDLERS
+from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, parts_of
 
 NEVER_SERVED = {ReadChunk: {"wrong-chunk"}, RemoveFiles: {"not-allowed"}}
 """Rejections that no caller sees: the endpoints answer a wrong range with 416, and too many ids with 422."""

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from impl.chat.out_of_process.proxy import Process
-from impl.cli.connection_hints import connection_instructions
-from impl.storage.errors import QuarantineInterrupted
+from telegraft.impl.chat.out_of_process.proxy import Process
+from telegraft.impl.cli.connection_hints import connection_instructions
+from telegraft.impl.storage.errors import QuarantineInterrupted
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("impl", "harness", "linearizability", "model_checks", "spec")
 
 COMMAND = re.compile(r"(?:telegraft [a-z]+|python -m|export [A-Z{])[^`;,\n]*")

@@ -8,11 +8,11 @@ from itertools import chain
 from pkgutil import resolve_name
 
 import pytest
-
-from harness.tools.public_surface import surface
-from harness.tools.public_surface.python_api import PACKAGES, checkout_name
-from harness.tools.public_surface.record import LIST, broken, load, merged
 from telegraft.compat import released_name
+
+from telegraft.harness.tools.public_surface import surface
+from telegraft.harness.tools.public_surface.python_api import PACKAGES, checkout_name
+from telegraft.harness.tools.public_surface.record import LIST, broken, load, merged
 
 ROOT = LIST.parents[2]
 PACKAGE = f"(?:{'|'.join(PACKAGES)})"
@@ -74,10 +74,10 @@ def written_keys(source: str) -> Iterator[str]:
     [
         ("check", "linearizability.command.summary"),
         ("check", "linearizability.command.outcome"),
-        ("model check", "model_checks.cli.check:to_json"),
-        ("model trace", "model_checks.cli.conformance:_trace_json"),
-        ("model trace", "model_checks.conformance.program_logs.report"),
-        ("verify", "harness.verify.runner:Results"),
+        ("model check", "telegraft.model_checks.cli.check:to_json"),
+        ("model trace", "telegraft.model_checks.cli.conformance:_trace_json"),
+        ("model trace", "telegraft.model_checks.conformance.program_logs.report"),
+        ("verify", "telegraft.harness.verify.runner:Results"),
     ],
 )
 def test_the_examples_show_every_key_that_the_code_can_print(command: str, writer: str):
@@ -122,7 +122,7 @@ def test_every_importable_name_in_the_manual_is_listed():
 @pytest.mark.parametrize(
     ("text", "name"),
     [
-        ("Call `harness.run.runner.run`.", "harness.run.runner.run"),
+        ("Call `telegraft.harness.run.runner.run`.", "harness.run.runner.run"),
         ("python -m telegraft.harness.verify.nightly", "telegraft.harness.verify.nightly"),
         (
             "from linearizability.values import (\n    Keyword,\n    annotations,\n)",

@@ -7,21 +7,21 @@ from contextlib import asynccontextmanager, closing
 import pytest
 import trio
 
-from harness.simulation.cluster.machines import SIMULATED_LIMITS
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.chat.commands import CreateChat, CreateUser, DeleteChat, LogIn, ReadMessages, Register, Send
-from impl.chat.snowflake import decode
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import DATABASE_VERSION, FORMAT_4_USER_VERSION, Origin, read_pragma
-from impl.cli.backup import save
-from impl.cli.init import format_node
-from impl.cli.recover import recover
-from impl.cli.restore import restore
-from impl.node.tests.chatting import BEFORE_ADOPTION
-from impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, ask
-from impl.storage.disk import RealDisk
-from impl.storage.identity import read_identity
+from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.chat.commands import CreateChat, CreateUser, DeleteChat, LogIn, ReadMessages, Register, Send
+from telegraft.impl.chat.snowflake import decode
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import DATABASE_VERSION, FORMAT_4_USER_VERSION, Origin, read_pragma
+from telegraft.impl.cli.backup import save
+from telegraft.impl.cli.init import format_node
+from telegraft.impl.cli.recover import recover
+from telegraft.impl.cli.restore import restore
+from telegraft.impl.node.tests.chatting import BEFORE_ADOPTION
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, ask
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.identity import read_identity
 
 pytestmark = pytest.mark.long
 

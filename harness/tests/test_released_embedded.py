@@ -1,6 +1,7 @@
 """The directories and backups of embedded services that earlier releases stored still open without loss.
 
-``harness.tools.released_data.embedded`` wrote each ``embedded.tar.xz``, with the default limits on stored responses.
+``telegraft.harness.tools.released_data.embedded`` wrote each ``embedded.tar.xz``, with the default limits on stored
+responses.
 """
 
 import json
@@ -9,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.tests.released_folders import RELEASED, format_of, unpack
-from harness.tools.released_data import embedded
-from harness.tools.released_data.embedded import final_options, new_machine, submit
-from impl.embedded.tests.clusters import alone, retried, running
 from telegraft.embedded import restore
+from telegraft.harness.tests.released_folders import RELEASED, format_of, unpack
+from telegraft.harness.tools.released_data import embedded
+from telegraft.harness.tools.released_data.embedded import final_options, new_machine, submit
+from telegraft.impl.embedded.tests.clusters import alone, retried, running
 
 pytestmark = pytest.mark.long
 

@@ -15,9 +15,9 @@ that were made private with more members than one step handles, which gives them
 
 ``format_4`` is the cluster into which commit 334882a4 restored the backup of ``format_3``, and a backup of that.
 
-``harness.tools.released_data`` has recorded the later formats, each with the commit that released it. They add
-``retries``, writes with their stored responses, and ``later_writes``, which use stored tokens, codes and invitations.
-From format 10 on, ``safety_copies`` is what each node listed in its status.
+``telegraft.harness.tools.released_data`` has recorded the later formats, each with the commit that released it. They
+add ``retries``, writes with their stored responses, and ``later_writes``, which use stored tokens, codes and
+invitations. From format 10 on, ``safety_copies`` is what each node listed in its status.
 """
 
 import hashlib
@@ -29,10 +29,10 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from harness.tests.released_folders import FOLDER, RELEASED, format_of, includes, unpack
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.chat.commands import (
+from telegraft.harness.tests.released_folders import FOLDER, RELEASED, format_of, includes, unpack
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.chat.commands import (
     ListChats,
     ListMembers,
     ListOwnChats,
@@ -43,25 +43,25 @@ from impl.chat.commands import (
     ReadMessages,
     ReadTimeline,
 )
-from impl.chat.node.node import ChatNode
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import derived
-from impl.chat.store.database import FORMAT_3_USER_VERSION, FORMAT_4_USER_VERSION, Origin, open_read_only
-from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES
-from impl.chat.store.migration import ADDITIONS, FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, REPLACEMENTS
-from impl.chat.store.tests.files import copy_of
-from impl.cli.restore import restore
-from impl.client.credentials import session_of
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
-from impl.runtime.config import load_config
-from impl.storage.disk import RealDisk
-from model_checks.conformance.chat_lockstep import to_spec
-from spec import chat as spec
-from spec.chat import notifications, timeline
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import derived
+from telegraft.impl.chat.store.database import FORMAT_3_USER_VERSION, FORMAT_4_USER_VERSION, Origin, open_read_only
+from telegraft.impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES
+from telegraft.impl.chat.store.migration import ADDITIONS, FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, REPLACEMENTS
+from telegraft.impl.chat.store.tests.files import copy_of
+from telegraft.impl.cli.restore import restore
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.runtime.config import load_config
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.model_checks.conformance.chat_lockstep import to_spec
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import notifications, timeline
 
 pytestmark = pytest.mark.long
 
-PROGRAM = Path(__file__).parents[2] / "docs" / "examples" / "kv.py"
+PROGRAM = Path(__file__).resolve().parents[2] / "docs" / "examples" / "kv.py"
 MIGRATED = [folder for folder in RELEASED if format_of(folder) < max(ADDITIONS | REPLACEMENTS)]
 
 

@@ -1,8 +1,8 @@
 """The run folders in ``released/`` can still be checked, reported and replayed, with the verdicts that they record.
 
 ``format_1/run`` has traces of a cluster in virtual time, and each ``run.tar.xz`` is a ``--sessions --trace`` run of
-real processes. ``harness.tools.released_data`` has recorded each ``runs-VERSION.tar.xz``, which holds a project with a
-valid run of the chat and an invalid run of a service. The nodes' data directories are left out.
+real processes. ``telegraft.harness.tools.released_data`` has recorded each ``runs-VERSION.tar.xz``, which holds a
+project with a valid run of the chat and an invalid run of a service. The nodes' data directories are left out.
 """
 
 import json
@@ -16,18 +16,18 @@ from typing import Any, NamedTuple
 import pytest
 from typer.testing import CliRunner
 
-from harness.cluster.machines import private_network
-from harness.tests.local_cluster import PATIENCE_S
-from harness.tests.released_folders import FOLDER, RELEASED, format_of, includes, unpack
-from impl.cli.app import build
+from telegraft.harness.cluster.machines import private_network
+from telegraft.harness.tests.local_cluster import PATIENCE_S
+from telegraft.harness.tests.released_folders import FOLDER, RELEASED, format_of, includes, unpack
+from telegraft.impl.cli.app import build
 
 pytestmark = pytest.mark.long
 
 EXIT_CODES = {"valid": 0, "invalid": 1, "unknown": 3}
 
 REPLAY_WITHOUT_NODES = """
-from impl.__main__ import main
-from harness.run.runner import Run
+from telegraft.impl.__main__ import main
+from telegraft.harness.run.runner import Run
 
 async def start_nothing(run):
     pass

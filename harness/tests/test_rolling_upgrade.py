@@ -6,26 +6,26 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.bench.framework import python
-from harness.bench.load.audited_writes import STEPS, Writer
-from harness.bench.load.cluster import Endpoints
-from harness.bench.load.workloads import new_run_id
-from harness.tests.last_release import LAST_RELEASE, install_or_skip
-from harness.tools import rolling_upgrade
-from harness.tools.stored_formats import last_released
 from linearizability.verdict import ExitCode
+from telegraft.harness.bench.framework import python
+from telegraft.harness.bench.load.audited_writes import STEPS, Writer
+from telegraft.harness.bench.load.cluster import Endpoints
+from telegraft.harness.bench.load.workloads import new_run_id
+from telegraft.harness.tests.last_release import LAST_RELEASE, install_or_skip
+from telegraft.harness.tools import rolling_upgrade
+from telegraft.harness.tools.stored_formats import last_released
 
 OTHER_DIGEST = """
 import hashlib, types
-from impl.node.comparison import rounds
+from telegraft.impl.node.comparison import rounds
 rounds.hashlib = types.SimpleNamespace(sha256=hashlib.sha3_256)
 """
 OTHER_PEER_PROTOCOL = """
-from impl.runtime import formats
+from telegraft.impl.runtime import formats
 formats.PEER_PROTOCOL += 1
 """
 OTHER_VERSION = """
-from impl.runtime import version
+from telegraft.impl.runtime import version
 version.version = lambda: "99.0.0"
 """
 
@@ -49,7 +49,7 @@ def test_cluster_of_the_last_release_is_upgraded_under_load(program):
 
 @pytest.mark.nightly
 def test_command_upgrades_the_last_release_under_its_full_load(program):
-    subprocess.run(python("-m", "harness.tools.rolling_upgrade", str(program)), check=True)
+    subprocess.run(python("-m", "telegraft.harness.tools.rolling_upgrade", str(program)), check=True)
 
 
 @pytest.mark.nightly
@@ -67,7 +67,7 @@ def test_change_that_is_harmless_among_new_nodes_fails_the_upgrade(
     change, exit_code, clue, program, monkeypatch, capsys
 ):
     monkeypatch.setattr(
-        rolling_upgrade, "THIS_RELEASE", python("-c", f"{change}from impl.__main__ import main; main()")
+        rolling_upgrade, "THIS_RELEASE", python("-c", f"{change}from telegraft.impl.__main__ import main; main()")
     )
     monkeypatch.setattr(rolling_upgrade, "PHASE_TIMEOUT_S", 30.0)
     assert rolling_upgrade.main([str(program)]) == exit_code

@@ -22,9 +22,9 @@ from typing import Any
 
 import pytest
 
-from harness.tests.command_process import telegraft
-from harness.tests.local_cluster import PATIENCE_S, Cluster
-from impl.cli.dev_cluster import node_command
+from telegraft.harness.tests.command_process import telegraft
+from telegraft.harness.tests.local_cluster import PATIENCE_S, Cluster
+from telegraft.impl.cli.dev_cluster import node_command
 
 NO_LEADER_FOR_S = 4.0
 """Many election timeouts (0.3 to 0.6 s): who could elect somebody would have."""
@@ -115,7 +115,7 @@ def test_cluster_up_does_not_bootstrap_a_node_again(script: Script) -> None:
     """Nodes 2 and 3 go on, with all that was acknowledged; node 1 stays down, and the printed way replaces it."""
     script.acknowledge_on_two()
     cluster = script.cluster
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "cluster", "up", "--no-restart"]
+    command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "cluster", "up", "--no-restart"]
     with ExitStack() as stack:
         output = stack.enter_context(cluster.output.open("wb"))
         up = subprocess.Popen(command, cwd=cluster.folder, stdout=output, stderr=output)

@@ -5,9 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-import harness
-
-CONFTEST = Path(harness.__file__).parent.parent / "conftest.py"
+CONFTEST = Path(__file__).resolve().parents[2] / "conftest.py"
 
 
 @pytest.fixture

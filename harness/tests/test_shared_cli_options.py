@@ -2,10 +2,10 @@
 
 from typing import get_args
 
-from impl.cli.options import JsonOption
-from impl.runtime import output
 from linearizability.command import OPTIONS
 from linearizability.verdict import EXIT_CODES, ExitCode
+from telegraft.impl.cli.options import JsonOption
+from telegraft.impl.runtime import output
 
 
 def test_exit_codes_agree() -> None:

@@ -24,11 +24,11 @@ import pytest
 import tomli_w
 import typer.main
 
-from harness.cluster.network.ports import free_ports
-from harness.tests.local_cluster import contiguous_ports
-from harness.tests.tutorial_runner import DOCS, is_run_by_a_page
-from impl.cli.app import build
 from telegraft import SyncClient
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.tests.local_cluster import contiguous_ports
+from telegraft.harness.tests.tutorial_runner import DOCS, is_run_by_a_page
+from telegraft.impl.cli.app import build
 
 TIMEOUT_S = 240.0
 PASSWORD = "a long password\n"

@@ -7,13 +7,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from harness.tests.released_folders import FOLDER
-from harness.tools import stored_formats
-from harness.tools.released_data import embedded, runs
-from harness.tools.stored_formats import ROOT, current, problems, recorded
-from impl.chat.store import epochs
-from impl.runtime.formats import FORMAT
-from impl.storage import codec
+from telegraft.harness.tests.released_folders import FOLDER
+from telegraft.harness.tools import stored_formats
+from telegraft.harness.tools.released_data import embedded, runs
+from telegraft.harness.tools.stored_formats import ROOT, current, problems, recorded
+from telegraft.impl.chat.store import epochs
+from telegraft.impl.runtime.formats import FORMAT
+from telegraft.impl.storage import codec
 
 
 def test_code_stores_the_newest_recorded_format():
@@ -51,7 +51,8 @@ def test_each_released_format_has_recorded_data():
         missing = [name for name in names if not (FOLDER / f"format_{number}" / name).is_file()]
         assert not missing, (
             f"harness/tests/released/format_{number} is incomplete. Install that release with the extra push "
-            f"in old/, and run python -m harness.tools.released_data --format {number} --python old/bin/python. "
+            f"in old/, and run python -m telegraft.harness.tools.released_data "
+            f"--format {number} --python old/bin/python. "
             f"If format {number} is unreleased, extend it instead of adding another"
         )
 
@@ -62,7 +63,8 @@ def test_each_release_has_recorded_runs_even_if_it_keeps_the_format():
     for number, version, _ in releases:
         assert (FOLDER / f"format_{number}" / runs.archive_name(version)).is_file(), (
             f"harness/tests/released has no run folders of {version}. Install that release in old/, "
-            f"and run python -m harness.tools.released_data --format {number} --python old/bin/python"
+            f"and run python -m telegraft.harness.tools.released_data "
+            f"--format {number} --python old/bin/python"
         )
 
 

@@ -5,16 +5,16 @@ import time
 import pytest
 import trio
 
-from harness.bench.load.cluster import (
+from telegraft.harness.bench.load.cluster import (
     fetch_counters,
 )
-from harness.bench.load.generator import Generator
-from harness.bench.load.results import Load
-from harness.bench.load.systems import (
+from telegraft.harness.bench.load.generator import Generator
+from telegraft.harness.bench.load.results import Load
+from telegraft.harness.bench.load.systems import (
     telegraft_system,
 )
-from harness.chat.cluster import prepare_direct
-from impl.node.tests.counting import needs_counts, system_calls
+from telegraft.harness.chat.cluster import prepare_direct
+from telegraft.impl.node.tests.counting import needs_counts, system_calls
 
 pytestmark = pytest.mark.long
 

@@ -9,10 +9,10 @@ import subprocess
 
 import pytest
 
-from harness.cluster.machines import private_network
-from harness.tests.installation import USER_MODULES, write_files
-from harness.tests.local_cluster import contiguous_ports
-from harness.tests.tutorial_runner import DOCS, PAGES, follow
+from telegraft.harness.cluster.machines import private_network
+from telegraft.harness.tests.installation import USER_MODULES, write_files
+from telegraft.harness.tests.local_cluster import contiguous_ports
+from telegraft.harness.tests.tutorial_runner import DOCS, PAGES, follow
 
 FAULTS_TUTORIAL = DOCS / "faults/tutorial.md"
 

@@ -5,13 +5,13 @@ from typing import get_args, get_type_hints
 import pytest
 import typer.main
 
-from harness.campaign.flags import RunFlags, SimulationFlags
-from harness.cli import harness_app
-from impl.api.schemas import NewRole, NewToken
 from linearizability import formats, search
 from linearizability.models import reply_modes
 from linearizability.transactions import levels
 from telegraft import Client, ClientOptions, Role, Scope
+from telegraft.harness.campaign.flags import RunFlags, SimulationFlags
+from telegraft.harness.cli import harness_app
+from telegraft.impl.api.schemas import NewRole, NewToken
 
 CHOICES = {
     "Scope in impl/client/options.py": (Scope, get_args(NewToken.model_fields["scope"].annotation)),

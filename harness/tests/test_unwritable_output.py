@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.network.ports import free_ports
+from telegraft.harness.cluster.network.ports import free_ports
 
 pytestmark = pytest.mark.long
 
@@ -41,7 +41,7 @@ def test_a_node_with_unwritable_output_serves_and_exits_cleanly(tmp_path: Path) 
     config.write_text(
         f'cluster = "mute"\nnode_id = 1\ndata_dir = "data"\nhttp = "127.0.0.1:{http}"\npeer = "127.0.0.1:{peer}"\n'
     )
-    command = [sys.executable, "-P", "-m", "impl.cli.app"]
+    command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app"]
     subprocess.run([*command, "init", "--config", str(config)], check=True, stdout=subprocess.DEVNULL)
     reader, writer = os.pipe()
     os.close(reader)

@@ -6,14 +6,14 @@ from importlib.util import find_spec
 
 import pytest
 
-from harness.simulation.service.diagnosis import ServiceUnusable
-from harness.simulation.service.loading import load_service
-from harness.systems import registry
-from harness.systems.service.workload_file import WorkloadUnusable, load_workload
 from linearizability import models
 from linearizability.model import ModelError
-from model_checks.explorer.transition_system import ExplorerError
-from model_checks.model_source import load_model
+from telegraft.harness.simulation.service.diagnosis import ServiceUnusable
+from telegraft.harness.simulation.service.loading import load_service
+from telegraft.harness.systems import registry
+from telegraft.harness.systems.service.workload_file import WorkloadUnusable, load_workload
+from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.model_source import load_model
 
 LOADERS = {
     "adapter": (lambda file: registry.load(str(file)), registry.SystemUnusable),
@@ -23,7 +23,7 @@ LOADERS = {
     "model": (lambda file: models.find(f"{file}:Mine"), ModelError),
 }
 
-ADAPTER = "from harness.systems.adapters.redis import Redis\nclass Mine(Redis): pass\n"
+ADAPTER = "from telegraft.harness.systems.adapters.redis import Redis\nclass Mine(Redis): pass\n"
 
 each_kind = pytest.mark.parametrize("kind", LOADERS)
 

@@ -7,7 +7,7 @@ import tarfile
 import pytest
 from hatchling.builders.sdist import SdistBuilder
 
-from harness.tests.installation import PROJECT, ROOT
+from telegraft.harness.tests.installation import PROJECT, ROOT
 
 VERSION = PROJECT["version"]
 

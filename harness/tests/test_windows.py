@@ -36,7 +36,7 @@ for name in ("SIGKILL", "SIGSTOP", "SIGCONT", "SIGHUP", "SIGCHLD", "SIGPIPE", "S
     delattr(signal, name)
 sys.platform = "win32"
 
-from impl.__main__ import main
+from telegraft.impl.__main__ import main
 
 for line in sys.argv[1:]:
     sys.argv = ["telegraft", *line.split()]

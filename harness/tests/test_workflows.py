@@ -9,8 +9,8 @@ from xml.etree import ElementTree
 import pytest
 import yaml
 
-from harness.tests import skips
-from harness.tests.installation import ROOT
+from telegraft.harness.tests import skips
+from telegraft.harness.tests.installation import ROOT
 
 SKIPPED = {
     "marker": "@pytest.mark.skipif(True, reason='absent')\ndef test(): pass",

@@ -24,7 +24,7 @@ from typing import NamedTuple
 TIMEOUT_S = 240.0
 SHOW_EXIT_CODE = "echo $?"
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).resolve().parents[2] / "docs"
 FOLDERS = ("faults", "histories", "conformance", "embedding")
 GUIDES = [page for folder in FOLDERS for page in (DOCS / folder).glob("*.md")]
 PAGES = sorted({*DOCS.glob("*/tutorial.md"), *(page for page in GUIDES if "```console" in page.read_text("utf-8"))})

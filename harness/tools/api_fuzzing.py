@@ -1,6 +1,6 @@
 """Fuzzes the HTTP API with Schemathesis and checks the responses against the OpenAPI description.
 
-    python -m harness.tools.api_fuzzing 7 --max-examples 10
+    python -m telegraft.harness.tools.api_fuzzing 7 --max-examples 10
 
 starts three real nodes and fuzzes one of them twice: as a user identified by a header, and as an administrator with a
 token. 7 is the seed; other options go to ``schemathesis run``. Exit codes: 0 no findings, 1 a response violates the
@@ -30,11 +30,11 @@ from typing import Any, NamedTuple
 import httpx2
 import tomli_w
 
-from harness.bench.load.cluster import temporary_cluster
-from impl.api import openapi
-from impl.http import header_formats
-from impl.runtime.extras import missing_extra
-from impl.runtime.output import crash_guard
+from telegraft.harness.bench.load.cluster import temporary_cluster
+from telegraft.impl.api import openapi
+from telegraft.impl.http import header_formats
+from telegraft.impl.runtime.extras import missing_extra
+from telegraft.impl.runtime.output import crash_guard
 
 CONFIGURATION = Path(__file__).with_name("schemathesis.toml")
 EVENTS = "events.ndjson"
@@ -231,7 +231,9 @@ def create_fixtures(url: str, name: str, caller: dict[str, str]) -> ExistingIds:
 
 @crash_guard()
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m harness.tools.api_fuzzing", description="Fuzz the HTTP API.")
+    parser = argparse.ArgumentParser(
+        prog="python -m telegraft.harness.tools.api_fuzzing", description="Fuzz the HTTP API."
+    )
     parser.add_argument("seed", type=int)
     options, others = parser.parse_known_args()
     if missing_tool := missing_extra("dev", "schemathesis"):

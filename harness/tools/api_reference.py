@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 
-from harness.tools.reference import commands, configuration, metrics, python, routes, system_file, verdict
+from telegraft.harness.tools.reference import commands, configuration, metrics, python, routes, system_file, verdict
 
-FOLDER = Path(__file__).parents[2] / "docs" / "reference"
+FOLDER = Path(__file__).resolve().parents[2] / "docs" / "reference"
 
 MARKER = "<!-- The rest of this page is generated from the code by: make generate -->"
 

@@ -1,8 +1,8 @@
 """Tests the web UI in Chromium, on three real nodes of which one is killed.
 
-    python -m harness.tools.browser_check                  a scripted walkthrough
-    python -m harness.tools.browser_check --files          a scripted walkthrough of files
-    python -m harness.tools.browser_check --seeds 1..50    random sessions, checked against the specification
+    python -m telegraft.harness.tools.browser_check                  a scripted walkthrough
+    python -m telegraft.harness.tools.browser_check --files          a scripted walkthrough of files
+    python -m telegraft.harness.tools.browser_check --seeds 1..50    random sessions, checked against the specification
 
 Exit codes: 0 valid, 1 invalid, 2 usage, 3 unknown. It needs Chromium (Debian: `apt install chromium`) and Playwright,
 which `make test-browser` installs.
@@ -22,16 +22,16 @@ from typing import Any
 import trio
 import typer
 
-from harness.campaign.cli import choose_seeds
-from harness.tools.browser.files import run_file_checks
-from harness.tools.browser.nodes import Nodes, run_with_nodes
-from harness.tools.browser.patches import BUGS
-from harness.tools.browser.walkthrough import run_scenario
-from harness.tools.browser_user import OFFLINE_FLAGS, inspect_layout
-from impl.runtime.extras import missing_extra
 from linearizability.verdict import EXIT_CODES, Verdict
+from telegraft.harness.campaign.cli import choose_seeds
+from telegraft.harness.tools.browser.files import run_file_checks
+from telegraft.harness.tools.browser.nodes import Nodes, run_with_nodes
+from telegraft.harness.tools.browser.patches import BUGS
+from telegraft.harness.tools.browser.walkthrough import run_scenario
+from telegraft.harness.tools.browser_user import OFFLINE_FLAGS, inspect_layout
+from telegraft.impl.runtime.extras import missing_extra
 
-COMMAND = "python -m harness.tools.browser_check"
+COMMAND = "python -m telegraft.harness.tools.browser_check"
 
 
 def check_walkthrough(browser: Any, nodes: Nodes, options: argparse.Namespace) -> Verdict:
@@ -59,7 +59,7 @@ def check_files(browser: Any, nodes: Nodes, options: argparse.Namespace) -> Verd
 
 
 def check_seeds(browser: Any, nodes: Nodes, options: argparse.Namespace) -> Verdict:
-    from harness.tools.browser.session import run_seeds  # imports Playwright
+    from telegraft.harness.tools.browser.session import run_seeds  # imports Playwright
 
     verdicts: Counter[str] = Counter()
     performed: Counter[str] = Counter()

@@ -11,10 +11,10 @@ from typing import Any
 
 import msgspec
 
-from harness.tools.stored_formats import ROOT, last_released
-from impl.chat import commands
-from impl.chat.commands import DECLARATIONS, SCHEMA_VERSION, UNKNOWN, WriteInSteps, schema_of
-from impl.runtime.formats import CHAT_VERSIONS, FORMAT
+from telegraft.harness.tools.stored_formats import ROOT, last_released
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import DECLARATIONS, SCHEMA_VERSION, UNKNOWN, WriteInSteps, schema_of
+from telegraft.impl.runtime.formats import CHAT_VERSIONS, FORMAT
 
 LIST = ROOT / "impl" / "chat" / "commands" / "tests" / "released_commands.txt"
 

@@ -1,6 +1,6 @@
 """Upgrades three nodes of an earlier release one at a time under load, and checks that nothing is lost.
 
-    python -m harness.tools.rolling_upgrade old/bin/telegraft
+    python -m telegraft.harness.tools.rolling_upgrade old/bin/telegraft
 
 The cluster uses TLS. Before, during and after each restart, browsers with tokens send messages, replies, reactions and
 read markers to all nodes and list their chats, and webhooks post alerts and retry them.
@@ -31,10 +31,11 @@ from random import Random
 import trio
 from prometheus_client.parser import text_string_to_metric_families
 
-from harness.bench.framework import BenchmarkError
-from harness.bench.load.accounts import CALL_TIMEOUT_S, CONCURRENCY, Sessions, Setup
-from harness.bench.load.audited_writes import BOT, STEPS, AuditedWrites, Writer
-from harness.bench.load.cluster import (
+from linearizability.verdict import EXIT_CODES, Verdict
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load.accounts import CALL_TIMEOUT_S, CONCURRENCY, Sessions, Setup
+from telegraft.harness.bench.load.audited_writes import BOT, STEPS, AuditedWrites, Writer
+from telegraft.harness.bench.load.cluster import (
     THIS_RELEASE,
     Deployment,
     Endpoints,
@@ -45,17 +46,16 @@ from harness.bench.load.cluster import (
     version_of,
     wait_for_nodes,
 )
-from harness.bench.load.generator import Exchange, Generator, Stats
-from harness.bench.load.workloads import new_run_id
-from harness.chat.cluster import Cluster, Node
-from harness.chat.workloads.client_calls import PASSWORD, ServiceCaller
-from impl.client.client import Client
-from impl.client.connections import open_http
-from impl.client.errors import RequestRejected
-from impl.client.operator import NodeApi, OperatorError
-from impl.node.service import NodeStatus
-from impl.runtime.version import version
-from linearizability.verdict import EXIT_CODES, Verdict
+from telegraft.harness.bench.load.generator import Exchange, Generator, Stats
+from telegraft.harness.bench.load.workloads import new_run_id
+from telegraft.harness.chat.cluster import Cluster, Node
+from telegraft.harness.chat.workloads.client_calls import PASSWORD, ServiceCaller
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.errors import RequestRejected
+from telegraft.impl.client.operator import NodeApi, OperatorError
+from telegraft.impl.node.service import NodeStatus
+from telegraft.impl.runtime.version import version
 
 NODES = 3
 CLIENTS = 48
@@ -321,7 +321,9 @@ async def _use_features(url: str, writer: Writer, token: str, username: str) -> 
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(prog="python -m harness.tools.rolling_upgrade", description="Test an upgrade.")
+    parser = argparse.ArgumentParser(
+        prog="python -m telegraft.harness.tools.rolling_upgrade", description="Test an upgrade."
+    )
     parser.add_argument("program", type=Path, help="the `telegraft` command of an earlier release")
     program = parser.parse_args(arguments).program
     try:

@@ -20,21 +20,21 @@ from typing import Any, NamedTuple, Union, get_args, get_origin, get_type_hints
 
 import msgspec
 
-from impl.chat.commands import SCHEMA_VERSION, Reply, Write, WriteInSteps
-from impl.chat.store.logical_state import LogicalTable
-from impl.runtime.formats import FORMAT
+from telegraft.impl.chat.commands import SCHEMA_VERSION, Reply, Write, WriteInSteps
+from telegraft.impl.chat.store.logical_state import LogicalTable
+from telegraft.impl.runtime.formats import FORMAT
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 FOLDER = ROOT / "harness" / "tests" / "formats"
 TABLE = ROOT / "docs" / "reference" / "compatibility.md"
 
 STORING_PACKAGES = ("impl/storage", "impl/chat/store")
 STORING_MODULES = (
-    "impl.chat.commands.batch_entry",
-    "impl.chat.search_index",
-    "impl.chat.secrets",
-    "impl.embedded.records",
-    "impl.node.disk.state_marker",
+    "telegraft.impl.chat.commands.batch_entry",
+    "telegraft.impl.chat.search_index",
+    "telegraft.impl.chat.secrets",
+    "telegraft.impl.embedded.records",
+    "telegraft.impl.node.disk.state_marker",
 )
 
 CONSTANT_NAME = re.compile(r"(.*_)?(FORMATS?|VERSION|SCHEMA|MAGIC|FILE|FOLDER|NAME|SUFFIX|ALIGNMENT_BYTES)")
@@ -132,7 +132,7 @@ def current() -> Release:
     lines = {f"SCHEMA_VERSION = {SCHEMA_VERSION}"}
     _describe_type(Write | WriteInSteps | Reply, lines)  # replies are stored for retries
     files = [file.relative_to(ROOT) for package in STORING_PACKAGES for file in (ROOT / package).glob("[!_]*.py")]
-    for name in (*STORING_MODULES, *(".".join(file.with_suffix("").parts) for file in files)):
+    for name in (*STORING_MODULES, *(".".join(("telegraft", *file.with_suffix("").parts)) for file in files)):
         _describe_module(importlib.import_module(name), lines)
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     return Release(FORMAT, project["version"], frozenset(lines))

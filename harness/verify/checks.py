@@ -6,13 +6,13 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
-from harness.report.remarks import NO_COMMAND
-from harness.report.result import Result
-from harness.run.summary import headline_text
-from harness.verify.runner import Check, Record, Summary
-from model_checks.contracts.contract import format_arguments
-from model_checks.profiles import DEFAULT_PROFILES as DEFAULT_PROFILES
-from model_checks.profiles import PROFILES
+from telegraft.harness.report.remarks import NO_COMMAND
+from telegraft.harness.report.result import Result
+from telegraft.harness.run.summary import headline_text
+from telegraft.harness.verify.runner import Check, Record, Summary
+from telegraft.model_checks.contracts.contract import format_arguments
+from telegraft.model_checks.profiles import DEFAULT_PROFILES as DEFAULT_PROFILES
+from telegraft.model_checks.profiles import PROFILES
 
 ALL_PROFILES = (*PROFILES, "two-phase-5")
 DEEP_PROFILES = tuple(name for name, profile in PROFILES.items() if profile.deep != profile.ci)
@@ -72,13 +72,13 @@ def model(profile: str, size: str) -> Check:
 
 def lockstep(nodes: int, seed: int) -> Check:
     """Return a check that runs random simulations of the Raft core and matches each step to the specification."""
-    command = f"python -m harness.campaign.raft_core.lockstep {seed} --nodes {nodes} --kind all --runs 3"
+    command = f"python -m telegraft.harness.campaign.raft_core.lockstep {seed} --nodes {nodes} --kind all --runs 3"
     return Check(f"lockstep {nodes} nodes", command, _summarize_campaign)
 
 
 def invariants(nodes: int, seed: int) -> Check:
     """Return a check that tests Raft's safety and liveness in random simulations, without the specification."""
-    command = f"python -m harness.campaign.raft_core {seed} --nodes {nodes} --kind all --runs 25"
+    command = f"python -m telegraft.harness.campaign.raft_core {seed} --nodes {nodes} --kind all --runs 25"
     return Check(f"invariants {nodes} nodes", command, _summarize_campaign)
 
 

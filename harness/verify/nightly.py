@@ -21,12 +21,12 @@ from pathlib import Path
 
 import trio
 
-from harness.mutation.__main__ import FOLDERS
-from harness.run.params import RUNS
-from harness.systems import registry
-from harness.verify import checks
-from harness.verify.runner import Check, Results
-from impl.runtime.output import crash_guard
+from telegraft.harness.mutation.__main__ import FOLDERS
+from telegraft.harness.run.params import RUNS
+from telegraft.harness.systems import registry
+from telegraft.harness.verify import checks
+from telegraft.harness.verify.runner import Check, Results
+from telegraft.impl.runtime.output import crash_guard
 
 SLOW_SHARES = 48
 MAX_SEED = 1_000_000
@@ -72,7 +72,7 @@ def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
     """Return all randomized checks for this seed, as jobs: lists of checks that must run in order."""
     runs = {"demo": "--duration 30", "sessions": "--duration 20 --sessions", "secured": "--duration 30 --secured"}
     single = [checks.fault_run(f"{name}-{seed}", options, seed, folder) for name, options in runs.items()]
-    single.append(Check(f"API fuzzing {seed}", f"python -m harness.tools.api_fuzzing {seed} --max-time 60"))
+    single.append(Check(f"API fuzzing {seed}", f"python -m telegraft.harness.tools.api_fuzzing {seed} --max-time 60"))
     single.append(checks.simulation(2 * seed, 2 * seed + 199, folder))  # the next round's seed is 100 higher
     for package in PROPERTY_TESTS:
         command = f"python -m pytest {package} -m 'hypothesis and not slow' -n 2 --hypothesis-seed {seed}"
@@ -81,7 +81,7 @@ def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
         campaigns = checks.invariants(nodes, seed), checks.lockstep(nodes, seed)
         single += [replace(check, name=f"{check.name} {seed}") for check in campaigns]
     if not registry.load("etcd")().missing():
-        command = f"python -m harness.systems.expected_verdicts etcd --rounds 1 --duration 20 --seed {seed}"
+        command = f"python -m telegraft.harness.systems.expected_verdicts etcd --rounds 1 --duration 20 --seed {seed}"
         single.append(Check(f"etcd verdicts {seed}", f"{command} --out {shlex.quote(str(folder))}"))
     jobs: list[Job] = [checks.traced_run(f"traced-{seed}", seed, folder), *([check] for check in single)]
     return [[replace(check, timeout_s=SEED_TIMEOUT_S) for check in job] for job in jobs]
@@ -97,7 +97,7 @@ def groups(seed: int, folder: Path) -> list[Group]:
 
     shares = [f"{share}/{SLOW_SHARES}" for share in range(1, SLOW_SHARES + 1)]
     slow = "python -m pytest -m slow -n 2 --dist worksteal"
-    mutation = f"python -m harness.mutation --seed {seed}"
+    mutation = f"python -m telegraft.harness.mutation --seed {seed}"
     finite = {
         "slow tier": [Check(f"slow tier {each}", f"{slow} --share {each}", None, LONG_TIMEOUT_S) for each in shares],
         "large models": [
@@ -147,7 +147,7 @@ async def run_groups(all_groups: Sequence[Group], budget_s: float, results: Resu
 
 @crash_guard()
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(prog="python -m harness.verify.nightly", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m telegraft.harness.verify.nightly", description=__doc__)
     parser.add_argument("--minutes", type=float, default=30, help="the time for the sampled checks (default: 30)")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(MAX_SEED), help="default: random")
     parser.add_argument("--out", type=Path, default=RUNS / "nightly", help="the folder for logs, runs and reports")

@@ -26,20 +26,20 @@ from typing import Any, NamedTuple
 
 import trio
 
-from harness.run.run_folder import make_unique
-from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
-from impl.runtime.shutdown import sigterm_as_interrupt
-from impl.runtime.supervisor import describe_exit
 from linearizability.display.ci_report import CheckResult, overall_verdict, write_ci_reports
 from linearizability.report.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
+from telegraft.harness.run.run_folder import make_unique
+from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
+from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.supervisor import describe_exit
 
 Record = dict[str, Any]
 """The object that a command prints with ``--json``."""
 
 VERDICTS = {0: Verdict.VALID, 1: Verdict.INVALID, 3: Verdict.UNKNOWN}
 
-PROGRAMS = {"telegraft": (sys.executable, "-P", "-m", "impl"), "python": (sys.executable, "-P")}
+PROGRAMS = {"telegraft": (sys.executable, "-P", "-m", "telegraft.impl"), "python": (sys.executable, "-P")}
 """Checks run in this environment, whatever ``PATH`` and the working directory contain."""
 
 TIMEOUT_S = 1800.0

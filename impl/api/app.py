@@ -1,4 +1,4 @@
-"""Builds the HTTP API (``impl.api.dispatcher``).
+"""Builds the HTTP API (``telegraft.impl.api.dispatcher``).
 
 The application depends only on the ``ChatService`` and ``ClusterService`` protocols. Several servers can share one
 application, and tests can call it through ASGI without a server.
@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from impl.api.auth.sessions import Authenticator
-from impl.api.common_headers import request_ids
-from impl.api.dispatcher import RequestDispatcher
-from impl.api.endpoints.base import Context
-from impl.api.quotas import Quotas
-from impl.chat.service import ChatService
-from impl.http.limits import GENERATED_ID_BYTES
-from impl.node.environment import Environment
-from impl.node.service import ClusterService
-from impl.runtime.config import DEFAULT_FILE_QUOTA_MIB, DEFAULT_MAX_FILE_MIB
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.api.auth.sessions import Authenticator
+from telegraft.impl.api.common_headers import request_ids
+from telegraft.impl.api.dispatcher import RequestDispatcher
+from telegraft.impl.api.endpoints.base import Context
+from telegraft.impl.api.quotas import Quotas
+from telegraft.impl.chat.service import ChatService
+from telegraft.impl.http.limits import GENERATED_ID_BYTES
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.service import ClusterService
+from telegraft.impl.runtime.config import DEFAULT_FILE_QUOTA_MIB, DEFAULT_MAX_FILE_MIB
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 
 def create_app(

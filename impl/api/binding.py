@@ -10,12 +10,12 @@ from urllib.parse import unquote_plus
 
 import msgspec
 
-from impl.api.request import Request
-from impl.api.router import Resource
-from impl.api.routing import Operation
-from impl.http import problems
-from impl.http.limits import PAGE_MAX_ITEMS
-from impl.http.problems import Problem
+from telegraft.impl.api.request import Request
+from telegraft.impl.api.router import Resource
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.http import problems
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS
+from telegraft.impl.http.problems import Problem
 
 CACHE_SIZE: Final = 4096
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from impl.http.parser import Head
-from impl.http.problems import MALFORMED_REQUEST, Problem
+from telegraft.impl.http.parser import Head
+from telegraft.impl.http.problems import MALFORMED_REQUEST, Problem
 
 PART_HEADERS: Final = frozenset(
     {b"content-range", b"x-update-range", b"upload-offset", b"upload-length", b"upload-complete", b"upload-incomplete"}

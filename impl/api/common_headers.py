@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import chain, count
 from random import Random
 
-from impl.chat.service import ChatService, leadership_of
-from impl.http import header_formats, problems
-from impl.http.limits import REQUEST_ID_MAX_CHARACTERS
-from impl.http.responses import Headers, encoded, header_lines
-from impl.node.service import Leadership
+from telegraft.impl.chat.service import ChatService, leadership_of
+from telegraft.impl.http import header_formats, problems
+from telegraft.impl.http.limits import REQUEST_ID_MAX_CHARACTERS
+from telegraft.impl.http.responses import Headers, encoded, header_lines
+from telegraft.impl.node.service import Leadership
 
 _REQUEST_ID_NAME = header_formats.REQUEST_ID_HEADER.lower().encode("ascii")
 _REQUEST_ID = re.compile(rb"[\x21-\x7e]{1,%d}" % REQUEST_ID_MAX_CHARACTERS)

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 import msgspec
 
-from impl.chat.store.mentions import MAX_MENTIONS
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.chat.store.mentions import MAX_MENTIONS
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 BYTES_PER_UNIT = 1024
 """The bytes of a request or a response that cost one unit."""

@@ -24,9 +24,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from impl.http import header_formats
-from impl.http.origins import host_and_port, is_among, split_url
-from impl.http.responses import Headers, encoded, header_lines
+from telegraft.impl.http import header_formats
+from telegraft.impl.http.origins import host_and_port, is_among, split_url
+from telegraft.impl.http.responses import Headers, encoded, header_lines
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS"})
 """Methods that change nothing (RFC 9110, section 9.2.1)."""

@@ -1,4 +1,4 @@
-"""Serves every request of the HTTP API, as the declared operations say (``impl.api.routing``).
+"""Serves every request of the HTTP API, as the declared operations say (``telegraft.impl.api.routing``).
 
 A request passes these steps, and the first that fails decides the response: the cross-site check, routing,
 authentication, the parameters, the size of the body, the conditions, the quota, the body's content and the endpoint.
@@ -20,36 +20,46 @@ from functools import lru_cache, partial
 from typing import Any, Final, cast
 from urllib.parse import unquote
 
-from impl.api import costs, cross_site, error_mapping, openapi
-from impl.api.auth import loopback_guard
-from impl.api.auth.sessions import Authenticator, Caller
-from impl.api.binding import Binding, Bindings
-from impl.api.body_headers import require_plain_bytes, require_whole_body
-from impl.api.common_headers import CACHING_LINES, CommonHeaders, client_request_id
-from impl.api.endpoints.base import Context
-from impl.api.endpoints.webhooks import WEBHOOK_ALIAS, webhook_token
-from impl.api.parameters import client_address, socket_authorization
-from impl.api.quotas import Turn
-from impl.api.rate_limiter import Key
-from impl.api.request import HeaderSummary, Request
-from impl.api.request_body import BodyStream, parse_body, read_body, require_no_body
-from impl.api.router import Resource
-from impl.api.routing import Operation
-from impl.api.schemas import parse_id
-from impl.chat.commands import CHUNK_BYTES
-from impl.chat.service import ChatService, leadership_of, login_requirement_of, overload
-from impl.http import problems
-from impl.http.application import Application, ASGIApp, Channel, Disconnected, Message, Receive, Response, Scope, Send
-from impl.http.etags import check_write_conditions, etag_in_steps, etag_of, is_not_modified
-from impl.http.header_formats import PROBLEM_MEDIA_TYPE
-from impl.http.parser import Head, Malformed
-from impl.http.problems import Problem
-from impl.http.redaction import redacted_target
-from impl.http.responses import CompleteResponse, encoded, header_lines
-from impl.node.service import detached
-from impl.runtime.byte_limit import STEP_BYTES
-from impl.runtime.event_loop import next_turn
-from impl.ui.web import static_files
+from telegraft.impl.api import costs, cross_site, error_mapping, openapi
+from telegraft.impl.api.auth import loopback_guard
+from telegraft.impl.api.auth.sessions import Authenticator, Caller
+from telegraft.impl.api.binding import Binding, Bindings
+from telegraft.impl.api.body_headers import require_plain_bytes, require_whole_body
+from telegraft.impl.api.common_headers import CACHING_LINES, CommonHeaders, client_request_id
+from telegraft.impl.api.endpoints.base import Context
+from telegraft.impl.api.endpoints.webhooks import WEBHOOK_ALIAS, webhook_token
+from telegraft.impl.api.parameters import client_address, socket_authorization
+from telegraft.impl.api.quotas import Turn
+from telegraft.impl.api.rate_limiter import Key
+from telegraft.impl.api.request import HeaderSummary, Request
+from telegraft.impl.api.request_body import BodyStream, parse_body, read_body, require_no_body
+from telegraft.impl.api.router import Resource
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.api.schemas import parse_id
+from telegraft.impl.chat.commands import CHUNK_BYTES
+from telegraft.impl.chat.service import ChatService, leadership_of, login_requirement_of, overload
+from telegraft.impl.http import problems
+from telegraft.impl.http.application import (
+    Application,
+    ASGIApp,
+    Channel,
+    Disconnected,
+    Message,
+    Receive,
+    Response,
+    Scope,
+    Send,
+)
+from telegraft.impl.http.etags import check_write_conditions, etag_in_steps, etag_of, is_not_modified
+from telegraft.impl.http.header_formats import PROBLEM_MEDIA_TYPE
+from telegraft.impl.http.parser import Head, Malformed
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.http.redaction import redacted_target
+from telegraft.impl.http.responses import CompleteResponse, encoded, header_lines
+from telegraft.impl.node.service import detached
+from telegraft.impl.runtime.byte_limit import STEP_BYTES
+from telegraft.impl.runtime.event_loop import next_turn
+from telegraft.impl.ui.web import static_files
 
 ROUTES: Final = Resource(openapi.OPERATIONS)
 
@@ -63,7 +73,7 @@ _PREFLIGHT_LINES: Final = header_lines(encoded(cross_site.PREFLIGHT)) + CACHING_
 
 
 class RequestDispatcher(Application):
-    """The HTTP API of one node. See ``impl.api.app.create_app``."""
+    """The HTTP API of one node. See ``telegraft.impl.api.app.create_app``."""
 
     def __init__(
         self,

@@ -11,7 +11,7 @@ from typing import TypeAlias
 
 import structlog
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     CHUNK_BYTES,
     CUSTOM_REASONS,
     MAX_JOIN_LINKS,
@@ -25,11 +25,11 @@ from impl.chat.commands import (
     Rejected,
     Reply,
 )
-from impl.http import header_formats, problems
-from impl.http.problems import Problem
-from impl.http.redaction import redacted_target
-from impl.node import reasons
-from impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.http import header_formats, problems
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.http.redaction import redacted_target
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
 
 log = structlog.get_logger("telegraft.http")
 

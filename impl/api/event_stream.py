@@ -1,8 +1,8 @@
 """Streams new messages to a client as server-sent events.
 
-After authentication, the application hands the connection to an ``EventStream`` (see ``impl.http.asgi``). An idle
-client costs one task and no timer. The first event carries the client's position, so that it can resume even before the
-first message. Idle streams get a keep-alive comment, which also detects disconnected clients.
+After authentication, the application hands the connection to an ``EventStream`` (see ``telegraft.impl.http.asgi``). An
+idle client costs one task and no timer. The first event carries the client's position, so that it can resume even
+before the first message. Idle streams get a keep-alive comment, which also detects disconnected clients.
 
 Each write is one chunk of whole events, because some clients deliver an unchunked body only when their buffer is full.
 HTTP/1.0 has no chunks, so there the body ends with the connection.
@@ -18,13 +18,13 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from typing import Final
 
-from impl.api import schemas
-from impl.chat.commands import Message
-from impl.chat.subscriptions.subscriber import ChatPresence, Ended, Gap, SharedMessage, Subscriber
-from impl.http.responses import CHUNKED_LINE, LAST_CHUNK, chunk
-from impl.http.stream import ClientStream
-from impl.node.service import NotDone
-from impl.runtime.event_loop import current_time
+from telegraft.impl.api import schemas
+from telegraft.impl.chat.commands import Message
+from telegraft.impl.chat.subscriptions.subscriber import ChatPresence, Ended, Gap, SharedMessage, Subscriber
+from telegraft.impl.http.responses import CHUNKED_LINE, LAST_CHUNK, chunk
+from telegraft.impl.http.stream import ClientStream
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.runtime.event_loop import current_time
 
 MEDIA_TYPE: Final = "text/event-stream"
 

@@ -25,13 +25,13 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
-from impl.chat.node.node import ChatStatistics
-from impl.http.counters import HttpCounters
-from impl.node.disk.group_commit import SYNC_BUCKETS_S
-from impl.node.service import ComparisonResult, NodeStatus
-from impl.runtime.output import ERROR
-from impl.storage.safety_copies import ALL_CAUSES
-from impl.transport.tcp import NetworkStatistics
+from telegraft.impl.chat.node.node import ChatStatistics
+from telegraft.impl.http.counters import HttpCounters
+from telegraft.impl.node.disk.group_commit import SYNC_BUCKETS_S
+from telegraft.impl.node.service import ComparisonResult, NodeStatus
+from telegraft.impl.runtime.output import ERROR
+from telegraft.impl.storage.safety_copies import ALL_CAUSES
+from telegraft.impl.transport.tcp import NetworkStatistics
 
 Family = type[CounterMetricFamily | GaugeMetricFamily]
 

@@ -14,26 +14,26 @@ from typing import TYPE_CHECKING, Any
 from pydantic import BaseModel
 from pydantic.json_schema import GenerateJsonSchema, models_json_schema
 
-from impl.api import schemas as bodies
-from impl.api.endpoints.accounts import AccountEndpoints
-from impl.api.endpoints.base import EndpointGroup
-from impl.api.endpoints.chats import ChatEndpoints
-from impl.api.endpoints.cluster import ClusterEndpoints
-from impl.api.endpoints.directory import DirectoryEndpoints
-from impl.api.endpoints.exports import ExportEndpoints
-from impl.api.endpoints.files import FileEndpoints
-from impl.api.endpoints.join_links import JoinLinkEndpoints
-from impl.api.endpoints.markdown import MarkdownEndpoints
-from impl.api.endpoints.node import NodeEndpoints
-from impl.api.endpoints.plugin import PluginEndpoints
-from impl.api.endpoints.push import PushEndpoints
-from impl.api.endpoints.subscriptions import SubscriptionEndpoints
-from impl.api.endpoints.timeline import TimelineEndpoints
-from impl.api.endpoints.user_views import UserViewEndpoints
-from impl.api.endpoints.webhooks import WebhookEndpoints
-from impl.api.routing import Operation, operations_of
-from impl.http import header_formats
-from impl.http.problems import HEADERS, METHOD_NOT_ALLOWED, Kind
+from telegraft.impl.api import schemas as bodies
+from telegraft.impl.api.endpoints.accounts import AccountEndpoints
+from telegraft.impl.api.endpoints.base import EndpointGroup
+from telegraft.impl.api.endpoints.chats import ChatEndpoints
+from telegraft.impl.api.endpoints.cluster import ClusterEndpoints
+from telegraft.impl.api.endpoints.directory import DirectoryEndpoints
+from telegraft.impl.api.endpoints.exports import ExportEndpoints
+from telegraft.impl.api.endpoints.files import FileEndpoints
+from telegraft.impl.api.endpoints.join_links import JoinLinkEndpoints
+from telegraft.impl.api.endpoints.markdown import MarkdownEndpoints
+from telegraft.impl.api.endpoints.node import NodeEndpoints
+from telegraft.impl.api.endpoints.plugin import PluginEndpoints
+from telegraft.impl.api.endpoints.push import PushEndpoints
+from telegraft.impl.api.endpoints.subscriptions import SubscriptionEndpoints
+from telegraft.impl.api.endpoints.timeline import TimelineEndpoints
+from telegraft.impl.api.endpoints.user_views import UserViewEndpoints
+from telegraft.impl.api.endpoints.webhooks import WebhookEndpoints
+from telegraft.impl.api.routing import Operation, operations_of
+from telegraft.impl.http import header_formats
+from telegraft.impl.http.problems import HEADERS, METHOD_NOT_ALLOWED, Kind
 
 if TYPE_CHECKING:
     from pydantic_core.core_schema import ModelField

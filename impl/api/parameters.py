@@ -1,6 +1,6 @@
 """Parses, validates and describes path, header and query parameters.
 
-Endpoints declare their parameters by using these types in their signatures (``impl.api.routing``).
+Endpoints declare their parameters by using these types in their signatures (``telegraft.impl.api.routing``).
 """
 
 from __future__ import annotations
@@ -11,19 +11,19 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Annotated, Any, get_args
 
-from impl.api.request import Request
-from impl.api.request_body import PATTERN_ERRORS
-from impl.api.routing import Parameter
-from impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
-from impl.chat import commands
-from impl.chat.search_index import MAX_WORDS, words_in
-from impl.chat.text import clean_file_name
-from impl.http import header_formats, limits, problems
-from impl.http.client_address import client_address as address_of_client
-from impl.http.downloads import ByteRange, requested_range
-from impl.http.parser import Head
-from impl.http.problems import INVALID_REQUEST, Problem, invalid, unauthenticated
-from impl.node.service import Consistency
+from telegraft.impl.api.request import Request
+from telegraft.impl.api.request_body import PATTERN_ERRORS
+from telegraft.impl.api.routing import Parameter
+from telegraft.impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.search_index import MAX_WORDS, words_in
+from telegraft.impl.chat.text import clean_file_name
+from telegraft.impl.http import header_formats, limits, problems
+from telegraft.impl.http.client_address import client_address as address_of_client
+from telegraft.impl.http.downloads import ByteRange, requested_range
+from telegraft.impl.http.parser import Head
+from telegraft.impl.http.problems import INVALID_REQUEST, Problem, invalid, unauthenticated
+from telegraft.impl.node.service import Consistency
 
 Query = Mapping[str, str]
 
@@ -60,8 +60,8 @@ _USER = _parameter(
 def identify(request: Request) -> int:
     """Return the caller's user id. Raises ``Problem`` (401) if the request does not identify a user.
 
-    The user of a token has already been looked up (``impl.api.auth.sessions``). Without a token, the ``Telegraft-User``
-    header is trusted; a cluster with an administrator then rejects the command.
+    The user of a token has already been looked up (``telegraft.impl.api.auth.sessions``). Without a token, the
+    ``Telegraft-User`` header is trusted; a cluster with an administrator then rejects the command.
     """
     if request.caller is not None:
         return request.caller.user_id

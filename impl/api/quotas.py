@@ -1,9 +1,10 @@
 """Shares a node fairly between its clients, by limiting the rate of each one's work and its work in flight.
 
 A *client* is a user, or the address of an anonymous request. It has one quota for writes and one for reads, which count
-costs (``impl.api.costs``). A request first waits for its *turn*: until the client's earlier requests weigh less than
-``max_cost_in_flight``. So however many requests a client sends, only a few are ever ahead of another client's. Then it
-pays the rate limiter. What it turns out to cost beyond that is a debt, which delays the client's next requests.
+costs (``telegraft.impl.api.costs``). A request first waits for its *turn*: until the client's earlier requests weigh
+less than ``max_cost_in_flight``. So however many requests a client sends, only a few are ever ahead of another
+client's. Then it pays the rate limiter. What it turns out to cost beyond that is a debt, which delays the client's next
+requests.
 
 A write over the rate limit is rejected, and a read waits if it can. A rejected request keeps its turn for a moment,
 which also limits the rate of rejections for a client that ignores them. A read whose client closes the connection
@@ -23,15 +24,21 @@ from typing import Final, NamedTuple, Self
 import msgspec
 import trio
 
-from impl.api.costs import BYTES_PER_UNIT, Cost
-from impl.api.rate_limiter import Key, RateLimiter
-from impl.http.limits import BATCH_MAX_MESSAGES, DOWNLOAD_BYTES_PER_S, FILE_BURST_S, UPLOAD_BYTES_PER_S, WRITE_BURST_S
-from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES, Kind
-from impl.node import reasons
-from impl.node.service import NotDone
-from impl.runtime.config import DEFAULT_WRITES_PER_S
-from impl.runtime.event_loop import Waiter, current_time
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.api.costs import BYTES_PER_UNIT, Cost
+from telegraft.impl.api.rate_limiter import Key, RateLimiter
+from telegraft.impl.http.limits import (
+    BATCH_MAX_MESSAGES,
+    DOWNLOAD_BYTES_PER_S,
+    FILE_BURST_S,
+    UPLOAD_BYTES_PER_S,
+    WRITE_BURST_S,
+)
+from telegraft.impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES, Kind
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.runtime.config import DEFAULT_WRITES_PER_S
+from telegraft.impl.runtime.event_loop import Waiter, current_time
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 REJECTION_PAUSE_S: Final = 0.05
 """The delay of a 429."""

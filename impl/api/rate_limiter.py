@@ -8,8 +8,8 @@ from __future__ import annotations
 import math
 from typing import Final, TypeAlias
 
-from impl.http.problems import TOO_MANY_ATTEMPTS, Kind, Problem
-from impl.runtime.event_loop import current_time
+from telegraft.impl.http.problems import TOO_MANY_ATTEMPTS, Kind, Problem
+from telegraft.impl.runtime.event_loop import current_time
 
 MAX_KEYS: Final = 10_000
 

@@ -1,4 +1,4 @@
-"""A request as the parameters of an operation read it (``impl.api.parameters``)."""
+"""A request as the parameters of an operation read it (``telegraft.impl.api.parameters``)."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from impl.api.auth.loopback_guard import is_forwarded
-from impl.api.body_headers import PART_HEADERS
-from impl.api.cross_site import site_headers
-from impl.api.quotas import quota_key
-from impl.api.schemas import parse_id
-from impl.http.etags import IF_MATCH, IF_NONE_MATCH
-from impl.http.header_formats import REQUEST_ID_HEADER, USER_HEADER
+from telegraft.impl.api.auth.loopback_guard import is_forwarded
+from telegraft.impl.api.body_headers import PART_HEADERS
+from telegraft.impl.api.cross_site import site_headers
+from telegraft.impl.api.quotas import quota_key
+from telegraft.impl.api.schemas import parse_id
+from telegraft.impl.http.etags import IF_MATCH, IF_NONE_MATCH
+from telegraft.impl.http.header_formats import REQUEST_ID_HEADER, USER_HEADER
 
 if TYPE_CHECKING:
-    from impl.api.auth.sessions import Caller
-    from impl.http.application import Channel
-    from impl.http.parser import Head
+    from telegraft.impl.api.auth.sessions import Caller
+    from telegraft.impl.http.application import Channel
+    from telegraft.impl.http.parser import Head
 
 _USER = USER_HEADER.lower().encode("ascii")
 _REQUEST_ID = REQUEST_ID_HEADER.lower().encode("ascii")
@@ -26,7 +26,7 @@ _REQUEST_ID = REQUEST_ID_HEADER.lower().encode("ascii")
 
 class HeaderSummary:
     """What every request needs to know of its headers. All requests with the same ``Fields`` share it, so it depends
-    neither on the node's state nor on the values of ``impl.http.parser.PER_REQUEST_HEADERS``."""
+    neither on the node's state nor on the values of ``telegraft.impl.http.parser.PER_REQUEST_HEADERS``."""
 
     __slots__ = (
         "authorization",

@@ -19,12 +19,12 @@ import msgspec
 import trio
 from pydantic import BaseModel, ValidationError
 
-from impl.api.schemas import ID_PATTERN, TXN_PATTERN, NewMessages
-from impl.api.schemas.flat_decoders import flat_decoder
-from impl.http import limits, problems
-from impl.http.application import Channel
-from impl.http.parser import Head
-from impl.http.problems import Problem, invalid
+from telegraft.impl.api.schemas import ID_PATTERN, TXN_PATTERN, NewMessages
+from telegraft.impl.api.schemas.flat_decoders import flat_decoder
+from telegraft.impl.http import limits, problems
+from telegraft.impl.http.application import Channel
+from telegraft.impl.http.parser import Head
+from telegraft.impl.http.problems import Problem, invalid
 
 if TYPE_CHECKING:
     from pydantic_core import ErrorDetails

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from impl.api.routing import Operation
+from telegraft.impl.api.routing import Operation
 
 MAX_SEGMENTS = 16
 """More than any operation has. Further slashes make no difference to a route."""

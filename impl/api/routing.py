@@ -3,11 +3,11 @@
     @Operation("PUT", "/v1/chats/{chat}/messages/{txn_id:path}", status=201, problems=(problems.NOT_A_MEMBER,))
     async def send(self, actor: Caller, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage) -> schemas.Sent:
 
-Each argument is a ``Parameter`` (``impl.api.parameters``), except that the last may be ``body``, a model. The return
-type is the response model or a union of them; a method that encodes its own response returns
+Each argument is a ``Parameter`` (``telegraft.impl.api.parameters``), except that the last may be ``body``, a model. The
+return type is the response model or a union of them; a method that encodes its own response returns
 ``Annotated[bytes, Model]``. The first line of the docstring is the summary, and the rest the description. The
 dispatcher and the OpenAPI document both follow these declarations, so every route is documented. Every route also has a
-cost (``impl.api.costs``), which the dispatcher enforces.
+cost (``telegraft.impl.api.costs``), which the dispatcher enforces.
 
 A ``body`` that is not JSON has the type ``BodyStream``, which the method reads piece by piece. With the type
 ``bytes | BodyStream``, it gets a stream only if the request announces more than ``body_max_bytes``. A method
@@ -23,16 +23,16 @@ from typing import Annotated, Any, Literal, NamedTuple, TypeVar, get_args, get_o
 
 from pydantic import BaseModel
 
-from impl.api import costs
-from impl.api.common_headers import caching_headers
-from impl.api.cross_site import SAFE_METHODS
-from impl.api.request_body import BodyStream
-from impl.chat.commands import MayBackUp, MayOperate
-from impl.http import problems as kinds
-from impl.http.header_formats import USER_HEADER
-from impl.http.limits import BODY_MAX_BYTES, BODY_TIMEOUT_S
-from impl.http.problems import NO_STORE, Kind
-from impl.http.responses import header_lines
+from telegraft.impl.api import costs
+from telegraft.impl.api.common_headers import caching_headers
+from telegraft.impl.api.cross_site import SAFE_METHODS
+from telegraft.impl.api.request_body import BodyStream
+from telegraft.impl.chat.commands import MayBackUp, MayOperate
+from telegraft.impl.http import problems as kinds
+from telegraft.impl.http.header_formats import USER_HEADER
+from telegraft.impl.http.limits import BODY_MAX_BYTES, BODY_TIMEOUT_S
+from telegraft.impl.http.problems import NO_STORE, Kind
+from telegraft.impl.http.responses import header_lines
 
 Endpoint = TypeVar("Endpoint", bound=Callable[..., Any])
 
@@ -111,8 +111,8 @@ class Operation:
     segments: list[str] = field(init=False)  # of the path
     positions: dict[str, int] = field(init=False)  # of the path's parameters among the segments, except an open end
     has_open_end: bool = field(init=False)  # the path's last parameter may contain slashes
-    has_etag: bool = field(init=False)  # see ``impl.http.etags``
-    has_ranges: bool = field(init=False)  # see ``impl.http.downloads``
+    has_etag: bool = field(init=False)  # see ``telegraft.impl.http.etags``
+    has_ranges: bool = field(init=False)  # see ``telegraft.impl.http.downloads``
     is_socket: bool = field(init=False)
     has_special_access: bool = field(init=False)  # ``Authorization`` alone does not decide who may call it
     takes_user: bool = field(init=False)

@@ -8,8 +8,8 @@ and invitation notices cost no credits.
 A browser shows a page neither the handshake's response nor pings. So a client can ask for ``progress`` frames, which
 carry its position and the epoch: one comes first, and others replace the pings.
 
-After authentication, the application hands the connection to ``WebSocket`` (see ``impl.http.asgi``). One task reads and
-executes frames in order, and another writes new messages.
+After authentication, the application hands the connection to ``WebSocket`` (see ``telegraft.impl.http.asgi``). One task
+reads and executes frames in order, and another writes new messages.
 
 *Coalescing.* The frames of one read are executed as one batch, and each gets its own response. Nothing is read in the
 meantime, which bounds the work in flight, keeps the order across a change of leader, and lets the next batch form.
@@ -30,17 +30,17 @@ import trio
 from pydantic import TypeAdapter, ValidationError
 from wsproto.frame_protocol import CloseReason, Frame, Opcode, ParseFailed
 
-from impl.api import error_mapping, schemas
-from impl.api.event_stream import encode_presence
-from impl.api.request_body import validation_problem
-from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
-from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
-from impl.http.problems import Problem
-from impl.http.stream import ClientStream
-from impl.http.websocket_frames import ServerFrames
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.runtime.byte_limit import take_bytes
-from impl.runtime.event_loop import Waiter, current_time, next_turn
+from telegraft.impl.api import error_mapping, schemas
+from telegraft.impl.api.event_stream import encode_presence
+from telegraft.impl.api.request_body import validation_problem
+from telegraft.impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
+from telegraft.impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.http.stream import ClientStream
+from telegraft.impl.http.websocket_frames import ServerFrames
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.runtime.byte_limit import take_bytes
+from telegraft.impl.runtime.event_loop import Waiter, current_time, next_turn
 
 _GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 

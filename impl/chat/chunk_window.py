@@ -22,9 +22,9 @@ from typing import Final, NamedTuple
 
 import trio
 
-from impl.chat.commands import CHUNK_BYTES
-from impl.node import reasons
-from impl.node.service import NotDone
+from telegraft.impl.chat.commands import CHUNK_BYTES
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone
 
 MIN_TOLERATED_S: Final = 0.01
 MAX_TOLERATED_S: Final = 0.1

@@ -5,8 +5,8 @@ text: HTML, entities, images, headings, link definitions, and links other than H
 indentation stay in the strings. A text past a limit, or with nothing but markers, is one paragraph, unchanged.
 
 Most people who type a message do not mean it as Markdown, so the dialect is narrower wherever CommonMark would change
-what a text says. ``impl.chat.emphasis`` has the rule for emphasis. If a list, quote or fence would hide a number, a
-sign or an operator, the text is parsed again without that kind of block.
+what a text says. ``telegraft.impl.chat.emphasis`` has the rule for emphasis. If a list, quote or fence would hide a
+number, a sign or an operator, the text is parsed again without that kind of block.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias, get_args
 
 import msgspec
 
-from impl.chat import emphasis
+from telegraft.impl.chat import emphasis
 
 if TYPE_CHECKING:
     from markdown_it import MarkdownIt

@@ -30,10 +30,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from sqlite_utils import Database
 
-from impl.chat.commands.batch_entry import count_writes
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import abridged
-from impl.chat.store.database import (
+from telegraft.impl.chat.commands.batch_entry import count_writes
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import abridged
+from telegraft.impl.chat.store.database import (
     IN_MEMORY,
     Connect,
     Origin,
@@ -47,7 +47,7 @@ from impl.chat.store.database import (
     open_read_only,
     to_state_error,
 )
-from impl.chat.store.logical_state import (
+from telegraft.impl.chat.store.logical_state import (
     ADDED_TABLES,
     LOGICAL_TABLES,
     RETENTION_MS,
@@ -55,19 +55,19 @@ from impl.chat.store.logical_state import (
     progress_of,
     rows_of,
 )
-from impl.chat.store.snapshots import (
+from telegraft.impl.chat.store.snapshots import (
     SCRATCH_SUFFIX,
     place_database,
     prepare_state,
     remove_leftovers,
     set_aside,
 )
-from impl.raft.messages import Entry
-from impl.storage.disk import Disk, DiskFile, RealDisk, file_exists
-from impl.storage.spans import Position
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.storage.disk import Disk, DiskFile, RealDisk, file_exists
+from telegraft.impl.storage.spans import Position
 
 if TYPE_CHECKING:
-    from impl.plugin.process import PluginProcess  # few nodes have one
+    from telegraft.impl.plugin.process import PluginProcess  # few nodes have one
 
 
 # --- replacing the database -------------------------------------------------------------------------------------
@@ -272,7 +272,7 @@ def replayed(
 
     ``blocks`` is a snapshot at or before that index, or None for the initial state, and ``entries`` follow it. The copy
     is built next to ``path``, or in memory if that is None. ``plugin`` applies plug-in commands. With ``is_hollow``,
-    the copy lacks the bytes of files (``impl.chat.store.abridged``).
+    the copy lacks the bytes of files (``telegraft.impl.chat.store.abridged``).
 
     Raises ``SnapshotUnusable`` for a corrupt snapshot, ``ValueError`` if it is ahead of ``index`` or ``entries`` do
     not reach that, ``UnusableEntry`` for a plug-in command without ``plugin``, and ``sqlite3.Error`` or ``OSError`` if

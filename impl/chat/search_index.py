@@ -4,7 +4,7 @@ The index only proposes candidates. It maps each word that a message has ever ha
 texts. The state decides whether a candidate still exists, has the words as last edited, and may be read. So the index
 is only appended to, and a deletion costs it nothing.
 
-*Words.* ``impl.chat.text`` defines them. FTS5's ``ascii`` tokenizer applies the same rules to ASCII, so
+*Words.* ``telegraft.impl.chat.text`` defines them. FTS5's ``ascii`` tokenizer applies the same rules to ASCII, so
 only other texts are normalized in Python. A batch is read and inserted as JSON, because a call per row would have to
 win the GIL back from the busy node each time. Query words are quoted so that none acts as syntax.
 
@@ -40,16 +40,16 @@ from typing import Final, NamedTuple
 import msgspec
 import structlog
 
-from impl.chat.commands import Found, FoundMessages, Message
-from impl.chat.store import message_details
-from impl.chat.store.corrections import ID_AHEAD_MS
-from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFIX, Connect, make_private
-from impl.chat.text import has_terms, indexed_text
-from impl.chat.text import words_in as words_in
-from impl.runtime import formats
-from impl.runtime.byte_limit import take_bytes
-from impl.runtime.free_space import FreeBytes, real_free_bytes
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.chat.commands import Found, FoundMessages, Message
+from telegraft.impl.chat.store import message_details
+from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
+from telegraft.impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFIX, Connect, make_private
+from telegraft.impl.chat.text import has_terms, indexed_text
+from telegraft.impl.chat.text import words_in as words_in
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.byte_limit import take_bytes
+from telegraft.impl.runtime.free_space import FreeBytes, real_free_bytes
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 SUFFIX: Final = SEARCH_SUFFIX
 NEXT_SUFFIX: Final = "-search-next"

@@ -8,7 +8,7 @@ from random import Random
 from typing import Final
 
 CLAIM_FILE: Final = "first-administrator"
-"""The file in a data directory that holds the node's claim secret (``impl.chat.node.claims``)."""
+"""The file in a data directory that holds the node's claim secret (``telegraft.impl.chat.node.claims``)."""
 
 CLAIM_REQUEST_FILE: Final = "claim-request"
 """An empty file in a data directory, with which an operator asks the node for a new claim secret."""

@@ -1,4 +1,4 @@
-"""Defines the chat service as the HTTP API sees it. ``impl.node.service`` describes the outcomes of a call."""
+"""Defines the chat service as the HTTP API sees it. ``impl/node/service.py`` describes the outcomes of a call."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 import msgspec
 import trio
 
-from impl.chat.commands import Command, FoundMessages, Reply, Write, in_session
-from impl.node import reasons
-from impl.node.service import Consistency, Leadership, NodeStatus, NotDone, OutcomeUnknown, detached
+from telegraft.impl.chat.commands import Command, FoundMessages, Reply, Write, in_session
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import Consistency, Leadership, NodeStatus, NotDone, OutcomeUnknown, detached
 
 if TYPE_CHECKING:
-    from impl.chat.search_index import SearchQuery  # clients have no use for a database
+    from telegraft.impl.chat.search_index import SearchQuery  # clients have no use for a database
 
 
 class ChatService(Protocol):

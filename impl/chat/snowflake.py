@@ -7,8 +7,8 @@ The layout is Twitter's of 2010. The sign bit stays 0, so an id fits a signed 64
     12 bits  sequence number within the millisecond
 
 An id generated here is only a proposal. The leader stamps it on a command, and the state machine assigns ``max(last id
-+ 1, proposed)``. Order and uniqueness thus come from the log. ``impl.chat.node.stamps`` keeps the addition from
-carrying into the group bits.
++ 1, proposed)``. Order and uniqueness thus come from the log. ``telegraft.impl.chat.node.stamps`` keeps the addition
+from carrying into the group bits.
 
 Generating an id never blocks. If the clock stalls or steps back, ``Snowflakes`` counts on from its last id, and if a
 millisecond's sequence numbers run out, it borrows the next millisecond. A clock before the epoch counts as the epoch.

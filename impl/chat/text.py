@@ -13,7 +13,7 @@ from functools import cache
 from itertools import filterfalse, groupby, islice
 from typing import Final, Literal, TypeAlias
 
-from impl.chat.unicode_14 import WORD_CHARACTERS
+from telegraft.impl.chat.unicode_14 import WORD_CHARACTERS
 
 # --- normalization forms and passwords --------------------------------------------------------------------------
 

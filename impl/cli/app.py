@@ -13,12 +13,12 @@ from typing import Annotated, ClassVar
 
 import typer
 
-from impl.cli import operator_commands as commands
-from impl.cli.help import Application, PlainGroup
-from impl.cli.options import ConfigOption
-from impl.cli.pipes import drain
-from impl.cli.startup import run_node, run_state_machine
-from impl.runtime.output import EXIT_INTERRUPTED, crash_guard, leaf_exceptions, print_error
+from telegraft.impl.cli import operator_commands as commands
+from telegraft.impl.cli.help import Application, PlainGroup
+from telegraft.impl.cli.options import ConfigOption
+from telegraft.impl.cli.pipes import drain
+from telegraft.impl.cli.startup import run_node, run_state_machine
+from telegraft.impl.runtime.output import EXIT_INTERRUPTED, crash_guard, leaf_exceptions, print_error
 
 COMMANDS_GROUP = "telegraft.commands"
 
@@ -105,7 +105,7 @@ def validate(
     Examples:
         telegraft validate --config node.toml
     """
-    from impl.cli import validate as command
+    from telegraft.impl.cli import validate as command
 
     raise typer.Exit(command.main(config, join=join))
 
@@ -144,7 +144,7 @@ def manual(
         telegraft manual fsync
         telegraft manual examples/kv.py --path
     """
-    from impl.cli import manual as command
+    from telegraft.impl.cli import manual as command
 
     raise typer.Exit(command.main(page, show_path=path))
 

@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 import typer
 
-from impl.cli.portable_paths import portable
+from telegraft.impl.cli.portable_paths import portable
 
 
 def given_arguments(context: typer.Context, *, without: Collection[str]) -> list[str]:

@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING, Annotated, ClassVar
 
 import typer
 
-from impl.cli.help import Application, PlainGroup
-from impl.cli.options import TOKEN_VARIABLE, ClusterOption, operate, parse_chat_link, token
-from impl.http.header_formats import JOIN_FRAGMENT, USER_HEADER
-from impl.http.limits import JOIN_LINK_DEFAULT_S
-from impl.runtime.output import EXIT_FAILED, print_error
-from impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.cli.help import Application, PlainGroup
+from telegraft.impl.cli.options import TOKEN_VARIABLE, ClusterOption, operate, parse_chat_link, token
+from telegraft.impl.http.header_formats import JOIN_FRAGMENT, USER_HEADER
+from telegraft.impl.http.limits import JOIN_LINK_DEFAULT_S
+from telegraft.impl.runtime.output import EXIT_FAILED, print_error
+from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
-    from impl.client.operator import NodeApi
+    from telegraft.impl.client.operator import NodeApi
 
 
 class _Commands(PlainGroup):
@@ -77,8 +77,8 @@ def register(
 
 def _parse_join_link(link: str) -> tuple[str, str]:
     """Return the node's URL, which is empty for a bare secret, and the secret."""
-    from impl.client.errors import Unsendable
-    from impl.client.join_links import secret_of
+    from telegraft.impl.client.errors import Unsendable
+    from telegraft.impl.client.join_links import secret_of
 
     url, _, _ = link.strip().rpartition(JOIN_FRAGMENT)
     try:
@@ -166,7 +166,7 @@ def revoke_join_link(
 
 
 async def _warn_of_open_registration(api: NodeApi) -> None:
-    from impl.cli.health import access_warnings
+    from telegraft.impl.cli.health import access_warnings
 
     for warning in await access_warnings(api):
         _confirm(warning)
@@ -316,7 +316,7 @@ def log_out(cluster: ClusterOption = None) -> None:
     Examples:
         telegraft auth log-out
     """
-    from impl.client.credentials import session_of
+    from telegraft.impl.client.credentials import session_of
 
     try:
         session_id = session_of(token())
@@ -474,8 +474,8 @@ def new_claim(
     Examples:
         telegraft auth new-claim node-1/data
     """
-    from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
-    from impl.storage.identity import IDENTITY_FILE
+    from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
+    from telegraft.impl.storage.identity import IDENTITY_FILE
 
     try:
         if not (data_dir / IDENTITY_FILE).exists():
@@ -537,7 +537,7 @@ async def _open_session(api: NodeApi, username: str, password: str) -> tuple[str
 async def _id_of(api: NodeApi, username: str) -> str:
     from urllib.parse import quote
 
-    from impl.client.operator import OperatorError
+    from telegraft.impl.client.operator import OperatorError
 
     found = (await api.request("GET", f"/v1/users?username={quote(username, safe='')}", None))["items"]
     if not found:

@@ -22,31 +22,31 @@ from typing import NamedTuple
 
 import httpx2
 
-from impl.chat.node.data_directory import DATABASE, origin_of, stored_databases
-from impl.chat.node.offline_check import Agreement, check_replay
-from impl.chat.node.write_times import time_of_backup, time_of_copy
-from impl.chat.recovery import replayed
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_read_only
-from impl.chat.store.logical_state import UnusableEntry
-from impl.chat.store.snapshots import SnapshotUnusable
-from impl.cli.options import operate
-from impl.cli.ownership import keeping_owner
-from impl.cli.path_limits import check_path_length
-from impl.client.operator import NodeApi, OperatorError, error_from_response
-from impl.http import header_formats
-from impl.node.backups.backup_file import backup_draft, publish_backup
-from impl.node.backups.offline_backup import Recovered, all_copies, inventories_of, losses_of, save_best_copy
-from impl.node.disk.copies import Copy, FindDatabases, Inventory, StateUnreadable
-from impl.node.disk.data_directory import check_owner
-from impl.plugin.process import ProcessFailed, running_plugin
-from impl.raft.messages import Base, Entry
-from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.entry_time import describe_entry
-from impl.runtime.output import ERROR, print_confirmation, print_error, print_warning, report_errors
-from impl.runtime.stall import run_until_stalled
-from impl.storage.disk import Disk, DiskFile, RealDisk, file_exists
-from impl.storage.errors import (
+from telegraft.impl.chat.node.data_directory import DATABASE, origin_of, stored_databases
+from telegraft.impl.chat.node.offline_check import Agreement, check_replay
+from telegraft.impl.chat.node.write_times import time_of_backup, time_of_copy
+from telegraft.impl.chat.recovery import replayed
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_read_only
+from telegraft.impl.chat.store.logical_state import UnusableEntry
+from telegraft.impl.chat.store.snapshots import SnapshotUnusable
+from telegraft.impl.cli.options import operate
+from telegraft.impl.cli.ownership import keeping_owner
+from telegraft.impl.cli.path_limits import check_path_length
+from telegraft.impl.client.operator import NodeApi, OperatorError, error_from_response
+from telegraft.impl.http import header_formats
+from telegraft.impl.node.backups.backup_file import backup_draft, publish_backup
+from telegraft.impl.node.backups.offline_backup import Recovered, all_copies, inventories_of, losses_of, save_best_copy
+from telegraft.impl.node.disk.copies import Copy, FindDatabases, Inventory, StateUnreadable
+from telegraft.impl.node.disk.data_directory import check_owner
+from telegraft.impl.plugin.process import ProcessFailed, running_plugin
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.runtime.config import ConfigError, NodeConfig, load_config
+from telegraft.impl.runtime.entry_time import describe_entry
+from telegraft.impl.runtime.output import ERROR, print_confirmation, print_error, print_warning, report_errors
+from telegraft.impl.runtime.stall import run_until_stalled
+from telegraft.impl.storage.disk import Disk, DiskFile, RealDisk, file_exists
+from telegraft.impl.storage.errors import (
     DiskFull,
     FormatTooNew,
     LogDamaged,
@@ -55,9 +55,9 @@ from impl.storage.errors import (
     StorageError,
     StorageFailed,
 )
-from impl.storage.identity import Identity
-from impl.storage.quarantine import read_owner
-from impl.storage.snapshots import Snapshot, SnapshotStore
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.quarantine import read_owner
+from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
 
 STALL_TIMEOUT_S = 90.0
 """The longest time without progress. It exceeds the node's own limit, whose error says more."""

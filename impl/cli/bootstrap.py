@@ -1,8 +1,9 @@
 """``telegraft node --bootstrap``: formats an empty data directory, as an initial member only if that is safe.
 
 An empty directory belongs to a new node, or to a member that lost its votes and entries. Only the peers can tell which:
-each pins a node's directory before it handles any message of that node (``impl.storage.peer_pins``). So the node
-exchanges handshakes with them, without an incarnation. Running nodes refuse it and answer with their own handshake.
+each pins a node's directory before it handles any message of that node (``telegraft.impl.storage.peer_pins``). So the
+node exchanges handshakes with them, without an incarnation. Running nodes refuse it and answer with their own
+handshake.
 
 - If any node shows that this one has run before, or that it is not an initial member, the directory is formatted for
   joining. The node then has no vote until an operator adds it.
@@ -24,18 +25,18 @@ import msgspec
 import structlog
 import trio
 
-from impl.cli.init import format_node
-from impl.node.membership.changes import configured_addresses
-from impl.node.membership.peer_verification import NO_INCARNATION
-from impl.raft.messages import NodeId
-from impl.runtime.config import NodeConfig, parse_address
-from impl.storage.disk import RealDisk
-from impl.storage.errors import NotFormatted, QuarantineInterrupted
-from impl.storage.identity import FIRST_INCARNATION
-from impl.storage.initialization import check_formatted
-from impl.transport.framing import Hello, WireMessage
-from impl.transport.peer_tls import peer_security
-from impl.transport.tcp import RECONNECT_MAX_S, Identity, NotAdmitted, TcpNetwork
+from telegraft.impl.cli.init import format_node
+from telegraft.impl.node.membership.changes import configured_addresses
+from telegraft.impl.node.membership.peer_verification import NO_INCARNATION
+from telegraft.impl.raft.messages import NodeId
+from telegraft.impl.runtime.config import NodeConfig, parse_address
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import NotFormatted, QuarantineInterrupted
+from telegraft.impl.storage.identity import FIRST_INCARNATION
+from telegraft.impl.storage.initialization import check_formatted
+from telegraft.impl.transport.framing import Hello, WireMessage
+from telegraft.impl.transport.peer_tls import peer_security
+from telegraft.impl.transport.tcp import RECONNECT_MAX_S, Identity, NotAdmitted, TcpNetwork
 
 LISTEN_S = 3 * RECONNECT_MAX_S
 """The shortest wait before formatting as an initial member. Every running member dials at least twice in this time."""

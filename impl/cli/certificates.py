@@ -21,12 +21,12 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from impl.cli.ownership import keeping_owner
-from impl.runtime.config import ConfigError
-from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.output import print_confirmation, print_error
-from impl.storage.disk import RealDisk, file_exists, full_sync, sync_output_directory
-from impl.transport.peer_tls import check_cluster_name, node_name
+from telegraft.impl.cli.ownership import keeping_owner
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.runtime.node_ids import MAX_NODE_ID
+from telegraft.impl.runtime.output import print_confirmation, print_error
+from telegraft.impl.storage.disk import RealDisk, file_exists, full_sync, sync_output_directory
+from telegraft.impl.transport.peer_tls import check_cluster_name, node_name
 
 CA_DAYS = 3650
 

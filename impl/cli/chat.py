@@ -7,13 +7,13 @@ from typing import Final
 
 import trio
 
-from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.node_selection import NodeSelector
-from impl.http.origins import is_among
-from impl.runtime.output import print_error, print_warning, report_errors
-from impl.ui.terminal.login import ChatStartError
-from impl.ui.terminal.tty import chat
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.node_selection import NodeSelector
+from telegraft.impl.http.origins import is_among
+from telegraft.impl.runtime.output import print_error, print_warning, report_errors
+from telegraft.impl.ui.terminal.login import ChatStartError
+from telegraft.impl.ui.terminal.tty import chat
 
 DISCOVERY_TIMEOUT_S: Final = 120.0
 """How long to retry discovery, since nodes may be starting or partitioned."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from impl.client.operator import Json, NodeApi, OperatorError
+from telegraft.impl.client.operator import Json, NodeApi, OperatorError
 
 EXIT_CODES = {"equal": 0, "different": 1, "unknown": 3}
 

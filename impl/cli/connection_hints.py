@@ -9,8 +9,8 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from impl.http.limits import USERNAME_MAX_CHARACTERS, USERNAME_PATTERN
-from impl.runtime.output import OUT
+from telegraft.impl.http.limits import USERNAME_MAX_CHARACTERS, USERNAME_PATTERN
+from telegraft.impl.runtime.output import OUT
 
 DEFAULT_USERNAME = "ann"
 

@@ -20,8 +20,8 @@ from typing import Any
 
 import trio
 
-from impl.cli.connection_hints import ConnectionHints
-from impl.cli.dev_cluster_layout import (
+from telegraft.impl.cli.connection_hints import ConnectionHints
+from telegraft.impl.cli.dev_cluster_layout import (
     CERTIFICATES,
     ClusterError,
     bootstrap,
@@ -34,12 +34,12 @@ from impl.cli.dev_cluster_layout import (
     resume,
     trust_user_header,
 )
-from impl.cli.options import URL_VARIABLE
-from impl.cli.ownership import keeping_owner
-from impl.runtime.config import ConfigError, NodeConfig
-from impl.runtime.output import ERROR_PREFIX, OUT, report_errors
-from impl.runtime.supervisor import spawn, terminate, wait_for_exit
-from impl.storage.errors import StorageError
+from telegraft.impl.cli.options import URL_VARIABLE
+from telegraft.impl.cli.ownership import keeping_owner
+from telegraft.impl.runtime.config import ConfigError, NodeConfig
+from telegraft.impl.runtime.output import ERROR_PREFIX, OUT, report_errors
+from telegraft.impl.runtime.supervisor import spawn, terminate, wait_for_exit
+from telegraft.impl.storage.errors import StorageError
 
 DEFAULT_HTTP_PORT = 8101
 DEFAULT_PEER_PORT = 9101
@@ -62,7 +62,7 @@ POLL_S = 0.05
 def node_command(config: Path) -> list[str]:
     """Return the command line that runs a node until this process exits. Python's ``-P`` option prevents modules in the
     current directory from shadowing ours."""
-    command = [sys.executable, "-P", "-m", "impl", "node", "--config", str(config)]
+    command = [sys.executable, "-P", "-m", "telegraft.impl", "node", "--config", str(config)]
     return [*command, "--end-with-parent", "--parent-id", str(os.getpid())]
 
 

@@ -19,9 +19,9 @@ from typing import Any
 
 import tomli_w
 
-from impl.cli.init import format_node
-from impl.cli.path_limits import check_path_length
-from impl.runtime.config import (
+from telegraft.impl.cli.init import format_node
+from telegraft.impl.cli.path_limits import check_path_length
+from telegraft.impl.runtime.config import (
     NodeConfig,
     checked_contact,
     decode_text,
@@ -29,9 +29,9 @@ from impl.runtime.config import (
     parse_address,
     read_toml,
 )
-from impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
-from impl.storage.disk import file_exists
-from impl.storage.identity import IDENTITY_FILE
+from telegraft.impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
+from telegraft.impl.storage.disk import file_exists
+from telegraft.impl.storage.identity import IDENTITY_FILE
 
 HOST = "127.0.0.1"
 
@@ -110,7 +110,7 @@ def bootstrap(
 
 
 def _certify(folder: Path, nodes: int) -> None:
-    from impl.cli.certificates import Authority, CannotCertify  # cryptography is slow to import
+    from telegraft.impl.cli.certificates import Authority, CannotCertify  # cryptography is slow to import
 
     try:
         authority = Authority(folder, CLUSTER)
@@ -123,7 +123,7 @@ def _certify(folder: Path, nodes: int) -> None:
 
 def enable_push(data_dir: Path, configs: Mapping[int, NodeConfig], contact: str) -> None:
     """Set the push options in every node's file, and create a key unless there is one. Raises ``ClusterError``."""
-    from impl.cli.push_key import create_key  # needs the extra
+    from telegraft.impl.cli.push_key import create_key  # needs the extra
 
     try:
         checked_contact(contact)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from impl.chat.commands import File, TimelineItem
-from impl.cli.user_client import check_user, open_client, report_failure
-from impl.client.errors import RequestRejected, TelegraftError
-from impl.client.sync import SyncClient
-from impl.http.limits import PAGE_MAX_ITEMS
-from impl.runtime.output import EXIT_FAILED, print_confirmation, print_error
+from telegraft.impl.chat.commands import File, TimelineItem
+from telegraft.impl.cli.user_client import check_user, open_client, report_failure
+from telegraft.impl.client.errors import RequestRejected, TelegraftError
+from telegraft.impl.client.sync import SyncClient
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS
+from telegraft.impl.runtime.output import EXIT_FAILED, print_confirmation, print_error
 
 
 def main(

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from impl.cli.help import Application
-from impl.cli.options import ClusterOption, JsonOption, UserOption, node_urls, operate, parse_chat_link, token
-from impl.http.limits import PAGE_MAX_ITEMS
-from impl.runtime.output import EXIT_FAILED, print_confirmation, print_error, print_result
+from telegraft.impl.cli.help import Application
+from telegraft.impl.cli.options import ClusterOption, JsonOption, UserOption, node_urls, operate, parse_chat_link, token
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS
+from telegraft.impl.runtime.output import EXIT_FAILED, print_confirmation, print_error, print_result
 
 if TYPE_CHECKING:
-    from impl.client.operator import Json, NodeApi
+    from telegraft.impl.client.operator import Json, NodeApi
 
 app = Application(help="Show and free the space that the chat's files take.")
 
@@ -40,9 +40,9 @@ def usage(cluster: ClusterOption = None, username: UserOption = None, as_json: J
     """
     import msgspec
 
-    from impl.cli.user_client import check_user, open_client, report_failure
-    from impl.client.errors import TelegraftError
-    from impl.ui.files import format_quota, format_size
+    from telegraft.impl.cli.user_client import check_user, open_client, report_failure
+    from telegraft.impl.client.errors import TelegraftError
+    from telegraft.impl.ui.files import format_quota, format_size
 
     try:
         check_user(username)
@@ -149,7 +149,7 @@ async def _user_id(api: NodeApi, user: str) -> str:
     """Resolve a username. A closed account has only its id."""
     from urllib.parse import quote
 
-    from impl.client.operator import OperatorError
+    from telegraft.impl.client.operator import OperatorError
 
     users = (await api.request("GET", f"/v1/users?username={quote(user, safe='', errors='replace')}", None))["items"]
     if users:
@@ -160,7 +160,7 @@ async def _user_id(api: NodeApi, user: str) -> str:
 
 
 async def _remove(api: NodeApi, files: list[Json]) -> None:
-    from impl.chat.commands import MAX_REMOVALS
+    from telegraft.impl.chat.commands import MAX_REMOVALS
 
     for start in range(0, len(files), MAX_REMOVALS):
         ids = ",".join(file["file_id"] for file in files[start : start + MAX_REMOVALS])
@@ -185,7 +185,7 @@ async def _usernames(api: NodeApi, user_ids: list[str]) -> dict[str, str]:
 
 
 async def _table(api: NodeApi, files: list[Json], max_rows: int) -> str:
-    from impl.ui.files import format_size
+    from telegraft.impl.ui.files import format_size
 
     if not files:
         return "no files"
@@ -208,6 +208,6 @@ def _total(files: list[Json]) -> str:
 
 
 def _amount(count: int, size_bytes: int) -> str:
-    from impl.ui.files import format_size
+    from telegraft.impl.ui.files import format_size
 
     return f"{count:,} {'file' if count == 1 else 'files'}, {format_size(size_bytes)}"

@@ -15,12 +15,12 @@ from contextlib import suppress
 import msgspec
 import trio
 
-from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, runs_as, table
-from impl.cli.options import OPEN_REGISTRATION
-from impl.cli.safety_copies import describe_copy
-from impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
-from impl.node.alarms import FENCED, LINK_STALLED, SEE_MANUAL, Action
-from impl.node.service import MemberHealth, NodeStatus, SafetyCopy, cluster_status
+from telegraft.impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, runs_as, table
+from telegraft.impl.cli.options import OPEN_REGISTRATION
+from telegraft.impl.cli.safety_copies import describe_copy
+from telegraft.impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
+from telegraft.impl.node.alarms import FENCED, LINK_STALLED, SEE_MANUAL, Action
+from telegraft.impl.node.service import MemberHealth, NodeStatus, SafetyCopy, cluster_status
 
 EXIT_CODES = {"healthy": 0, "degraded": 1, "unavailable": 3}
 

@@ -18,8 +18,8 @@ from typing import Any, ClassVar, NamedTuple, TypeVar
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from impl.cli.manual import example_advice
-from impl.runtime.output import ERROR, EXIT_FAILED, print_error
+from telegraft.impl.cli.manual import example_advice
+from telegraft.impl.runtime.output import ERROR, EXIT_FAILED, print_error
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from impl.cli.ownership import advice_for_root, keeping_owner
-from impl.cli.path_limits import check_path_length
-from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base
-from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.runtime.output import print_confirmation, report_errors
-from impl.storage.disk import RealDisk
-from impl.storage.errors import DiskFull, StorageError, StorageFailed
-from impl.storage.identity import Identity, new_incarnation
-from impl.storage.initialization import format_directory
-from impl.transport.peer_tls import check_cluster_name
+from telegraft.impl.cli.ownership import advice_for_root, keeping_owner
+from telegraft.impl.cli.path_limits import check_path_length
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime.config import ConfigError, NodeConfig, load_config
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.runtime.output import print_confirmation, report_errors
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import DiskFull, StorageError, StorageFailed
+from telegraft.impl.storage.identity import Identity, new_incarnation
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.transport.peer_tls import check_cluster_name
 
 
 def check_name(config: NodeConfig, *, join: bool) -> None:

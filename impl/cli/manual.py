@@ -8,9 +8,9 @@ from collections import Counter
 from difflib import get_close_matches
 from pathlib import Path
 
-from impl.runtime.output import print_error, print_result
+from telegraft.impl.runtime.output import print_error, print_result
 
-FOLDER = Path(__file__).parents[2] / "docs"
+FOLDER = Path(__file__).resolve().parents[2] / "docs"
 """The manual is beside ``impl``, both in a checkout and in the wheel."""
 
 INDEX = "README"

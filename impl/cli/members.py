@@ -19,12 +19,12 @@ from contextlib import suppress
 import httpx2
 import trio
 
-from impl.client.connections import describe_tls_failure
-from impl.client.operator import LEADER_TIMEOUT_S, POLL_S, Json, NodeApi, OperatorError
-from impl.node.alarms import FENCED
-from impl.node.service import NodeStatus
-from impl.runtime.stall import run_until_stalled
-from impl.storage.incarnation_file import is_same_directory
+from telegraft.impl.client.connections import describe_tls_failure
+from telegraft.impl.client.operator import LEADER_TIMEOUT_S, POLL_S, Json, NodeApi, OperatorError
+from telegraft.impl.node.alarms import FENCED
+from telegraft.impl.node.service import NodeStatus
+from telegraft.impl.runtime.stall import run_until_stalled
+from telegraft.impl.storage.incarnation_file import is_same_directory
 
 CATCH_UP_TIMEOUT_S = 600.0
 """How long a new node may neither reduce its lag nor advance with a snapshot."""

@@ -22,38 +22,38 @@ from pathlib import Path
 import structlog
 import trio
 
-from impl.api.app import create_app
-from impl.api.auth.sessions import Authenticator
-from impl.api.quotas import Quotas
-from impl.chat.node.node import ChatNode
-from impl.chat.store.database import StateUnusable
-from impl.chat.store.logical_state import UnusableEntry
-from impl.chat.store.snapshots import SnapshotUnusable
-from impl.cli.bootstrap import format_if_empty
-from impl.cli.ownership import keeping_owner
-from impl.cli.path_limits import check_paths, long_path_problem
-from impl.http.application import Application
-from impl.http.counters import HttpCounters
-from impl.http.https import Https
-from impl.http.server import CannotListen, serve
-from impl.node.alarms import FENCED
-from impl.node.environment import Environment
-from impl.raft import ProtocolViolation
-from impl.runtime import event_loop
-from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
-from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.file_limit import RESERVED_FILES, open_file_limit
-from impl.runtime.huge_pages import use_huge_pages_soon
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.runtime.log_config import configure_logging
-from impl.runtime.output import OUT, report_errors
-from impl.storage.disk import RealDisk
-from impl.storage.errors import DiskFull, SnapshotMissing, StorageError, StorageFailed
-from impl.transport.peer_tls import PeerSecurity, peer_security
-from impl.transport.plaintext import check_encryption, option_source
-from impl.transport.tcp import AddressUnusable, TcpNetwork
-from impl.transport.tls.certificates import CertificateFiles, CertificateUnusable
-from impl.ui.web import static_files
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.auth.sessions import Authenticator
+from telegraft.impl.api.quotas import Quotas
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.store.database import StateUnusable
+from telegraft.impl.chat.store.logical_state import UnusableEntry
+from telegraft.impl.chat.store.snapshots import SnapshotUnusable
+from telegraft.impl.cli.bootstrap import format_if_empty
+from telegraft.impl.cli.ownership import keeping_owner
+from telegraft.impl.cli.path_limits import check_paths, long_path_problem
+from telegraft.impl.http.application import Application
+from telegraft.impl.http.counters import HttpCounters
+from telegraft.impl.http.https import Https
+from telegraft.impl.http.server import CannotListen, serve
+from telegraft.impl.node.alarms import FENCED
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.raft import ProtocolViolation
+from telegraft.impl.runtime import event_loop
+from telegraft.impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
+from telegraft.impl.runtime.config import ConfigError, NodeConfig, load_config
+from telegraft.impl.runtime.file_limit import RESERVED_FILES, open_file_limit
+from telegraft.impl.runtime.huge_pages import use_huge_pages_soon
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.runtime.log_config import configure_logging
+from telegraft.impl.runtime.output import OUT, report_errors
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import DiskFull, SnapshotMissing, StorageError, StorageFailed
+from telegraft.impl.transport.peer_tls import PeerSecurity, peer_security
+from telegraft.impl.transport.plaintext import check_encryption, option_source
+from telegraft.impl.transport.tcp import AddressUnusable, TcpNetwork
+from telegraft.impl.transport.tls.certificates import CertificateFiles, CertificateUnusable
+from telegraft.impl.ui.web import static_files
 
 log = structlog.get_logger()
 
@@ -63,7 +63,7 @@ HAND_OVER_ELECTION_TIMEOUTS = 7
 GARBAGE_THRESHOLDS = (50_000, 50, 100)
 """Arguments for ``gc.set_threshold``. Requests create almost no cycles, yet at the default of 700 objects a busy node
 spends a tenth of its time collecting, with pauses of several ms. 50,000 objects take a few MB, as long as no cycle
-holds a buffer (``impl.node.service.detached``)."""
+holds a buffer (``telegraft.impl.node.service.detached``)."""
 
 SWITCH_INTERVAL_S = 0.0005
 """How long a thread may keep the GIL while another waits for it. A request releases the GIL dozens of times, in system
@@ -168,7 +168,7 @@ def make_application(
 
     @cache
     def metrics_renderer() -> Callable[[], bytes]:
-        from impl.api.metrics import metrics_of  # takes 30 ms, so it waits for the first scrape
+        from telegraft.impl.api.metrics import metrics_of  # takes 30 ms, so it waits for the first scrape
 
         return metrics_of(node.statistics, network.statistics, node.status, counters.statistics, proc_dir)
 

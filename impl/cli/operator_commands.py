@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from impl.cli import auth, files
-from impl.cli.help import Application, TextCommand
-from impl.cli.options import (
+from telegraft.impl.cli import auth, files
+from telegraft.impl.cli.help import Application, TextCommand
+from telegraft.impl.cli.options import (
     DEFAULT_CLUSTER,
     URL_VARIABLE,
     ClusterOption,
@@ -23,13 +23,13 @@ from impl.cli.options import (
     operate,
     parse_chat_link,
 )
-from impl.runtime.extras import missing_for_push
-from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result, print_warning
-from impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.extras import missing_for_push
+from telegraft.impl.runtime.node_ids import MAX_NODE_ID
+from telegraft.impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result, print_warning
+from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
-    from impl.cli.members import ClusterAdmin
+    from telegraft.impl.cli.members import ClusterAdmin
 
 T = TypeVar("T")
 
@@ -64,7 +64,7 @@ def init(
         telegraft init --config node.toml
         telegraft init --config node-4.toml --join
     """
-    from impl.cli import init as command
+    from telegraft.impl.cli import init as command
 
     raise typer.Exit(command.main(config, join=join))
 
@@ -88,7 +88,7 @@ def certs(
         telegraft certs chat 1=10.0.0.1 2=10.0.0.2 3=10.0.0.3
         telegraft certs chat 2 --renew
     """
-    from impl.cli import certificates
+    from telegraft.impl.cli import certificates
 
     raise typer.Exit(certificates.main(folder, cluster, nodes, renew=renew))
 
@@ -103,7 +103,7 @@ def push_key(file: Annotated[Path, typer.Argument(help="The file to create. It i
         telegraft push-key push.pem
     """
     _require_push()
-    from impl.cli import push_key as command
+    from telegraft.impl.cli import push_key as command
 
     raise typer.Exit(command.main(file))
 
@@ -169,7 +169,7 @@ def up(
     """
     if push:
         _require_push()
-    from impl.cli import dev_cluster
+    from telegraft.impl.cli import dev_cluster
 
     plugin = state_machine and state_machine.resolve()
     raise typer.Exit(
@@ -208,7 +208,7 @@ def check_health(
     Examples:
         telegraft cluster health --cluster https://10.0.0.1:8101 --wait 60
     """
-    from impl.cli import health
+    from telegraft.impl.cli import health
 
     if not math.isfinite(timeout_s + wait_s):
         raise typer.BadParameter("expected a finite number of seconds", param_hint="--deadline or --wait")
@@ -237,7 +237,7 @@ def compare_states(
     Examples:
         telegraft cluster compare --json
     """
-    from impl.cli import compare
+    from telegraft.impl.cli import compare
 
     result = operate(cluster, lambda api: compare.request(api, timeout_s))
     raise typer.Exit(print_result(compare.report(result, as_json=as_json), compare.EXIT_CODES[result["verdict"]]))
@@ -258,7 +258,7 @@ def chat(
         telegraft chat ann
         telegraft chat bob --join 'http://127.0.0.1:8101/#1234567'
     """
-    from impl.cli import chat as command
+    from telegraft.impl.cli import chat as command
 
     url, chat_id, _ = (DEFAULT_CLUSTER, None, 0) if link is None else parse_chat_link(link, "--join")
     raise typer.Exit(command.main(node_urls(cluster, url), username, chat_id))
@@ -332,7 +332,7 @@ def send(
         telegraft send 1234567 --user ann < notes.txt
         telegraft send 1234567 'It failed' --file build.log --file screen.png
     """
-    from impl.cli import send as command
+    from telegraft.impl.cli import send as command
 
     link = parse_chat_link(chat_id, "CHAT")
     urls = node_urls(cluster, link.url)
@@ -371,7 +371,7 @@ def download(
         telegraft download 1234567
         telegraft download 1234567 42 --dir logs
     """
-    from impl.cli import download as command
+    from telegraft.impl.cli import download as command
 
     link = parse_chat_link(chat_id, "CHAT")
     urls = node_urls(cluster, link.url)
@@ -382,7 +382,7 @@ def download(
 
 def _operate(cluster: list[str] | None, work: Callable[[ClusterAdmin], Awaitable[T]], *, force: bool = False) -> T:
     """Run a membership operation against a running cluster."""
-    from impl.cli.members import ClusterAdmin
+    from telegraft.impl.cli.members import ClusterAdmin
 
     return operate(cluster, lambda api: work(ClusterAdmin(api, ERROR.write_line, force=force)))
 
@@ -394,7 +394,7 @@ def list_members(cluster: ClusterOption = None, as_json: JsonOption = False) -> 
     Examples:
         telegraft member list --cluster https://10.0.0.1:8101
     """
-    from impl.cli import health
+    from telegraft.impl.cli import health
 
     group = _operate(cluster, health.list_members)
     raise typer.Exit(print_result(health.report(group, as_json=as_json), 0 if group["leader_id"] else EXIT_FAILED))
@@ -486,7 +486,7 @@ def backup(
         telegraft backup chat.backup --cluster https://10.0.0.1:8101
         telegraft backup chat.backup --config node.toml
     """
-    from impl.cli import backup as command
+    from telegraft.impl.cli import backup as command
 
     raise typer.Exit(command.main(file, ",".join(node_urls(cluster)), config, fresh=fresh, offline=offline))
 
@@ -511,7 +511,7 @@ def restore(
     Examples:
         telegraft restore chat.backup --config node.toml
     """
-    from impl.cli import restore as command
+    from telegraft.impl.cli import restore as command
 
     raise typer.Exit(command.main(config, backup, same_name=same_name, keep_tokens=keep_tokens))
 
@@ -541,7 +541,7 @@ def recover(
         telegraft recover chat.backup --config node.toml --copy data-of-node-2
         telegraft recover chat.backup --config node-1.toml --config node-2.toml
     """
-    from impl.cli import recover as command
+    from telegraft.impl.cli import recover as command
 
     raise typer.Exit(command.main(file, config or (), copy or ()))
 
@@ -588,7 +588,7 @@ def doctor(
         telegraft doctor node-1/data
         telegraft doctor --config node.toml --compare-state
     """
-    from impl.runtime.config import is_configured_by_environment
+    from telegraft.impl.runtime.config import is_configured_by_environment
 
     is_local = data_dir is not None or (cluster is None and (config is not None or is_configured_by_environment()))
     if not (is_local or cluster or set_aside) and (urls := os.environ.get(URL_VARIABLE)):
@@ -600,10 +600,10 @@ def doctor(
             "requires a data directory and conflicts with --set-aside", param_hint="--compare-state"
         )
     if not is_local:
-        from impl.cli.doctor.plugin_determinism import ask, print_comparison
+        from telegraft.impl.cli.doctor.plugin_determinism import ask, print_comparison
 
         raise typer.Exit(print_comparison(operate(cluster, ask), as_json=as_json))
-    from impl.cli.doctor import report as doctor
+    from telegraft.impl.cli.doctor import report as doctor
 
     with sigterm_as_interrupt():  # so that a signal removes the temporary copy of the state
         status = doctor.main(data_dir, as_json=as_json, aside=set_aside, config=config, compare_state=compare_state)

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
-from impl.http.header_formats import JOIN_FRAGMENT
-from impl.runtime.output import EXIT_FAILED, leaf_exceptions, print_error
-from impl.ui.links import ChatLink, parse_link
+from telegraft.impl.http.header_formats import JOIN_FRAGMENT
+from telegraft.impl.runtime.output import EXIT_FAILED, leaf_exceptions, print_error
+from telegraft.impl.ui.links import ChatLink, parse_link
 
 if TYPE_CHECKING:
-    from impl.client.operator import NodeApi
+    from telegraft.impl.client.operator import NodeApi
 
 T = TypeVar("T")
 
@@ -104,9 +104,9 @@ def operate(
 
     import trio
 
-    from impl.client.connections import open_http
-    from impl.client.operator import REQUEST_TIMEOUT_S, InvalidUrl, NodeApi, OperatorError
-    from impl.transport.tls.certificates import CertificateUnusable
+    from telegraft.impl.client.connections import open_http
+    from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, InvalidUrl, NodeApi, OperatorError
+    from telegraft.impl.transport.tls.certificates import CertificateUnusable
 
     if in_session and (problem := token_encoding_problem()):
         raise typer.Exit(print_error(problem))

@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from impl.runtime.output import ERROR, print_warning
+from telegraft.impl.runtime.output import ERROR, print_warning
 
 ROOT: Final = 0
 

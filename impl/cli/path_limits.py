@@ -9,8 +9,8 @@ import os
 import sys
 from pathlib import Path
 
-from impl.runtime.config import ConfigError, NodeConfig
-from impl.storage.initialization import STATE_FILE
+from telegraft.impl.runtime.config import ConfigError, NodeConfig
+from telegraft.impl.storage.initialization import STATE_FILE
 
 SQLITE_PATH_MAX_BYTES = 504
 """SQLite's limit for an absolute path with its links resolved: 512 bytes, less the suffix ``-journal``."""
@@ -43,7 +43,7 @@ def check_paths(config: NodeConfig) -> None:
     """Raise ``ConfigError`` if the node could not open its database, or the socket of its state machine process."""
     check_path_length(config.data_dir)
     if config.chat_process != "none":
-        from impl.chat.out_of_process.server import address_of  # deferred: rarely used
+        from telegraft.impl.chat.out_of_process.server import address_of  # deferred: rarely used
 
         if len(os.fsencode(address := address_of(config.data_dir / STATE_FILE))) > SOCKET_PATH_MAX_BYTES:
             raise ConfigError(

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from time import monotonic
 
-from impl.runtime.output import print_error
+from telegraft.impl.runtime.output import print_error
 
 READ_BYTES = 64 * 1024
 

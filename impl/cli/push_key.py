@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from impl.chat.push.keys import new_key
-from impl.cli.certificates import write_pem
-from impl.runtime.output import print_error, print_result
+from telegraft.impl.chat.push.keys import new_key
+from telegraft.impl.cli.certificates import write_pem
+from telegraft.impl.runtime.output import print_error, print_result
 
 
 def create_key(file: Path) -> None:

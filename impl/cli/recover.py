@@ -14,34 +14,41 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
-from impl.chat.node.write_times import time_of_backup, time_of_copy
-from impl.chat.store.database import StateUnusable, check_sqlite_version
-from impl.cli.backup import CannotSave, chat_inventories, owner_of, progress_display, save_inventories
-from impl.cli.ownership import keeping_owner
-from impl.cli.restore import TOKENS_ENDED, restore_chat
-from impl.node.backups.offline_backup import (
+from telegraft.impl.chat.node.write_times import time_of_backup, time_of_copy
+from telegraft.impl.chat.store.database import StateUnusable, check_sqlite_version
+from telegraft.impl.cli.backup import CannotSave, chat_inventories, owner_of, progress_display, save_inventories
+from telegraft.impl.cli.ownership import keeping_owner
+from telegraft.impl.cli.restore import TOKENS_ENDED, restore_chat
+from telegraft.impl.node.backups.offline_backup import (
     CHOOSE_HISTORY,
     Recovered,
     complete_until_ms,
     known_loss,
     lacks_only_later_writes,
 )
-from impl.node.backups.restore import CannotRestore, check_backup
-from impl.node.disk.copies import Copy, Inventory, StoredState, ranked_copies
-from impl.node.disk.data_directory import check_owner
-from impl.node.environment import Environment
-from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.entry_time import describe_entry, describe_time
-from impl.runtime.output import print_confirmation, report_errors
-from impl.storage.disk import RealDisk, file_exists
-from impl.storage.errors import DiskFull, LogDamaged, NotFormatted, OrphanedNodeFiles, StorageError, StorageFailed
-from impl.storage.identity import IDENTITY_FILE, list_data_directory
-from impl.storage.initialization import last_quarantine_number
-from impl.storage.peer_pins import PINS_FILE
-from impl.storage.snapshot_file import payload, read_header
-from impl.storage.spans import Position
-from impl.storage.spare_copy import COPY_SUFFIX
-from impl.storage.sync_marker import SYNC_MARKER_FILE
+from telegraft.impl.node.backups.restore import CannotRestore, check_backup
+from telegraft.impl.node.disk.copies import Copy, Inventory, StoredState, ranked_copies
+from telegraft.impl.node.disk.data_directory import check_owner
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.runtime.config import ConfigError, NodeConfig, load_config
+from telegraft.impl.runtime.entry_time import describe_entry, describe_time
+from telegraft.impl.runtime.output import print_confirmation, report_errors
+from telegraft.impl.storage.disk import RealDisk, file_exists
+from telegraft.impl.storage.errors import (
+    DiskFull,
+    LogDamaged,
+    NotFormatted,
+    OrphanedNodeFiles,
+    StorageError,
+    StorageFailed,
+)
+from telegraft.impl.storage.identity import IDENTITY_FILE, list_data_directory
+from telegraft.impl.storage.initialization import last_quarantine_number
+from telegraft.impl.storage.peer_pins import PINS_FILE
+from telegraft.impl.storage.snapshot_file import payload, read_header
+from telegraft.impl.storage.spans import Position
+from telegraft.impl.storage.spare_copy import COPY_SUFFIX
+from telegraft.impl.storage.sync_marker import SYNC_MARKER_FILE
 
 NO_OWNER = (NotFormatted, LogDamaged, OrphanedNodeFiles)
 """The errors of a directory whose identity is lost."""

@@ -1,8 +1,8 @@
 """``telegraft restore``: bootstraps a new cluster from a backup.
 
-``impl.node.backups.restore`` creates the data directory. The chat's state begins a new epoch in it, by which clients
-recognize the restore (``impl.chat.store.epochs``), and loses every secret that may have been revoked since the
-backup: claim secrets, reset codes, join links and, unless the operator keeps them, sessions and API tokens.
+``telegraft.impl.node.backups.restore`` creates the data directory. The chat's state begins a new epoch in it, by which
+clients recognize the restore (``telegraft.impl.chat.store.epochs``), and loses every secret that may have been revoked
+since the backup: claim secrets, reset codes, join links and, unless the operator keeps them, sessions and API tokens.
 """
 
 from __future__ import annotations
@@ -12,27 +12,33 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from impl.chat.node.data_directory import DATABASE, origin_of
-from impl.chat.node.write_times import time_of_backup
-from impl.chat.rules.accounts import delete_sessions, revoke_restored_secrets
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, update_user_version
-from impl.chat.store.epochs import Epoch, save_epoch
-from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state, read_rows, rename_cluster
-from impl.cli.ownership import advice_for_root, keeping_owner
-from impl.cli.path_limits import check_path_length
-from impl.node.backups.restore import USE_ANOTHER, CannotRestore, restore_directory, unwritable
-from impl.node.environment import Environment
-from impl.raft.messages import Base
-from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.entry_time import describe_entry
-from impl.runtime.output import print_confirmation, report_errors
-from impl.storage.disk import Disk, RealDisk
-from impl.storage.errors import DiskFull, StorageError, StorageFailed
-from impl.storage.identity import Identity
-from impl.storage.initialization import SNAPSHOTS_FOLDER
-from impl.storage.snapshot_file import Header, payload
-from impl.storage.snapshots import SnapshotStore
+from telegraft.impl.chat.node.data_directory import DATABASE, origin_of
+from telegraft.impl.chat.node.write_times import time_of_backup
+from telegraft.impl.chat.rules.accounts import delete_sessions, revoke_restored_secrets
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, update_user_version
+from telegraft.impl.chat.store.epochs import Epoch, save_epoch
+from telegraft.impl.chat.store.snapshots import (
+    SnapshotUnusable,
+    place_database,
+    prepare_state,
+    read_rows,
+    rename_cluster,
+)
+from telegraft.impl.cli.ownership import advice_for_root, keeping_owner
+from telegraft.impl.cli.path_limits import check_path_length
+from telegraft.impl.node.backups.restore import USE_ANOTHER, CannotRestore, restore_directory, unwritable
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime.config import ConfigError, NodeConfig, load_config
+from telegraft.impl.runtime.entry_time import describe_entry
+from telegraft.impl.runtime.output import print_confirmation, report_errors
+from telegraft.impl.storage.disk import Disk, RealDisk
+from telegraft.impl.storage.errors import DiskFull, StorageError, StorageFailed
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.impl.storage.snapshot_file import Header, payload
+from telegraft.impl.storage.snapshots import SnapshotStore
 
 TOKENS_ENDED = (
     "All sessions and API tokens have ended: everyone must log in again, and webhooks, backup tokens and other API "

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from impl.node.service import SafetyCopy
+from telegraft.impl.node.service import SafetyCopy
 
 ORIGINS = {
     "log-repair": "from the repair of a damaged log (check the disk)",

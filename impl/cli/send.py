@@ -13,15 +13,15 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import IO
 
-from impl.chat.commands import MAX_FILES, Posted
-from impl.cli.user_client import check_user, open_client, report_failure
-from impl.client.errors import OutcomeUnknown, TelegraftError, Unsendable
-from impl.client.requests import checked_txn_id
-from impl.client.sync import SyncClient
-from impl.client.txn_ids import random_txn_id
-from impl.http.limits import BODY_MAX_BYTES, TEXT_MAX_CHARACTERS
-from impl.runtime.output import EXIT_CRASHED, EXIT_INTERRUPTED, print_confirmation, print_error
-from impl.ui.files import copy_for_upload, explain_full_quota
+from telegraft.impl.chat.commands import MAX_FILES, Posted
+from telegraft.impl.cli.user_client import check_user, open_client, report_failure
+from telegraft.impl.client.errors import OutcomeUnknown, TelegraftError, Unsendable
+from telegraft.impl.client.requests import checked_txn_id
+from telegraft.impl.client.sync import SyncClient
+from telegraft.impl.client.txn_ids import random_txn_id
+from telegraft.impl.http.limits import BODY_MAX_BYTES, TEXT_MAX_CHARACTERS
+from telegraft.impl.runtime.output import EXIT_CRASHED, EXIT_INTERRUPTED, print_confirmation, print_error
+from telegraft.impl.ui.files import copy_for_upload, explain_full_quota
 
 EXIT_UNKNOWN = EXIT_CRASHED
 

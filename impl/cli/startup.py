@@ -53,8 +53,8 @@ def run_node(
     if os.getpid() == 1:  # a container's first process would ignore SIGTERM until the node is ready to handle it
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     with fast_imports():
-        from impl.cli import node_process
-        from impl.runtime import output_queue, shutdown
+        from telegraft.impl.cli import node_process
+        from telegraft.impl.runtime import output_queue, shutdown
     if end_with_parent:
         shutdown.end_with_parent(parent_id)
     with output_queue.queued_output():
@@ -65,8 +65,8 @@ def run_node(
 def run_state_machine(data_dir: str, *, parent_id: int | None = None) -> int:
     """Run a node's state machine in this process until it or the parent stops, and return the exit code."""
     with fast_imports():
-        from impl.chat.out_of_process import server
-        from impl.runtime import output_queue, shutdown
+        from telegraft.impl.chat.out_of_process import server
+        from telegraft.impl.runtime import output_queue, shutdown
     if parent_id is not None:
         shutdown.end_with_parent(parent_id)
     with output_queue.queued_output():

@@ -5,10 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from impl.cli.options import NO_SESSION, TOKEN_VARIABLE, token, token_encoding_problem
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
-from impl.client.sync import SyncClient
-from impl.runtime.output import EXIT_FAILED, print_error
+from telegraft.impl.cli.options import NO_SESSION, TOKEN_VARIABLE, token, token_encoding_problem
+from telegraft.impl.client.errors import (
+    NotDone,
+    OutcomeUnknown,
+    RequestInvalid,
+    RequestRejected,
+    TelegraftError,
+    Unsendable,
+)
+from telegraft.impl.client.sync import SyncClient
+from telegraft.impl.runtime.output import EXIT_FAILED, print_error
 
 
 def check_user(username: str | None) -> None:

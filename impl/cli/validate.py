@@ -8,19 +8,19 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from impl.chat.push.settings import load_push_settings
-from impl.chat.push.transport import tls_context
-from impl.cli.init import check_name
-from impl.cli.node_process import OPERATOR_ERRORS, https
-from impl.cli.path_limits import check_paths
-from impl.client.operator import InvalidUrl, is_url_of_a_node
-from impl.node.disk.data_directory import check_owner
-from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.output import print_error, print_result, print_warning
-from impl.storage.disk import RealDisk
-from impl.storage.errors import NotFormatted, QuarantineInterrupted
-from impl.transport.peer_tls import peer_security
-from impl.transport.plaintext import UPGRADE_ADVICE, check_encryption, option_source
+from telegraft.impl.chat.push.settings import load_push_settings
+from telegraft.impl.chat.push.transport import tls_context
+from telegraft.impl.cli.init import check_name
+from telegraft.impl.cli.node_process import OPERATOR_ERRORS, https
+from telegraft.impl.cli.path_limits import check_paths
+from telegraft.impl.client.operator import InvalidUrl, is_url_of_a_node
+from telegraft.impl.node.disk.data_directory import check_owner
+from telegraft.impl.runtime.config import ConfigError, NodeConfig, load_config
+from telegraft.impl.runtime.output import print_error, print_result, print_warning
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import NotFormatted, QuarantineInterrupted
+from telegraft.impl.transport.peer_tls import peer_security
+from telegraft.impl.transport.plaintext import UPGRADE_ADVICE, check_encryption, option_source
 
 
 def _check_https(config: NodeConfig) -> None:

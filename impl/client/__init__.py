@@ -1,1 +1,1 @@
-"""The Python client. Start with ``impl.client.client.Client``."""
+"""The Python client. Start with ``telegraft.impl.client.client.Client``."""

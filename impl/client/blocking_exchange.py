@@ -19,9 +19,9 @@ from urllib.parse import quote
 import httpcore2
 import httpx2
 
-from impl.client.blocking_sockets import SocketStream, connect
-from impl.client.connections import LIMITS, MAX_IDLE_CONNECTIONS, https_context
-from impl.client.exchange import (
+from telegraft.impl.client.blocking_sockets import SocketStream, connect
+from telegraft.impl.client.connections import LIMITS, MAX_IDLE_CONNECTIONS, https_context
+from telegraft.impl.client.exchange import (
     STREAMED_STATUSES,
     HttpRequest,
     HttpResponse,

@@ -21,11 +21,11 @@ from weakref import WeakSet
 import httpcore2
 import httpx2
 
-from impl.client.exchange import SOCKET_POLL_S, DeadlinePassed
-from impl.client.forks import after_fork, current_process
-from impl.client.scheduling import seconds_until
-from impl.client.timeouts import AttemptTimer
-from impl.runtime.socket_progress import carried_bytes
+from telegraft.impl.client.exchange import SOCKET_POLL_S, DeadlinePassed
+from telegraft.impl.client.forks import after_fork, current_process
+from telegraft.impl.client.scheduling import seconds_until
+from telegraft.impl.client.timeouts import AttemptTimer
+from telegraft.impl.runtime.socket_progress import carried_bytes
 
 T = TypeVar("T")
 

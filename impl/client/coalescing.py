@@ -16,14 +16,14 @@ from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from impl.chat.commands import Rejected
-from impl.client import outcomes
-from impl.client.connections import MAX_SLOW_CALLS
-from impl.client.outcomes import Attempt, AttemptOutcome
-from impl.client.requests import Request
-from impl.client.scheduling import Latch, Scheduler
-from impl.client.timeouts import AttemptTimer, CallTimer
-from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES, RETRY_AFTER_S
+from telegraft.impl.chat.commands import Rejected
+from telegraft.impl.client import outcomes
+from telegraft.impl.client.connections import MAX_SLOW_CALLS
+from telegraft.impl.client.outcomes import Attempt, AttemptOutcome
+from telegraft.impl.client.requests import Request
+from telegraft.impl.client.scheduling import Latch, Scheduler
+from telegraft.impl.client.timeouts import AttemptTimer, CallTimer
+from telegraft.impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES, RETRY_AFTER_S
 
 MAX_WAIT_S = 0.02
 """The longest wait for the previous request, which may be stuck: several round trips on a busy node."""

@@ -23,9 +23,9 @@ import httpx2
 import msgspec
 from httpcore2 import AsyncNetworkStream
 
-from impl.node.service import NodeStatus
-from impl.runtime.socket_progress import Socket
-from impl.transport.tls.certificates import describe_ssl_error
+from telegraft.impl.node.service import NodeStatus
+from telegraft.impl.runtime.socket_progress import Socket
+from telegraft.impl.transport.tls.certificates import describe_ssl_error
 
 MAX_CALLS = 100
 """The calls of one kind that a caller has in progress. A distant node needs many to stay busy."""
@@ -90,7 +90,9 @@ def _tls_of_environment() -> ssl.SSLContext | None:
             file = certificate
             context.load_cert_chain(certificate)
     except OSError as error:
-        from impl.client.errors import CertificateUnusable  # loads the chat, which operator commands do not need
+        from telegraft.impl.client.errors import (
+            CertificateUnusable,  # loads the chat, which operator commands do not need
+        )
 
         why = describe_ssl_error(error) if isinstance(error, ssl.SSLError) else error.strerror
         raise CertificateUnusable(f"{file} cannot be used for HTTPS: {why}; expected a PEM file") from error

@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from impl.http.header_formats import USER_HEADER, read_token
+from telegraft.impl.http.header_formats import USER_HEADER, read_token
 
 _TOKEN_SECRET = re.compile(r"(tgs_\d+_|#join/)[\w-]+")
 _URL_PASSWORD = re.compile(r"(//[^/\s:]*:)[^/\s]*(?=@)")

@@ -13,12 +13,12 @@ from urllib.parse import unquote
 
 import httpx2
 
-from impl.chat.commands import CHUNK_BYTES, Chunk, File, ReadChunk
-from impl.client.exchange import HttpResponse
-from impl.client.paging import PagedItems
-from impl.client.request_sizes import next_size_bytes
-from impl.client.requests import Request, request_of
-from impl.node.service import Consistency
+from telegraft.impl.chat.commands import CHUNK_BYTES, Chunk, File, ReadChunk
+from telegraft.impl.client.exchange import HttpResponse
+from telegraft.impl.client.paging import PagedItems
+from telegraft.impl.client.request_sizes import next_size_bytes
+from telegraft.impl.client.requests import Request, request_of
+from telegraft.impl.node.service import Consistency
 
 RANGE_BYTES = 16 * CHUNK_BYTES
 """The first and shortest range, and the most that the program gets at a time."""

@@ -6,10 +6,10 @@ from typing import Any
 
 import trio
 
-from impl.chat.commands import Rejected
-from impl.client.credentials import redacted
-from impl.node import service
-from impl.transport.tls import certificates
+from telegraft.impl.chat.commands import Rejected
+from telegraft.impl.client.credentials import redacted
+from telegraft.impl.node import service
+from telegraft.impl.transport.tls import certificates
 
 
 class TelegraftError(Exception):

@@ -18,11 +18,11 @@ from typing import NamedTuple, Protocol, Self
 import anyio
 import httpx2
 
-from impl.client.connections import SOCKET_EXTENSION, Transport
-from impl.client.errors import Unsendable
-from impl.client.scheduling import asyncio_loop
-from impl.client.timeouts import AttemptTimer
-from impl.runtime.socket_progress import Socket, carried_bytes
+from telegraft.impl.client.connections import SOCKET_EXTENSION, Transport
+from telegraft.impl.client.errors import Unsendable
+from telegraft.impl.client.scheduling import asyncio_loop
+from telegraft.impl.client.timeouts import AttemptTimer
+from telegraft.impl.runtime.socket_progress import Socket, carried_bytes
 
 STREAM_READ_TIMEOUT_S = 15.0
 """The read timeout of a stream. A healthy node sends data more often than this."""

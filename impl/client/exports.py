@@ -7,10 +7,10 @@ from typing import BinaryIO
 
 import httpx2
 
-from impl.chat.commands import Rejected
-from impl.client import outcomes
-from impl.client.errors import NotDone, RequestRejected
-from impl.client.exchange import HttpResponse
+from telegraft.impl.chat.commands import Rejected
+from telegraft.impl.client import outcomes
+from telegraft.impl.client.errors import NotDone, RequestRejected
+from telegraft.impl.client.exchange import HttpResponse
 
 
 async def write_export(file: BinaryIO, response: HttpResponse) -> int:

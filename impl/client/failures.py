@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from impl.client.outcomes import Attempt
+from telegraft.impl.client.outcomes import Attempt
 
 VAGUE_REASONS = ("failed", "connection-lost", "unreachable", "timeout")
 """The reasons that the client itself gives, from the most to the least informative. A node's own reason beats all."""

@@ -8,9 +8,9 @@ from datetime import datetime
 import httpx2
 import msgspec
 
-from impl.chat.commands import LinkedChat
-from impl.client.errors import Unsendable
-from impl.http.header_formats import JOIN_FRAGMENT
+from telegraft.impl.chat.commands import LinkedChat
+from telegraft.impl.client.errors import Unsendable
+from telegraft.impl.http.header_formats import JOIN_FRAGMENT
 
 _SECRET = re.compile(r"[A-Za-z0-9_-]{1,200}")
 

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from impl.chat.markdown import MarkdownNode
-from impl.client.requests import Request
-from impl.http.limits import BODY_MAX_BYTES, MARKDOWN_MAX_TEXTS
+from telegraft.impl.chat.markdown import MarkdownNode
+from telegraft.impl.client.requests import Request
+from telegraft.impl.http.limits import BODY_MAX_BYTES, MARKDOWN_MAX_TEXTS
 
 _BODY = b'{"texts":[%b]}'
 

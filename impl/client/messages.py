@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from impl.chat.commands import Message
+from telegraft.impl.chat.commands import Message
 
 MessageAbout = Message
 """The name under which versions 0.3.0 to 0.5.0 pickled a message that refers to another."""

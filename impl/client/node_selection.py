@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 
 import httpx2
 
-from impl.client.errors import Unsendable
+from telegraft.impl.client.errors import Unsendable
 
 READER_RETURN_S = 30.0
 """The interval at which a client's reads return to its first reader, if a failure has moved them."""

@@ -17,7 +17,7 @@ import httpx2
 import msgspec
 import trio
 
-from impl.client.connections import (
+from telegraft.impl.client.connections import (
     MAX_SLOW_CALLS,
     USE_CLIENT_PORT,
     USE_HTTPS,
@@ -26,11 +26,11 @@ from impl.client.connections import (
     describe_tls_failure,
     needs_https,
 )
-from impl.client.credentials import redacted
-from impl.client.queueing import Queues
-from impl.client.scheduling import AsyncScheduler
-from impl.http.header_formats import NOT_DONE
-from impl.node.service import NodeStatus
+from telegraft.impl.client.credentials import redacted
+from telegraft.impl.client.queueing import Queues
+from telegraft.impl.client.scheduling import AsyncScheduler
+from telegraft.impl.http.header_formats import NOT_DONE
+from telegraft.impl.node.service import NodeStatus
 
 REQUEST_TIMEOUT_S = 15.0
 """The timeout of one request, which is longer than a membership change takes."""

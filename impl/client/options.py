@@ -9,7 +9,7 @@ from typing import Literal, TypeAlias, TypedDict
 
 import httpx2
 
-from impl.client.credentials import Credentials
+from telegraft.impl.client.credentials import Credentials
 
 Scope: TypeAlias = Literal["read", "post", "write", "webhook", "backup"]
 """What an API token may do."""

@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Generic, Self, TypeVar
 
-from impl.chat.commands import Found, FoundMessages, Members
-from impl.http.header_formats import ID_MAX
+from telegraft.impl.chat.commands import Found, FoundMessages, Members
+from telegraft.impl.http.header_formats import ID_MAX
 
 Item = TypeVar("Item")
 Page = TypeVar("Page")

@@ -13,7 +13,7 @@ from collections.abc import Hashable
 from typing import Self
 from weakref import ref
 
-from impl.client.scheduling import Latch, Scheduler
+from telegraft.impl.client.scheduling import Latch, Scheduler
 
 
 class Window:

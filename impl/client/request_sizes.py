@@ -6,7 +6,7 @@ progress shows only at their ends. So each gets the size that the link has just 
 
 from __future__ import annotations
 
-from impl.chat.commands import CHUNK_BYTES
+from telegraft.impl.chat.commands import CHUNK_BYTES
 
 TARGET_S = 2.0
 

@@ -17,14 +17,14 @@ from urllib.parse import quote
 
 import msgspec
 
-from impl.chat import commands
-from impl.chat.commands import Command
-from impl.client.errors import Unsendable as Unsendable
-from impl.client.exchange import HttpResponse
-from impl.http import header_formats
-from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
-from impl.node.service import Consistency
-from impl.runtime.formats import CHAT_VERSIONS
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Command
+from telegraft.impl.client.errors import Unsendable as Unsendable
+from telegraft.impl.client.exchange import HttpResponse
+from telegraft.impl.http import header_formats
+from telegraft.impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
+from telegraft.impl.node.service import Consistency
+from telegraft.impl.runtime.formats import CHAT_VERSIONS
 
 _TXN_ID = re.compile(header_formats.TXN_ID_PATTERN)
 _BATCH_BODY = b'{"messages":[%b]}'

@@ -13,7 +13,7 @@ with one of:
 * ``RequestInvalid``: the server refused the request as invalid, for example because a text is too long, or
   every URL uses plain HTTP at an HTTPS port.
 
-``impl.client.timeouts`` describes how the deadline and the timeouts adapt to a slow link.
+``telegraft.impl.client.timeouts`` describes how the deadline and the timeouts adapt to a slow link.
 
 *Rate limits.* After a 429 the client waits for ``Retry-After`` and retries the same node, or fails at once if that
 would exceed the deadline. It ignores the header on a 503, because the header counts whole seconds and an election takes
@@ -27,10 +27,10 @@ own requests have overloaded the node.
 
 *Batches.* The response to ``send_many`` holds an outcome for each message. Messages that failed or have an unknown
 outcome are retried together, in order and with their original transaction ids. Concurrent single sends
-share requests too; see ``impl.client.coalescing``.
+share requests too; see ``telegraft.impl.client.coalescing``.
 
 Clients derived from each other share their connections and the cached leader. Many tasks may use a client concurrently.
-All waiting goes through ``impl.client.scheduling``, so that ``SyncClient`` runs this code too.
+All waiting goes through ``telegraft.impl.client.scheduling``, so that ``SyncClient`` runs this code too.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ from typing import NamedTuple, TypeAlias, TypeVar
 
 import httpx2
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     ChatCommand,
     Command,
     FileQuery,
@@ -62,14 +62,21 @@ from impl.chat.commands import (
     Reply,
     Send,
 )
-from impl.chat.commands.replies import hides_outcome, masks_stored_response
-from impl.client import outcomes
-from impl.client.coalescing import QUEUE_TIMEOUT, Departure, Result, SendCoalescer, alone
-from impl.client.connections import MAX_CALLS, MAX_REQUESTS, MAX_SLOW_CALLS, MAX_TRANSFERS
-from impl.client.credentials import Credentials, trimmed, user_header
-from impl.client.downloads import chunk_request
-from impl.client.errors import ClientClosed, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
-from impl.client.exchange import (
+from telegraft.impl.chat.commands.replies import hides_outcome, masks_stored_response
+from telegraft.impl.client import outcomes
+from telegraft.impl.client.coalescing import QUEUE_TIMEOUT, Departure, Result, SendCoalescer, alone
+from telegraft.impl.client.connections import MAX_CALLS, MAX_REQUESTS, MAX_SLOW_CALLS, MAX_TRANSFERS
+from telegraft.impl.client.credentials import Credentials, trimmed, user_header
+from telegraft.impl.client.downloads import chunk_request
+from telegraft.impl.client.errors import (
+    ClientClosed,
+    NotDone,
+    OutcomeUnknown,
+    RequestInvalid,
+    RequestRejected,
+    Unsendable,
+)
+from telegraft.impl.client.exchange import (
     STREAM_READ_TIMEOUT_S,
     AsyncHttp,
     DeadlinePassed,
@@ -78,18 +85,18 @@ from impl.client.exchange import (
     HttpResponse,
     header_number,
 )
-from impl.client.failures import Failures
-from impl.client.forks import ProcessLocal
-from impl.client.node_selection import NodeSelector, ReaderSelector
-from impl.client.outcomes import Attempt, AttemptOutcome
-from impl.client.queueing import Queue, Queues, Ticket, Window
-from impl.client.requests import Request, request_of, requests_of_many
-from impl.client.scheduling import AsyncScheduler, Scheduler
-from impl.client.timeouts import AttemptTimer, CallTimer, Timeouts
-from impl.client.txn_ids import TxnIds
-from impl.http import header_formats
-from impl.http.limits import BATCH_MAX_MESSAGES
-from impl.node.service import Consistency
+from telegraft.impl.client.failures import Failures
+from telegraft.impl.client.forks import ProcessLocal
+from telegraft.impl.client.node_selection import NodeSelector, ReaderSelector
+from telegraft.impl.client.outcomes import Attempt, AttemptOutcome
+from telegraft.impl.client.queueing import Queue, Queues, Ticket, Window
+from telegraft.impl.client.requests import Request, request_of, requests_of_many
+from telegraft.impl.client.scheduling import AsyncScheduler, Scheduler
+from telegraft.impl.client.timeouts import AttemptTimer, CallTimer, Timeouts
+from telegraft.impl.client.txn_ids import TxnIds
+from telegraft.impl.http import header_formats
+from telegraft.impl.http.limits import BATCH_MAX_MESSAGES
+from telegraft.impl.node.service import Consistency
 
 Expected = TypeVar("Expected")
 

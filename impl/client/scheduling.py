@@ -1,8 +1,8 @@
 """Defines how a client waits: in an event loop, or by blocking its thread.
 
 Retries, coalescing, subscriptions and paging are written once, as coroutines that wait only through a ``Scheduler`` and
-an ``impl.client.exchange.Http``. With their blocking variants, such a coroutine never suspends, so ``run_blocking``
-can run it on the caller's stack like an ordinary function.
+an ``telegraft.impl.client.exchange.Http``. With their blocking variants, such a coroutine never suspends, so
+``run_blocking`` can run it on the caller's stack like an ordinary function.
 """
 
 from __future__ import annotations

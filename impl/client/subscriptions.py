@@ -22,17 +22,17 @@ import httpx2
 import msgspec
 import trio
 
-from impl.chat.commands import Event, Missed, Rejected
-from impl.chat.subscriptions.subscriber import ChatPresence
-from impl.client import outcomes
-from impl.client.callbacks import notify
-from impl.client.errors import NotDone, RequestInvalid, RequestRejected, TelegraftError
-from impl.client.exchange import HttpResponse, StreamedBody, header_number
-from impl.client.failures import Failures
-from impl.client.forks import current_process
-from impl.client.outcomes import AttemptOutcome
-from impl.client.requests import Request, event_of
-from impl.client.timeouts import CallTimer
+from telegraft.impl.chat.commands import Event, Missed, Rejected
+from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+from telegraft.impl.client import outcomes
+from telegraft.impl.client.callbacks import notify
+from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejected, TelegraftError
+from telegraft.impl.client.exchange import HttpResponse, StreamedBody, header_number
+from telegraft.impl.client.failures import Failures
+from telegraft.impl.client.forks import current_process
+from telegraft.impl.client.outcomes import AttemptOutcome
+from telegraft.impl.client.requests import Request, event_of
+from telegraft.impl.client.timeouts import CallTimer
 
 CLUSTER_RESTORED: Final = "cluster-restored"
 """The reason with which a subscription is rejected after a restore."""

@@ -1,7 +1,8 @@
 """The blocking client.
 
-It runs the methods of ``Client`` on the calling thread, without an event loop (see ``impl.client.scheduling``). So
-Ctrl-C, callbacks, signal handlers and the interpreter's exit work as they do with any blocking function.
+It runs the methods of ``Client`` on the calling thread, without an event loop (see
+``telegraft.impl.client.scheduling``). So Ctrl-C, callbacks, signal handlers and the interpreter's exit work as they do
+with any blocking function.
 """
 
 from __future__ import annotations
@@ -16,18 +17,18 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
 
 import httpx2
 
-from impl.chat.commands import Event
-from impl.chat.subscriptions.subscriber import ChatPresence
-from impl.client.blocking_exchange import BlockingHttp
-from impl.client.client import Client
-from impl.client.errors import ClientClosed
-from impl.client.exchange import Http
-from impl.client.forks import ProcessLocal
-from impl.client.options import ClientOptions
-from impl.client.retry_loop import ClientStatistics
-from impl.client.scheduling import BlockingScheduler, run_blocking
-from impl.client.subscriptions import Events, Link
-from impl.client.transport_thread import TransportThread
+from telegraft.impl.chat.commands import Event
+from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+from telegraft.impl.client.blocking_exchange import BlockingHttp
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import ClientClosed
+from telegraft.impl.client.exchange import Http
+from telegraft.impl.client.forks import ProcessLocal
+from telegraft.impl.client.options import ClientOptions
+from telegraft.impl.client.retry_loop import ClientStatistics
+from telegraft.impl.client.scheduling import BlockingScheduler, run_blocking
+from telegraft.impl.client.subscriptions import Events, Link
+from telegraft.impl.client.transport_thread import TransportThread
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -13,7 +13,7 @@ import httpx2
 import outcome
 import trio
 
-from impl.client.exchange import AsyncHttp, HttpRequest, HttpResponse, StreamedBody
+from telegraft.impl.client.exchange import AsyncHttp, HttpRequest, HttpResponse, StreamedBody
 
 T = TypeVar("T")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import count
 from random import Random, SystemRandom
 
-from impl.client.forks import ProcessLocal, current_process
+from telegraft.impl.client.forks import ProcessLocal, current_process
 
 PREFIX_BITS = 128
 """The size of the random prefix, large enough to rule out collisions."""

@@ -22,13 +22,20 @@ from typing import Any, TypeAlias
 
 from msgspec.structs import replace
 
-from impl.chat import commands
-from impl.client.callbacks import notify
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
-from impl.client.file_sources import ChunkReader
-from impl.client.request_sizes import next_size_bytes, target_for
-from impl.client.requests import Request, request_of
-from impl.client.scheduling import Scheduler
+from telegraft.impl.chat import commands
+from telegraft.impl.client.callbacks import notify
+from telegraft.impl.client.errors import (
+    NotDone,
+    OutcomeUnknown,
+    RequestInvalid,
+    RequestRejected,
+    TelegraftError,
+    Unsendable,
+)
+from telegraft.impl.client.file_sources import ChunkReader
+from telegraft.impl.client.request_sizes import next_size_bytes, target_for
+from telegraft.impl.client.requests import Request, request_of
+from telegraft.impl.client.scheduling import Scheduler
 
 MAX_CONCURRENT_SENDS = commands.MAX_UPLOADS // commands.MAX_FILES - 1
 """Of one user. This leaves room for a message from another program."""

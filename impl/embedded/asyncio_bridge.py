@@ -19,8 +19,8 @@ import outcome
 import structlog
 import trio
 
-from impl.embedded.node import Node, has_stopped, stopped_during_call, timed_out
-from impl.node.service import NodeStatus
+from telegraft.impl.embedded.node import Node, has_stopped, stopped_during_call, timed_out
+from telegraft.impl.node.service import NodeStatus
 
 T = TypeVar("T")
 log = structlog.get_logger()

@@ -12,27 +12,27 @@ from typing import Unpack
 import msgspec
 import trio
 
-from impl.embedded.config import EmbeddedConfig, Options, configure
-from impl.embedded.machine import StateMachine, StateMachineWithContext, check_machine
-from impl.embedded.member import EmbeddedMember
-from impl.embedded.records import decode_state
-from impl.embedded.replica import Replica
-from impl.embedded.state_hashes import last_confirmed_hash
-from impl.embedded.write_times import time_of_copy
-from impl.node import reasons
-from impl.node.backups.backup_file import backup_draft
-from impl.node.backups.offline_backup import PartialCopy, Recovered, inventories_of, save_best_copy
-from impl.node.backups.restore import CannotRestore, restore_directory
-from impl.node.disk.copies import Copy, Inventory
-from impl.node.environment import Environment
-from impl.node.service import BackupView, NotDone
-from impl.raft.messages import Base
-from impl.runtime.config import ConfigError
-from impl.storage.disk import Disk, RealDisk, find_file
-from impl.storage.identity import Identity, read_identity
-from impl.storage.initialization import SNAPSHOTS_FOLDER
-from impl.storage.snapshot_file import BLOCK_BYTES, SNAPSHOT_FORMAT, Encoder, Header, payload
-from impl.storage.snapshots import SnapshotStore
+from telegraft.impl.embedded.config import EmbeddedConfig, Options, configure
+from telegraft.impl.embedded.machine import StateMachine, StateMachineWithContext, check_machine
+from telegraft.impl.embedded.member import EmbeddedMember
+from telegraft.impl.embedded.records import decode_state
+from telegraft.impl.embedded.replica import Replica
+from telegraft.impl.embedded.state_hashes import last_confirmed_hash
+from telegraft.impl.embedded.write_times import time_of_copy
+from telegraft.impl.node import reasons
+from telegraft.impl.node.backups.backup_file import backup_draft
+from telegraft.impl.node.backups.offline_backup import PartialCopy, Recovered, inventories_of, save_best_copy
+from telegraft.impl.node.backups.restore import CannotRestore, restore_directory
+from telegraft.impl.node.disk.copies import Copy, Inventory
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.service import BackupView, NotDone
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.storage.disk import Disk, RealDisk, find_file
+from telegraft.impl.storage.identity import Identity, read_identity
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.impl.storage.snapshot_file import BLOCK_BYTES, SNAPSHOT_FORMAT, Encoder, Header, payload
+from telegraft.impl.storage.snapshots import SnapshotStore
 
 
 async def backup_member(member: EmbeddedMember, file: Path, timeout_s: float) -> BackupView:

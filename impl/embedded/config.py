@@ -9,8 +9,8 @@ from typing import Any, TypedDict
 
 import pydantic
 
-from impl.embedded.records import FIRST_VERSION, UNLIMITED_BYTES
-from impl.runtime.config import ConfigError, NodeConfig
+from telegraft.impl.embedded.records import FIRST_VERSION, UNLIMITED_BYTES
+from telegraft.impl.runtime.config import ConfigError, NodeConfig
 
 
 class Options(TypedDict, total=False):

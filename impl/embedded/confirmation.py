@@ -10,15 +10,16 @@ A response, or the answer to a query, is released once its node has applied a re
 outcome of every acknowledged command, and whoever applies that command later is checked against it:
 
 - A node that replays its own log and gets another outcome has other code than before. It stops.
-- A running voter goes out of service and is rebuilt (``impl.node.integrity.rebuild``). It stops if no quorum could do
-  that.
+- A running voter goes out of service and is rebuilt (``telegraft.impl.node.integrity.rebuild``). It stops if no quorum
+  could do that.
 - If no quorum agrees, there is no receipt. The leader raises an alarm and refuses commands until one does.
 
 A receipt may be stuck, as when the disks are full. Reads must go on, so the nodes then report to each other, and each
 answers queries as far as a quorum shares its outcomes.
 
-Reports and receipts also carry hashes of the state (``impl.embedded.state_hashes``), which are checked in the same way.
-A receipt waits for a hash only while voters have reported different ones, and no quorum has decided between them.
+Reports and receipts also carry hashes of the state (``telegraft.impl.embedded.state_hashes``), which are checked in the
+same way. A receipt waits for a hash only while voters have reported different ones, and no quorum has decided between
+them.
 
 Reports are not acknowledged. They are repeated periodically, and to each new leader.
 """
@@ -33,19 +34,19 @@ import structlog
 import trio
 from msgspec import msgpack
 
-from impl.embedded.records import DigestHash, Outcome, Receipt, Report
-from impl.embedded.replica import MISMATCH_ADVICE, Mismatch, Replica, name_of
-from impl.embedded.state_hashes import StateHashes
-from impl.node import reasons
-from impl.node.alarms import DISPUTED, DIVERGED, RESULTS_DISPUTED
-from impl.node.node import Node
-from impl.node.replication.futures import LeaderChanged
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.raft.configuration import all_voters
-from impl.raft.messages import NOBODY, NodeId
-from impl.raft.quorum import has_quorum
-from impl.runtime.event_loop import Wakeup
-from impl.runtime.formats import FORMAT_12
+from telegraft.impl.embedded.records import DigestHash, Outcome, Receipt, Report
+from telegraft.impl.embedded.replica import MISMATCH_ADVICE, Mismatch, Replica, name_of
+from telegraft.impl.embedded.state_hashes import StateHashes
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import DISPUTED, DIVERGED, RESULTS_DISPUTED
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.replication.futures import LeaderChanged
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.raft.configuration import all_voters
+from telegraft.impl.raft.messages import NOBODY, NodeId
+from telegraft.impl.raft.quorum import has_quorum
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.runtime.formats import FORMAT_12
 
 OUTCOMES_KIND = 120
 """The kind of a follower's report. The number is part of the wire format."""

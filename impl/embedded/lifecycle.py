@@ -10,27 +10,27 @@ import structlog
 import trio
 from structlog.contextvars import bound_contextvars
 
-from impl.embedded.config import EmbeddedConfig
-from impl.embedded.machine import StateMachine, StateMachineError, StateMachineWithContext, check_factory
-from impl.embedded.member import EmbeddedMember
-from impl.embedded.node import Node
-from impl.embedded.replica import Replica
-from impl.embedded.state_hashes import StateHashes, last_confirmed_hash
-from impl.embedded.write_times import time_of_copy
-from impl.node.disk.data_directory import OpenDirectory, open_directory
-from impl.node.environment import Environment
-from impl.raft.configuration import initial_configuration
-from impl.raft.log import RaftLog
-from impl.raft.messages import Base, Configuration, Entry
-from impl.runtime.config import ConfigError
-from impl.runtime.output import leaf_exceptions
-from impl.storage.errors import AlreadyFormatted, NotFormatted
-from impl.storage.identity import Identity, new_directory_id, new_incarnation
-from impl.storage.initialization import format_directory
-from impl.transport.peer_tls import peer_security
-from impl.transport.plaintext import ARGUMENTS, check_encryption
-from impl.transport.tcp import AddressUnusable
-from impl.transport.tls.certificates import CertificateUnusable
+from telegraft.impl.embedded.config import EmbeddedConfig
+from telegraft.impl.embedded.machine import StateMachine, StateMachineError, StateMachineWithContext, check_factory
+from telegraft.impl.embedded.member import EmbeddedMember
+from telegraft.impl.embedded.node import Node
+from telegraft.impl.embedded.replica import Replica
+from telegraft.impl.embedded.state_hashes import StateHashes, last_confirmed_hash
+from telegraft.impl.embedded.write_times import time_of_copy
+from telegraft.impl.node.disk.data_directory import OpenDirectory, open_directory
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import Base, Configuration, Entry
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.runtime.output import leaf_exceptions
+from telegraft.impl.storage.errors import AlreadyFormatted, NotFormatted
+from telegraft.impl.storage.identity import Identity, new_directory_id, new_incarnation
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.transport.peer_tls import peer_security
+from telegraft.impl.transport.plaintext import ARGUMENTS, check_encryption
+from telegraft.impl.transport.tcp import AddressUnusable
+from telegraft.impl.transport.tls.certificates import CertificateUnusable
 
 log = structlog.get_logger()
 

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import structlog
 
-from impl.node.membership.cluster_clock import MAX_SKEW_MS, ClusterClock
+from telegraft.impl.node.membership.cluster_clock import MAX_SKEW_MS, ClusterClock
 
 RATE_WHILE_AHEAD = 0.9
 

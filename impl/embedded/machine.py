@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from impl.runtime.config import ConfigError
+from telegraft.impl.runtime.config import ConfigError
 
 DIGEST_ADVICE = """\
 Replicas compare its result to find and repair a wrong state. Return the data that snapshot() saves, for example:

@@ -12,28 +12,28 @@ import trio
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from impl.embedded.config import EmbeddedConfig
-from impl.embedded.confirmation import Confirmation
-from impl.embedded.log_time import LogTime
-from impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Request, Response
-from impl.embedded.replica import Answer, Replica
-from impl.embedded.responses import anonymous_caller
-from impl.embedded.snapshot_replay import replay
-from impl.embedded.state_hashes import StateHashes
-from impl.embedded.values import fingerprint
-from impl.node import reasons
-from impl.node.alarms import DIVERGED
-from impl.node.disk.data_directory import OpenDirectory
-from impl.node.environment import Environment
-from impl.node.membership.member_versions import ASSUMED
-from impl.node.node import Node
-from impl.node.replication.futures import LeaderChanged
-from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
-from impl.node.state_machine import Application
-from impl.runtime.formats import FORMAT_7, FORMAT_9
-from impl.storage.peer_pins import PeerVersion
-from impl.transport.framing import Hello
-from impl.transport.peer_tls import PeerSecurity
+from telegraft.impl.embedded.config import EmbeddedConfig
+from telegraft.impl.embedded.confirmation import Confirmation
+from telegraft.impl.embedded.log_time import LogTime
+from telegraft.impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Request, Response
+from telegraft.impl.embedded.replica import Answer, Replica
+from telegraft.impl.embedded.responses import anonymous_caller
+from telegraft.impl.embedded.snapshot_replay import replay
+from telegraft.impl.embedded.state_hashes import StateHashes
+from telegraft.impl.embedded.values import fingerprint
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import DIVERGED
+from telegraft.impl.node.disk.data_directory import OpenDirectory
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.membership.member_versions import ASSUMED
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.replication.futures import LeaderChanged
+from telegraft.impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
+from telegraft.impl.node.state_machine import Application
+from telegraft.impl.runtime.formats import FORMAT_7, FORMAT_9
+from telegraft.impl.storage.peer_pins import PeerVersion
+from telegraft.impl.transport.framing import Hello
+from telegraft.impl.transport.peer_tls import PeerSecurity
 
 HAND_OVER_ELECTION_TIMEOUTS = 3
 """How long a node that is being closed waits for a snapshot, and then for a successor."""

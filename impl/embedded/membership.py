@@ -2,8 +2,8 @@
 
 An operation looks at the configuration, makes the next change toward its goal, and looks again. So it survives leader
 changes and concurrent operations, and can be repeated after any failure. The leader checks each change
-(``impl.node.membership.changes``). A new node is a learner until it has caught up, and a replacement then takes the old
-node's vote in one change.
+(``telegraft.impl.node.membership.changes``). A new node is a learner until it has caught up, and a replacement then
+takes the old node's vote in one change.
 
 The configuration must name the new node's incarnation. A node tells that to any peer that it refuses.
 """
@@ -16,19 +16,19 @@ from typing import NamedTuple
 import trio
 from msgspec.structs import replace
 
-from impl.embedded.member import EmbeddedMember, version_of
-from impl.node import reasons
-from impl.node.membership.changes import check_dialable
-from impl.node.membership.peer_verification import NO_INCARNATION
-from impl.node.requests.request_routing import RETRIED
-from impl.node.service import ClusterView, NotDone, OutcomeUnknown
-from impl.raft.messages import NOBODY, Member, NodeId
-from impl.runtime.config import parse_address
-from impl.storage.identity import FIRST_INCARNATION
-from impl.storage.incarnation_file import is_same_directory
-from impl.transport.framing import BadFrame, FrameReader, Hello, encode
-from impl.transport.peer_tls import dial
-from impl.transport.tcp import HELLO_TIMEOUT_S
+from telegraft.impl.embedded.member import EmbeddedMember, version_of
+from telegraft.impl.node import reasons
+from telegraft.impl.node.membership.changes import check_dialable
+from telegraft.impl.node.membership.peer_verification import NO_INCARNATION
+from telegraft.impl.node.requests.request_routing import RETRIED
+from telegraft.impl.node.service import ClusterView, NotDone, OutcomeUnknown
+from telegraft.impl.raft.messages import NOBODY, Member, NodeId
+from telegraft.impl.runtime.config import parse_address
+from telegraft.impl.storage.identity import FIRST_INCARNATION
+from telegraft.impl.storage.incarnation_file import is_same_directory
+from telegraft.impl.transport.framing import BadFrame, FrameReader, Hello, encode
+from telegraft.impl.transport.peer_tls import dial
+from telegraft.impl.transport.tcp import HELLO_TIMEOUT_S
 
 RETRY_S = 0.1
 

@@ -1,7 +1,7 @@
 """The handle through which a program uses its node.
 
 A method checks and serializes its arguments in the caller's task, and does the rest in the node's trio loop through
-``_call``. Under asyncio, that loop has its own thread (``impl.embedded.asyncio_bridge``).
+``_call``. Under asyncio, that loop has its own thread (``telegraft.impl.embedded.asyncio_bridge``).
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ import trio
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from impl.embedded import membership
-from impl.embedded.backup import backup_member
-from impl.embedded.machine import ResultError
-from impl.embedded.member import EmbeddedMember
-from impl.embedded.records import Call, Response
-from impl.embedded.replica import Answer, Replica
-from impl.embedded.responses import anonymous_id
-from impl.embedded.values import CODEC_ERRORS, fingerprint, serialize
-from impl.node import reasons
-from impl.node.service import BackupView, ClusterView, Consistency, NodeStatus, NotDone, OutcomeUnknown
-from impl.runtime.config import parse_address
-from impl.runtime.node_ids import MAX_NODE_ID
+from telegraft.impl.embedded import membership
+from telegraft.impl.embedded.backup import backup_member
+from telegraft.impl.embedded.machine import ResultError
+from telegraft.impl.embedded.member import EmbeddedMember
+from telegraft.impl.embedded.records import Call, Response
+from telegraft.impl.embedded.replica import Answer, Replica
+from telegraft.impl.embedded.responses import anonymous_id
+from telegraft.impl.embedded.values import CODEC_ERRORS, fingerprint, serialize
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import BackupView, ClusterView, Consistency, NodeStatus, NotDone, OutcomeUnknown
+from telegraft.impl.runtime.config import parse_address
+from telegraft.impl.runtime.node_ids import MAX_NODE_ID
 from telegraft.state_machine import Refused
 
 MAX_REQUEST_ID_BYTES = 255

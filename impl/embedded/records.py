@@ -44,7 +44,7 @@ class Command(Request, frozen=True, omit_defaults=True, tag=2):
     version: int
     needs_receipt: bool
     finished_index: int = 0  # the call's, once every member can read format 9
-    asks_for_hash: bool = False  # see ``impl.embedded.state_hashes``; once every member can read format 12
+    asks_for_hash: bool = False  # see ``telegraft.impl.embedded.state_hashes``; once every member can read format 12
 
 
 class Outcome(NamedTuple):

@@ -1,7 +1,8 @@
-"""Adapts a user's state machine to ``impl.node.state_machine.StateMachine``.
+"""Adapts a user's state machine to ``telegraft.impl.node.state_machine.StateMachine``.
 
 The user's state lives in memory, and is recovered from the newest snapshot plus the log. The replica adds the stored
-responses, the log's time and version, and the outcomes that await their receipt (``impl.embedded.confirmation``).
+responses, the log's time and version, and the outcomes that await their receipt
+(``telegraft.impl.embedded.confirmation``).
 
 Its methods may run on a worker thread while the event loop reads its attributes.
 """
@@ -17,9 +18,9 @@ from typing import Any, NamedTuple
 
 from msgspec import msgpack
 
-from impl.embedded.config import EmbeddedConfig
-from impl.embedded.machine import Context, ReplayMismatch, ResultError, StateMachineError, takes_context
-from impl.embedded.records import (
+from telegraft.impl.embedded.config import EmbeddedConfig
+from telegraft.impl.embedded.machine import Context, ReplayMismatch, ResultError, StateMachineError, takes_context
+from telegraft.impl.embedded.records import (
     FIRST_VERSION,
     Command,
     Outcome,
@@ -33,9 +34,9 @@ from impl.embedded.records import (
     decode_entry,
     decode_state,
 )
-from impl.embedded.responses import StoredResponses, anonymous_caller, command_hash
-from impl.embedded.state_hashes import LoggedHash, StateHashes, has_mark, record_of
-from impl.embedded.values import (
+from telegraft.impl.embedded.responses import StoredResponses, anonymous_caller, command_hash
+from telegraft.impl.embedded.state_hashes import LoggedHash, StateHashes, has_mark, record_of
+from telegraft.impl.embedded.values import (
     CODEC_ERRORS,
     MAX_DESCRIPTION_LENGTH,
     MAX_VALUE_BYTES,
@@ -45,13 +46,13 @@ from impl.embedded.values import (
     fingerprint,
     serialize,
 )
-from impl.node import reasons
-from impl.node.service import NotDone
-from impl.node.state_machine import SnapshotAbandoned, StateDigest
-from impl.raft.messages import NORMAL, Base, Entry
-from impl.storage.disk import Disk
-from impl.storage.errors import DiskFull
-from impl.storage.safety_copies import set_state_aside
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.state_machine import SnapshotAbandoned, StateDigest
+from telegraft.impl.raft.messages import NORMAL, Base, Entry
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.safety_copies import set_state_aside
 from telegraft.state_machine import Refused
 
 MISMATCH_ADVICE = (
@@ -323,7 +324,7 @@ class Replica:
     # --- hashes of the state -----------------------------------------------------------------------------------------
 
     def expect(self, logged: LoggedHash | None) -> None:
-        """Before the replay, take note of the last confirmed hash in the log (``impl.embedded.state_hashes``)."""
+        """Before the replay, take note of the last confirmed hash in the log (``impl/embedded/state_hashes.py``)."""
         if logged is not None and self._config.check_results:
             self._expected_hash = logged
             self._expected_index = logged.state_hash.entry_index

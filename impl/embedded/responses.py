@@ -22,8 +22,8 @@ from random import Random
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from impl.embedded.records import Command, Request, Response
-from impl.embedded.values import fingerprint, short_hash
+from telegraft.impl.embedded.records import Command, Request, Response
+from telegraft.impl.embedded.values import fingerprint, short_hash
 
 SMALL_VALUE_BYTES = 64
 """A result up to this size takes less memory than its record, so it is neither counted nor dropped."""

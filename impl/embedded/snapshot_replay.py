@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
-from impl.embedded.config import EmbeddedConfig
-from impl.embedded.machine import StateMachineError
-from impl.embedded.replica import CapturedState, Replica
-from impl.node.state_machine import ReplayDisputed, Replayed
-from impl.raft.messages import Base, Entry
-from impl.storage.disk import Disk
+from telegraft.impl.embedded.config import EmbeddedConfig
+from telegraft.impl.embedded.machine import StateMachineError
+from telegraft.impl.embedded.replica import CapturedState, Replica
+from telegraft.impl.node.state_machine import ReplayDisputed, Replayed
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.storage.disk import Disk
 
 
 @contextmanager

@@ -4,8 +4,9 @@ Theory of operation
 -------------------
 A hash may take as long as a snapshot, so the members must agree on where to take one. The leader *marks* a log entry
 whenever its time budget allows, and each member hashes its ``state_digest`` after the last marked entry of a batch. The
-hashes travel with the outcomes (``impl.embedded.confirmation``), and one that a quorum shares is logged in a receipt.
-A cheap digest is thus logged with the receipt that acknowledges a command, and a costly one follows after a pause.
+hashes travel with the outcomes (``telegraft.impl.embedded.confirmation``), and one that a quorum shares is logged in a
+receipt. A cheap digest is thus logged with the receipt that acknowledges a command, and a costly one follows after a
+pause.
 
 A node that starts looks up the last hash in its log. Until its replay has passed that hash, it releases no answer and
 writes no snapshot. This works even if all nodes have the same changed code, and so agree with each other.
@@ -21,11 +22,11 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import msgpack
 
-from impl.embedded.records import Command, DigestHash, Outcome, Receipt, Request, StateHash, decode_entry
-from impl.embedded.values import fingerprint, short_hash
-from impl.node.comparison.rounds import MAX_OUTLIER_WAIT_S
-from impl.raft.configuration import all_voters
-from impl.raft.messages import NORMAL, Configuration, Entry
+from telegraft.impl.embedded.records import Command, DigestHash, Outcome, Receipt, Request, StateHash, decode_entry
+from telegraft.impl.embedded.values import fingerprint, short_hash
+from telegraft.impl.node.comparison.rounds import MAX_OUTLIER_WAIT_S
+from telegraft.impl.raft.configuration import all_voters
+from telegraft.impl.raft.messages import NORMAL, Configuration, Entry
 
 QUICK_HASH_S = 0.001
 """A hash that takes no longer may run on the event loop, and many entries in flight may be marked for it."""

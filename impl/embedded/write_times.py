@@ -6,10 +6,10 @@ from contextlib import suppress
 
 import msgspec
 
-from impl.embedded.records import Command, VersionedState, decode_entry, decode_state
-from impl.node.disk.copies import Copy
-from impl.raft.messages import NORMAL
-from impl.storage.errors import StorageError
+from telegraft.impl.embedded.records import Command, VersionedState, decode_entry, decode_state
+from telegraft.impl.node.disk.copies import Copy
+from telegraft.impl.raft.messages import NORMAL
+from telegraft.impl.storage.errors import StorageError
 
 
 def time_of_copy(copy: Copy) -> int | None:

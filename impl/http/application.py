@@ -1,7 +1,8 @@
 """Defines what the server and an application expect of each other, and adapts such an application to ASGI.
 
 An application gets a request's head and returns a complete response, which takes no messages or callbacks. For a
-response that is streamed, it returns an ASGI application instead, which the server then runs (``impl.http.asgi``).
+response that is streamed, it returns an ASGI application instead, which the server then runs
+(``telegraft.impl.http.asgi``).
 """
 
 from __future__ import annotations
@@ -11,8 +12,8 @@ from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from contextlib import suppress
 from typing import Any, Protocol, TypeAlias
 
-from impl.http.parser import Fields, Head
-from impl.http.responses import CompleteResponse, encoded, length_line
+from telegraft.impl.http.parser import Fields, Head
+from telegraft.impl.http.responses import CompleteResponse, encoded, length_line
 
 Scope: TypeAlias = MutableMapping[str, Any]
 Message: TypeAlias = MutableMapping[str, Any]

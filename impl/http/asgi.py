@@ -15,12 +15,20 @@ from urllib.parse import unquote
 import structlog
 import trio
 
-from impl.http.application import ASGIApp, Disconnected, Message
-from impl.http.connection import SWITCHING, Connection
-from impl.http.parser import Head, Malformed, is_text
-from impl.http.redaction import redacted_target
-from impl.http.responses import CHUNKED_LINE, LAST_CHUNK, WITHOUT_BODY, chunk, header_lines, internal_error, length_line
-from impl.http.stream import ClientStream
+from telegraft.impl.http.application import ASGIApp, Disconnected, Message
+from telegraft.impl.http.connection import SWITCHING, Connection
+from telegraft.impl.http.parser import Head, Malformed, is_text
+from telegraft.impl.http.redaction import redacted_target
+from telegraft.impl.http.responses import (
+    CHUNKED_LINE,
+    LAST_CHUNK,
+    WITHOUT_BODY,
+    chunk,
+    header_lines,
+    internal_error,
+    length_line,
+)
+from telegraft.impl.http.stream import ClientStream
 
 log = structlog.get_logger("telegraft.http")
 

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_network
 
-from impl.http.limits import ADDRESS_MAX_CHARACTERS
+from telegraft.impl.http.limits import ADDRESS_MAX_CHARACTERS
 
 IPV6_CLIENT_BITS = 64
 

@@ -22,9 +22,9 @@ from collections.abc import Collection, Iterable
 
 import trio
 
-from impl.http.client_address import client_address, is_trusted
-from impl.http.problems import NOT_DONE, Problem
-from impl.http.stream import ClientStream
+from telegraft.impl.http.client_address import client_address, is_trusted
+from telegraft.impl.http.problems import NOT_DONE, Problem
+from telegraft.impl.http.stream import ClientStream
 
 IDLE_MIN_S = 0.5
 """Minimum idle time before eviction: longer than a request takes to arrive."""

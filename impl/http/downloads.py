@@ -6,9 +6,9 @@ import re
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
-from impl.http.header_formats import BINARY_MEDIA_TYPE, ID_MAX
-from impl.http.parser import Head
-from impl.http.problems import RANGE_NOT_SATISFIABLE, Problem
+from telegraft.impl.http.header_formats import BINARY_MEDIA_TYPE, ID_MAX
+from telegraft.impl.http.parser import Head
+from telegraft.impl.http.problems import RANGE_NOT_SATISFIABLE, Problem
 
 PARTIAL_CONTENT: Final = 206
 

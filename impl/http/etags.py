@@ -12,10 +12,10 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final
 
-from impl.http.parser import list_items
-from impl.http.problems import PRECONDITION_FAILED, Problem
-from impl.runtime.byte_limit import STEP_BYTES
-from impl.runtime.event_loop import current_time, give_way
+from telegraft.impl.http.parser import list_items
+from telegraft.impl.http.problems import PRECONDITION_FAILED, Problem
+from telegraft.impl.runtime.byte_limit import STEP_BYTES
+from telegraft.impl.runtime.event_loop import current_time, give_way
 
 DIGEST_BYTES: Final = 12
 """The size of the digest: finding two bodies with the same tag takes 2**48 attempts."""

@@ -9,13 +9,13 @@ import ssl
 
 import trio
 
-from impl.http import problems
-from impl.http.problems import Problem
-from impl.http.responses import final_response
-from impl.http.stream import ClientStream
-from impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_clients
-from impl.transport.tls.error_log import ErrorLog
-from impl.transport.tls.session import Session
+from telegraft.impl.http import problems
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.http.responses import final_response
+from telegraft.impl.http.stream import ClientStream
+from telegraft.impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_clients
+from telegraft.impl.transport.tls.error_log import ErrorLog
+from telegraft.impl.transport.tls.session import Session
 
 
 class Https:

@@ -18,7 +18,7 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
-from impl.http import problems
+from telegraft.impl.http import problems
 
 LINE_MAX_BYTES = 1024
 """The maximum length of a chunk-size or trailer line."""

@@ -10,8 +10,8 @@ import json
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from impl.http import header_formats
-from impl.http.limits import RETRY_AFTER_S
+from telegraft.impl.http import header_formats
+from telegraft.impl.http.limits import RETRY_AFTER_S
 
 
 class Kind(NamedTuple):

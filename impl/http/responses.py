@@ -9,8 +9,8 @@ from http import HTTPStatus
 
 import msgspec
 
-from impl.http import header_formats, problems
-from impl.http.problems import Problem
+from telegraft.impl.http import header_formats, problems
+from telegraft.impl.http.problems import Problem
 
 WITHOUT_BODY = (204, 304)
 """Status codes whose responses never have a body."""

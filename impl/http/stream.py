@@ -16,10 +16,10 @@ from functools import cached_property
 import structlog
 import trio
 
-from impl.http.limits import extended_deadline
-from impl.runtime.socket_progress import carried
-from impl.transport.stream import DirectStream, PlaintextRefusal
-from impl.transport.tls.session import Session
+from telegraft.impl.http.limits import extended_deadline
+from telegraft.impl.runtime.socket_progress import carried
+from telegraft.impl.transport.stream import DirectStream, PlaintextRefusal
+from telegraft.impl.transport.tls.session import Session
 
 log = structlog.get_logger("telegraft.http")
 

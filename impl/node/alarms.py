@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import structlog
 
-from impl.node.service import NotDone
+from telegraft.impl.node.service import NotDone
 
 log = structlog.get_logger()
 

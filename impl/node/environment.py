@@ -18,12 +18,12 @@ from typing import Any
 
 import trio
 
-from impl.node.threads.disk_io import RunBlocking, ThreadPool, run_detached
-from impl.node.threads.low_priority_thread import run_at_low_priority
-from impl.node.threads.worker_thread import Worker, WorkerThread
-from impl.runtime.free_space import FreeBytes, real_free_bytes
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.disk import Disk, RealDisk
+from telegraft.impl.node.threads.disk_io import RunBlocking, ThreadPool, run_detached
+from telegraft.impl.node.threads.low_priority_thread import run_at_low_priority
+from telegraft.impl.node.threads.worker_thread import Worker, WorkerThread
+from telegraft.impl.runtime.free_space import FreeBytes, real_free_bytes
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.storage.disk import Disk, RealDisk
 
 CLOCK_BOOTTIME = 7
 """From ``<linux/time.h>``: a Python that was built with old headers lacks ``time.CLOCK_BOOTTIME``."""
@@ -83,7 +83,7 @@ class Environment:
     wrap_service: Callable[[Any], Any] = lambda service: service
     """Given a chat node, returns the ``ChatService`` that its HTTP API and its subscribers call."""
     push_transport: Callable[[], Any] | None = None
-    """Returns the transport to one Web Push service (``impl.chat.push.client``). None means HTTP."""
+    """Returns the transport to one Web Push service (``telegraft.impl.chat.push.client``). None means HTTP."""
     limits: Limits = DEFAULT_LIMITS
 
     def new_random(self) -> Random:

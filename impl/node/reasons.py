@@ -1,7 +1,7 @@
 """The values of ``NotDone.reason``. Clients and peers branch on them, so they never change.
 
-They include the refusals of the core (``impl.raft.events.Reason``). A node that is out of service gives the name of its
-alarm instead.
+They include the refusals of the core (``telegraft.impl.raft.events.Reason``). A node that is out of service gives the
+name of its alarm instead.
 """
 
 from typing import Final

@@ -13,8 +13,8 @@ from typing import Literal, NamedTuple, Protocol, TypeAlias, TypeVar
 
 import msgspec
 
-from impl.node import reasons
-from impl.raft.messages import Member, NodeId
+from telegraft.impl.node import reasons
+from telegraft.impl.raft.messages import Member, NodeId
 
 Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
 """How recent the result of a query must be.
@@ -65,7 +65,7 @@ def detached(failure: Failure) -> Failure:
 
 
 ComparisonResult: TypeAlias = Literal["confirmed", "diverged", "disputed", "alone", "unconfirmed"]
-"""What a comparison shows about one member's state; see ``spec.state_comparison``."""
+"""What a comparison shows about one member's state; see ``telegraft.spec.state_comparison``."""
 
 
 class LastComparison(msgspec.Struct, frozen=True):
@@ -149,7 +149,7 @@ class Leadership(NamedTuple):
 
 class MemberHealth(msgspec.Struct, frozen=True):
     """The health of one member, as the leader sees it. None means unknown, as do the defaults, which stand for a leader
-    of an earlier release. See ``impl.node.membership.member_health``."""
+    of an earlier release. See ``telegraft.impl.node.membership.member_health``."""
 
     state: str = "unknown"  # or "healthy", "lagging", "disk-full", "unreachable"
     reachable: bool | None = None

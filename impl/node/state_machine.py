@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import msgspec
 
-from impl.raft.messages import Entry
-from impl.storage.errors import is_out_of_space
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.storage.errors import is_out_of_space
 
 if TYPE_CHECKING:
-    from impl.transport.framing import Hello
+    from telegraft.impl.transport.framing import Hello
 
 
 class SnapshotAbandoned(Exception):

@@ -1,7 +1,7 @@
 """Runs a state-machine plug-in as a child process and implements the node's side of its protocol.
 
-The process is stateless: it accesses rows (``impl.plugin.rows``) through the node. If it exits, it is restarted and the
-caller retries the command from the previous rows. It never outlives the node (``launch``).
+The process is stateless: it accesses rows (``telegraft.impl.plugin.rows``) through the node. If it exits, it is
+restarted and the caller retries the command from the previous rows. It never outlives the node (``launch``).
 
 Both sides exchange JSON lines over the process's standard input and output. After the process reports ready, the node
 sends one command or query at a time. The process makes row requests, of which only reads get a response, and finishes
@@ -26,9 +26,9 @@ from typing import Final, NamedTuple
 import msgspec
 import structlog
 
-from impl.plugin.rows import Rows
-from impl.runtime.output import ERROR
-from impl.runtime.output_queue import relay_lines
+from telegraft.impl.plugin.rows import Rows
+from telegraft.impl.runtime.output import ERROR
+from telegraft.impl.runtime.output_queue import relay_lines
 
 SILENCE_S: Final = 10.0
 """Timeout between two lines from the process; allows for an overloaded machine."""

@@ -13,10 +13,10 @@ conditions that hold after every step. Nothing in this package does input or out
 number.
 """
 
-from impl.raft.core import Core
-from impl.raft.events import ProtocolViolation
-from impl.raft.invariants import CheckedCore
-from impl.raft.messages import NO_OP
-from impl.raft.settings import PeerStatistics, Role, Settings, Statistics
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import ProtocolViolation
+from telegraft.impl.raft.invariants import CheckedCore
+from telegraft.impl.raft.messages import NO_OP
+from telegraft.impl.raft.settings import PeerStatistics, Role, Settings, Statistics
 
 __all__ = ["NO_OP", "CheckedCore", "Core", "PeerStatistics", "ProtocolViolation", "Role", "Settings", "Statistics"]

@@ -9,8 +9,8 @@ is known to need. Behind chunks that were only slow, that byte is a duplicate. A
 
 from __future__ import annotations
 
-from impl.raft.settings import Settings
-from impl.raft.window import Window
+from telegraft.impl.raft.settings import Settings
+from telegraft.impl.raft.window import Window
 
 PROBE_BYTES = 1
 

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable
 
 import msgspec
 
-from impl.raft.messages import CONFIGURATION, Configuration, Entry, Member, NodeId
+from telegraft.impl.raft.messages import CONFIGURATION, Configuration, Entry, Member, NodeId
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Configuration)

@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from itertools import product
 from typing import NamedTuple
 
-from impl.raft.core import Core
-from impl.raft.log import RaftLog
-from impl.raft.messages import NOBODY, AppendEntries, Entry, InstallSnapshot
-from impl.runtime.checksum import crc32c
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import NOBODY, AppendEntries, Entry, InstallSnapshot
+from telegraft.impl.runtime.checksum import crc32c
 
 LANDMARKS_PER_TERM = 2
 """Two leaders of one term that begin at the same index have equal no-ops, and differ in the next entry."""

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 
-from impl.raft.events import Persist, ProtocolViolation
-from impl.raft.messages import Base, Entry, HardState, Message
+from telegraft.impl.raft.events import Persist, ProtocolViolation
+from telegraft.impl.raft.messages import Base, Entry, HardState, Message
 
 MAX_HELD_MESSAGES = 1024
 """Limit on held messages. A leader has fewer appends in flight, so more means that the disk hangs; the oldest

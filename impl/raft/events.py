@@ -28,7 +28,7 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
-from impl.raft.messages import Base, Configuration, Entry, HardState, Member, Message, NodeId
+from telegraft.impl.raft.messages import Base, Configuration, Entry, HardState, Member, Message, NodeId
 
 Token: TypeAlias = int
 """The driver's name for a request, unique among pending ones; the core returns it with the answer."""

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from impl.raft.events import ChunkStored, ProtocolViolation, ReadReady, StoreChunk, Token
-from impl.raft.messages import (
+from telegraft.impl.raft.events import ChunkStored, ProtocolViolation, ReadReady, StoreChunk, Token
+from telegraft.impl.raft.messages import (
     NO_ROUND,
     NOBODY,
     AppendEntries,
@@ -28,10 +28,10 @@ from impl.raft.messages import (
     ReadIndex,
     ReadIndexResponse,
 )
-from impl.raft.read_index_requests import ReadIndexRequests
+from telegraft.impl.raft.read_index_requests import ReadIndexRequests
 
 if TYPE_CHECKING:
-    from impl.raft.core import Core
+    from telegraft.impl.raft.core import Core
 
 
 class Follower:

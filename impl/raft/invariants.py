@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from impl.raft.core import Core
-from impl.raft.events import Effects, Event, ProtocolViolation
-from impl.raft.messages import CONFIGURATION, NOBODY, NodeId
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Effects, Event, ProtocolViolation
+from telegraft.impl.raft.messages import CONFIGURATION, NOBODY, NodeId
 
 
 @dataclass(frozen=True, slots=True)

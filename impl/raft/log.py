@@ -19,9 +19,9 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Sequence
 
-from impl.raft.configuration import configuration_of
-from impl.raft.events import ProtocolViolation
-from impl.raft.messages import CONFIGURATION, Base, Configuration, Entry
+from telegraft.impl.raft.configuration import configuration_of
+from telegraft.impl.raft.events import ProtocolViolation
+from telegraft.impl.raft.messages import CONFIGURATION, Base, Configuration, Entry
 
 ENTRY_OVERHEAD_BYTES = 200
 """The memory that an entry takes in addition to its payload."""

@@ -11,8 +11,8 @@ from collections.abc import Iterable
 
 import msgspec
 
-from impl.raft.core import Core
-from impl.raft.messages import NOBODY
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.messages import NOBODY
 
 ROLES = {
     "follower": "Follower",

@@ -18,11 +18,11 @@ from __future__ import annotations
 
 from typing import Literal
 
-from impl.raft.chunk_schedule import ChunkSchedule
-from impl.raft.messages import NO_ROUND, Base, Entry
-from impl.raft.settings import PeerStatistics
-from impl.raft.stall import Stall
-from impl.raft.window import Window
+from telegraft.impl.raft.chunk_schedule import ChunkSchedule
+from telegraft.impl.raft.messages import NO_ROUND, Base, Entry
+from telegraft.impl.raft.settings import PeerStatistics
+from telegraft.impl.raft.stall import Stall
+from telegraft.impl.raft.window import Window
 
 MIN_APPENDS = 3
 MIN_APPEND_WINDOW_BYTES = 192 * 1024

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
-from impl.raft.messages import Configuration, NodeId
+from telegraft.impl.raft.messages import Configuration, NodeId
 
 
 def majority(voters: Collection[NodeId]) -> int:

@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import takewhile
 
-from impl.raft.events import Token
-from impl.raft.settings import Settings
+from telegraft.impl.raft.events import Token
+from telegraft.impl.raft.settings import Settings
 
 REPEAT_TIMEOUTS = 2
 """Election timeouts after which a request is repeated. Its answer takes two round trips."""

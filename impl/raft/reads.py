@@ -22,8 +22,8 @@ from typing import TypeAlias
 
 import msgspec
 
-from impl.raft.events import Token
-from impl.raft.messages import ReadIndex
+from telegraft.impl.raft.events import Token
+from telegraft.impl.raft.messages import ReadIndex
 
 Reader: TypeAlias = Token | ReadIndex
 """A pending read: a local client's token or a follower's request."""

@@ -6,8 +6,8 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
-from impl.raft.messages import NOBODY, NodeId
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.raft.messages import NOBODY, NodeId
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 Role: TypeAlias = Literal["follower", "pre-candidate", "candidate", "leader"]
 

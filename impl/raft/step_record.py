@@ -14,12 +14,31 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from impl.raft.configuration import configuration_of
-from impl.raft.core import Core
-from impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Persist, Propose, Receive, Reconfigure, Tick
-from impl.raft.messages import CONFIGURATION, AppendEntries, Base, Configuration, Entry, InstallSnapshot, Message
-from impl.raft.observation import HiddenState, Observed, hidden_state, observed
-from impl.runtime import formats
+from telegraft.impl.raft.configuration import configuration_of
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import (
+    ChunkStored,
+    Compact,
+    Effects,
+    Event,
+    Loaded,
+    Persist,
+    Propose,
+    Receive,
+    Reconfigure,
+    Tick,
+)
+from telegraft.impl.raft.messages import (
+    CONFIGURATION,
+    AppendEntries,
+    Base,
+    Configuration,
+    Entry,
+    InstallSnapshot,
+    Message,
+)
+from telegraft.impl.raft.observation import HiddenState, Observed, hidden_state, observed
+from telegraft.impl.runtime import formats
 
 FORMAT = formats.TRACE
 

@@ -30,8 +30,8 @@ from pydantic import (
     model_validator,
 )
 
-from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.push_hosts import BROWSER_SERVICES, checked_entry
+from telegraft.impl.runtime.node_ids import MAX_NODE_ID
+from telegraft.impl.runtime.push_hosts import BROWSER_SERVICES, checked_entry
 
 PREFIX = "TELEGRAFT_"
 """The prefix of environment variables that set options."""

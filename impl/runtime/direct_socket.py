@@ -15,7 +15,7 @@ from typing import Protocol
 
 import trio
 
-from impl.runtime.event_loop import Readable
+from telegraft.impl.runtime.event_loop import Readable
 
 
 class DirectSocket(Protocol):

@@ -1,7 +1,8 @@
 """Defines the internal limits of a node: the sizes of its queues, caches and batches, and the timeouts of rare paths.
 
 A short run never reaches the defaults, so simulations shrink them. No limit changes the replicated state or the reply
-to a command: those that do belong to the rules (``impl.chat.rules``), and those on input to ``impl.http.limits``.
+to a command: those that do belong to the rules (``telegraft.impl.chat.rules``), and those on input to
+``telegraft.impl.http.limits``.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ class Limits:
     max_in_flight_appends: int = 512
     """Appends sent and not yet answered, per follower. Each write may have its own, for a whole round trip."""
     max_in_flight_bytes: int = 8 * 1024 * 1024
-    """The largest window of appends or snapshot chunks (``impl.raft.window``): 330 Mbit/s at 200 ms."""
+    """The largest window of appends or snapshot chunks (``telegraft.impl.raft.window``): 330 Mbit/s at 200 ms."""
     max_uncommitted_entries: int = 4096
     """Back-pressure: proposals are refused, certainly not done, while this many wait for commitment or for the leader's
     own disk (a quorum may commit without that disk). A member that lacks more writes than this is catching up."""
@@ -61,9 +62,9 @@ class Limits:
     max_wait_s: float = 1.5
     """A queued write is rejected after this long. Below the client library's timeout of 2 s per attempt."""
     max_chunk_window_bytes: int = 2 * 1024 * 1024
-    """The most that a node's window for uploads grows to (``impl.chat.chunk_window``): 40 Mbit/s for 0.4 s."""
+    """The most that a node's window for uploads grows to (``impl/chat/chunk_window.py``): 40 Mbit/s for 0.4 s."""
     paced_upload_bytes_per_s: int = 1536 * 1024
-    """The rate of all uploads together while the leader has other requests (``impl.chat.node.chunk_writes``)."""
+    """The rate of all uploads together while the leader has other requests (``impl/chat/node/chunk_writes.py``)."""
     max_group_bytes: int = 2 * 1024 * 1024
     """Payload limit per proposal and per group commit: enough to share an fsync, well below the log's frame limit."""
     max_inbox: int = 4096
@@ -131,7 +132,7 @@ class Limits:
     log_time_check_s: float = 600.0
     """The interval at which the leader checks how long the log has been idle."""
     step_units: int = 250
-    """The work of one log entry of a large deletion (``impl.chat.rules.steps``): a few milliseconds. The leader writes
+    """The work of one entry of a large deletion (``impl/chat/rules/steps.py``): a few milliseconds. The leader writes
     it into the entry, so replicas need not agree on it."""
     max_cached_members: int = 100_000
     """The limit on cached memberships and chat lengths: about 20 MB. A full cache is cleared."""

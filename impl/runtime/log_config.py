@@ -9,8 +9,8 @@ from typing import TextIO, cast
 
 import structlog
 
-from impl.runtime.output import ERROR, Stream
-from impl.runtime.output_queue import OutputQueue
+from telegraft.impl.runtime.output import ERROR, Stream
+from telegraft.impl.runtime.output_queue import OutputQueue
 
 
 def queue_default_log() -> None:

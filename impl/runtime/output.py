@@ -2,9 +2,10 @@
 codes.
 
 A node must survive being unable to log: the log file is often on the disk that has just filled up, and the node keeps
-running in that case (``impl.node.threads.disk_io``). So nodes and supervisors write through a ``Stream``, which drops
-and counts lines that cannot be written. It bypasses Python's buffers, so a failed write is not retried at interpreter
-exit. A truncated line is terminated before the next one, so that a reader of JSON lines loses only that line.
+running in that case (``telegraft.impl.node.threads.disk_io``). So nodes and supervisors write through a ``Stream``,
+which drops and counts lines that cannot be written. It bypasses Python's buffers, so a failed write is not retried at
+interpreter exit. A truncated line is terminated before the next one, so that a reader of JSON lines loses only that
+line.
 
 A command whose purpose is its output fails if that cannot be written (``print_result``). A command that has changed
 something falls back to standard error (``print_confirmation``).
@@ -35,7 +36,7 @@ class Stream:
         self.why = ""
         """The reason for the last loss."""
         self.enqueue: Callable[[str], None] | None = None
-        """If set, it takes the lines and writes them later; see ``impl.runtime.output_queue``."""
+        """If set, it takes the lines and writes them later; see ``telegraft.impl.runtime.output_queue``."""
 
     def write(self, text: str) -> int:
         """Write complete lines, or drop them. Never raises."""

@@ -17,7 +17,7 @@ from contextlib import contextmanager, redirect_stderr
 from datetime import UTC, datetime
 from typing import IO, TextIO, cast
 
-from impl.runtime.output import ERROR, EXIT_CRASHED, OUT, Stream, crash_guard
+from telegraft.impl.runtime.output import ERROR, EXIT_CRASHED, OUT, Stream, crash_guard
 
 MAX_QUEUED_CHARACTERS = 1024 * 1024
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from impl.runtime.output import EXIT_FAILED, print_error
+from telegraft.impl.runtime.output import EXIT_FAILED, print_error
 
 PR_SET_PDEATHSIG = 1  # from <sys/prctl.h>
 

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 import trio
 
-from impl.runtime.output import leaf_exceptions
+from telegraft.impl.runtime.output import leaf_exceptions
 
 POLL_S = 1.0
 

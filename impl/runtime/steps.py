@@ -10,8 +10,8 @@ from typing import Final, TypeVar
 
 import trio
 
-from impl.runtime.byte_limit import STEP_BYTES
-from impl.runtime.event_loop import current_time, give_way, is_installed, next_turn
+from telegraft.impl.runtime.byte_limit import STEP_BYTES
+from telegraft.impl.runtime.event_loop import current_time, give_way, is_installed, next_turn
 
 JOINED_ITEMS: Final = 16
 """The items that are encoded between two checks of a step's size. With the longest texts, they take 400 KB."""

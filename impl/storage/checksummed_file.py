@@ -11,10 +11,10 @@ from typing import TypeVar
 
 import msgspec
 
-from impl.runtime.checksum import crc32c
-from impl.storage.disk import Disk
-from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, disk_operation
-from impl.storage.segments import remove_draft, rename_draft, sync_directory, write_draft
+from telegraft.impl.runtime.checksum import crc32c
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, disk_operation
+from telegraft.impl.storage.segments import remove_draft, rename_draft, sync_directory, write_draft
 
 T = TypeVar("T", bound=msgspec.Struct)
 

@@ -30,10 +30,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from impl.raft.messages import Base, Entry, HardState
-from impl.runtime import formats
-from impl.runtime.checksum import crc32c, extend_crc32c
-from impl.storage.identity import Identity
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.checksum import crc32c, extend_crc32c
+from telegraft.impl.storage.identity import Identity
 
 FORMAT_VERSION = formats.LOG_SEGMENT
 

@@ -29,7 +29,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Protocol
 
-from impl.storage.errors import is_out_of_space
+from telegraft.impl.storage.errors import is_out_of_space
 
 #: Chat logs are private: only the account that runs the node may read them.
 FILE_MODE = 0o600

@@ -1,7 +1,8 @@
 """Storage errors, with messages that advise the operator what to do next.
 
 ``StorageFailed`` is fatal: after a failed write or fsync, the disk's content is unknown until the log is reopened.
-``DiskFull`` is temporary. Errors at startup keep the node from starting, unless ``impl.node.integrity`` repairs them.
+``DiskFull`` is temporary. Errors at startup keep the node from starting, unless ``telegraft.impl.node.integrity``
+repairs them.
 """
 
 from __future__ import annotations

@@ -24,11 +24,11 @@ from random import Random
 
 import msgspec
 
-from impl.runtime import formats
-from impl.storage.checksummed_file import decode_line, encode_line
-from impl.storage.disk import AlreadyLocked, Disk, DiskLock
-from impl.storage.errors import DirectoryInUse, LogDamaged, NotFormatted, WrongIdentity, disk_operation
-from impl.storage.spare_copy import read_file_or_copy, replace_file_and_copy
+from telegraft.impl.runtime import formats
+from telegraft.impl.storage.checksummed_file import decode_line, encode_line
+from telegraft.impl.storage.disk import AlreadyLocked, Disk, DiskLock
+from telegraft.impl.storage.errors import DirectoryInUse, LogDamaged, NotFormatted, WrongIdentity, disk_operation
+from telegraft.impl.storage.spare_copy import read_file_or_copy, replace_file_and_copy
 
 LOCK_FILE = "lock"
 IDENTITY_FILE = "identity"

@@ -1,8 +1,8 @@
 """Stores the incarnation as which a node takes part in Raft, once its log has been repaired.
 
 A directory keeps its identity for life, because its segments, its database and its peers' pins name it. A node that may
-have forgotten something takes a new incarnation (``impl.node.integrity``). All incarnations of one directory share
-their low bits, so any node can tell a repaired member from another directory, however old its own log is.
+have forgotten something takes a new incarnation (``telegraft.impl.node.integrity``). All incarnations of one directory
+share their low bits, so any node can tell a repaired member from another directory, however old its own log is.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from random import Random
 
 import msgspec
 
-from impl.runtime import formats
-from impl.storage.checksummed_file import decode_line, encode_line
-from impl.storage.disk import Disk
-from impl.storage.errors import LogDamaged
-from impl.storage.identity import Identity
-from impl.storage.spare_copy import read_file_or_copy, replace_file_and_copy
+from telegraft.impl.runtime import formats
+from telegraft.impl.storage.checksummed_file import decode_line, encode_line
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import LogDamaged
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.spare_copy import read_file_or_copy, replace_file_and_copy
 
 INCARNATION_FILE = "incarnation"
 INCARNATION_FORMAT = formats.INCARNATION

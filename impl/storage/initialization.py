@@ -14,9 +14,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from impl.raft.messages import Base
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.storage.codec import (
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.storage.codec import (
     encode_frame,
     encode_record,
     encode_segment_header,
@@ -24,8 +24,8 @@ from impl.storage.codec import (
     frame_seed,
     segment_name,
 )
-from impl.storage.disk import Disk
-from impl.storage.errors import (
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import (
     AlreadyFormatted,
     LogDamaged,
     NotFormatted,
@@ -33,7 +33,7 @@ from impl.storage.errors import (
     QuarantineInterrupted,
     disk_operation,
 )
-from impl.storage.identity import (
+from telegraft.impl.storage.identity import (
     FIRST_INCARNATION,
     IDENTITY_DRAFT,
     IDENTITY_FILE,
@@ -45,12 +45,12 @@ from impl.storage.identity import (
     read_identity,
     sync_parents,
 )
-from impl.storage.peer_pins import PINS_FILE
-from impl.storage.record_validation import LogEnd
-from impl.storage.recovery import segment_header
-from impl.storage.segments import DRAFT_NAME, remove_draft, sync_directory, write_draft
-from impl.storage.spare_copy import COPY_SUFFIX
-from impl.storage.sync_marker import remove_sync_marker
+from telegraft.impl.storage.peer_pins import PINS_FILE
+from telegraft.impl.storage.record_validation import LogEnd
+from telegraft.impl.storage.recovery import segment_header
+from telegraft.impl.storage.segments import DRAFT_NAME, remove_draft, sync_directory, write_draft
+from telegraft.impl.storage.spare_copy import COPY_SUFFIX
+from telegraft.impl.storage.sync_marker import remove_sync_marker
 
 FIRST_SEQUENCE = 1
 

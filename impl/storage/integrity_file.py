@@ -1,4 +1,4 @@
-"""Stores what a node knows about the integrity of its own log and of its peers' logs (see ``impl.node.integrity``)."""
+"""Stores what a node knows about the integrity of its own log and of its peers' logs (see ``impl/node/integrity``)."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from pathlib import Path
 
 import msgspec
 
-from impl.raft.divergence import Landmark
-from impl.runtime import formats
-from impl.runtime.entry_time import describe_entry
-from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
-from impl.storage.disk import Disk
-from impl.storage.errors import LogDamaged
-from impl.storage.identity import list_data_directory
-from impl.storage.incarnation_file import INCARNATION_FILE
-from impl.storage.log_replacement import damaged_log_folders
+from telegraft.impl.raft.divergence import Landmark
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.entry_time import describe_entry
+from telegraft.impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import LogDamaged
+from telegraft.impl.storage.identity import list_data_directory
+from telegraft.impl.storage.incarnation_file import INCARNATION_FILE
+from telegraft.impl.storage.log_replacement import damaged_log_folders
 
 INTEGRITY_FILE = "log.integrity"
 INTEGRITY_DRAFT = "log.integrity.draft"

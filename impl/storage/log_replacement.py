@@ -18,9 +18,9 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from pathlib import Path
 
-from impl.raft.log import ENTRY_OVERHEAD_BYTES
-from impl.raft.messages import Base, Entry, HardState
-from impl.storage.codec import (
+from telegraft.impl.raft.log import ENTRY_OVERHEAD_BYTES
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.storage.codec import (
     Record,
     encode_frame,
     encode_record,
@@ -30,15 +30,15 @@ from impl.storage.codec import (
     frame_seed,
     segment_name,
 )
-from impl.storage.disk import Disk
-from impl.storage.errors import DiskFull, disk_operation
-from impl.storage.identity import Identity, list_data_directory
-from impl.storage.initialization import FIRST_SEQUENCE
-from impl.storage.record_validation import LogEnd
-from impl.storage.recovery import segment_header
-from impl.storage.safety_copies import DAMAGED_LOG_PREFIX, copies_of, new_copy, number_of
-from impl.storage.segments import DRAFT_NAME, Segment, remove_draft, rename_draft, sync_directory, write_draft
-from impl.storage.sync_marker import remove_sync_marker
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import DiskFull, disk_operation
+from telegraft.impl.storage.identity import Identity, list_data_directory
+from telegraft.impl.storage.initialization import FIRST_SEQUENCE
+from telegraft.impl.storage.record_validation import LogEnd
+from telegraft.impl.storage.recovery import segment_header
+from telegraft.impl.storage.safety_copies import DAMAGED_LOG_PREFIX, copies_of, new_copy, number_of
+from telegraft.impl.storage.segments import DRAFT_NAME, Segment, remove_draft, rename_draft, sync_directory, write_draft
+from telegraft.impl.storage.sync_marker import remove_sync_marker
 
 REPLACEMENT_NAME = "log.replacement"
 STAGED_PREFIX = "log.staged-"

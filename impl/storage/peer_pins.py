@@ -21,11 +21,11 @@ from typing import NamedTuple
 
 import msgspec
 
-from impl.runtime import formats
-from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
-from impl.storage.disk import Disk
-from impl.storage.incarnation_file import directory_key
-from impl.storage.spare_copy import read_file_or_copy, replace_file_and_copy
+from telegraft.impl.runtime import formats
+from telegraft.impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.incarnation_file import directory_key
+from telegraft.impl.storage.spare_copy import read_file_or_copy, replace_file_and_copy
 
 PINS_FILE = "pins"
 PINS_DRAFT = "pins.draft"
@@ -55,7 +55,7 @@ class Pin(NamedTuple):
 
 
 class PeerVersion(NamedTuple):
-    """What the release and the options of a pinned peer support; see ``impl.node.membership.member_versions``."""
+    """What the release and the options of a pinned peer support; see ``impl/node/membership/member_versions.py``."""
 
     node_id: int
     incarnation: int

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import msgspec
 
-from impl.raft.messages import Base
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.storage.codec import (
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.storage.codec import (
     MAX_SEGMENT_BODY_BYTES,
     SEGMENT_PREAMBLE_BYTES,
     InvalidEncoding,
@@ -24,9 +24,9 @@ from impl.storage.codec import (
     decode_segment_header,
     first_sequence_of,
 )
-from impl.storage.disk import Disk
-from impl.storage.errors import LogDamaged, QuarantineInterrupted, disk_operation
-from impl.storage.identity import (
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import LogDamaged, QuarantineInterrupted, disk_operation
+from telegraft.impl.storage.identity import (
     IDENTITY_DRAFT,
     IDENTITY_FILE,
     Identity,
@@ -35,14 +35,14 @@ from impl.storage.identity import (
     new_incarnation,
     read_identity,
 )
-from impl.storage.incarnation_file import INCARNATION_FILE
-from impl.storage.initialization import (
+from telegraft.impl.storage.incarnation_file import INCARNATION_FILE
+from telegraft.impl.storage.initialization import (
     RUNTIME_FILES,
     check_formatted,
     format_directory,
     last_quarantine_number,
 )
-from impl.storage.safety_copies import COPIES_FOLDER, DAMAGED_LOG_PREFIX
+from telegraft.impl.storage.safety_copies import COPIES_FOLDER, DAMAGED_LOG_PREFIX
 
 NODE_FILE_PREFIXES = (
     "log-",

@@ -18,7 +18,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Sequence
 
-from impl.raft.messages import NOBODY, Base, Entry, HardState
+from telegraft.impl.raft.messages import NOBODY, Base, Entry, HardState
 
 
 class Discontinuity(ValueError):

@@ -28,9 +28,9 @@ from pathlib import Path
 
 import msgspec
 
-from impl.raft.log import ENTRY_OVERHEAD_BYTES, outline
-from impl.raft.messages import Base, Entry, HardState
-from impl.storage.codec import (
+from telegraft.impl.raft.log import ENTRY_OVERHEAD_BYTES, outline
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.storage.codec import (
     FORMAT_VERSION,
     MAX_FRAME_BYTES,
     RECORD,
@@ -47,13 +47,13 @@ from impl.storage.codec import (
     frame_seed,
     segment_name,
 )
-from impl.storage.disk import Disk
-from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, WrongIdentity, disk_operation
-from impl.storage.identity import Identity
-from impl.storage.record_validation import Discontinuity, LogEnd
-from impl.storage.segments import Extent, Segment, Segments
-from impl.storage.sync_marker import read_sync_marker
-from impl.storage.torn_write import is_torn
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, WrongIdentity, disk_operation
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.record_validation import Discontinuity, LogEnd
+from telegraft.impl.storage.segments import Extent, Segment, Segments
+from telegraft.impl.storage.sync_marker import read_sync_marker
+from telegraft.impl.storage.torn_write import is_torn
 
 _ZEROS = bytes(64 * 1024)
 

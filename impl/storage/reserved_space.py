@@ -15,9 +15,9 @@ import os
 from contextlib import closing
 from pathlib import Path
 
-from impl.storage.disk import Disk
-from impl.storage.errors import disk_operation
-from impl.storage.segments import remove_draft, write_draft
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import disk_operation
+from telegraft.impl.storage.segments import remove_draft, write_draft
 
 FILE_BYTES = 1024 * 1024
 """Enough for 250 votes in 4 KiB blocks, or for several of a copy-on-write file system's largest records."""

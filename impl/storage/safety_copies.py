@@ -5,7 +5,7 @@ Each copy is a folder ``set-aside/<kind>-<number>``. Its record consists of empt
 - ``keep`` marks what may be the only copy of something. Only an operator removes such a copy.
 - ``since-<Unix milliseconds>`` says when its age began to count.
 
-``impl.node.integrity.copy_keeper`` decides when a copy is erased. What an operator or an earlier release has
+``telegraft.impl.node.integrity.copy_keeper`` decides when a copy is erased. What an operator or an earlier release has
 set aside lies outside that folder, and is only listed.
 """
 
@@ -18,10 +18,10 @@ from functools import partial
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
-from impl.storage.disk import Disk
-from impl.storage.errors import DiskFull, StorageFailed, disk_operation, is_out_of_space
-from impl.storage.initialization import QUARANTINE_NAME, SNAPSHOTS_FOLDER, STATE_FILE
-from impl.storage.segments import remove_draft, rename_draft, sync_directory, write_draft
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import DiskFull, StorageFailed, disk_operation, is_out_of_space
+from telegraft.impl.storage.initialization import QUARANTINE_NAME, SNAPSHOTS_FOLDER, STATE_FILE
+from telegraft.impl.storage.segments import remove_draft, rename_draft, sync_directory, write_draft
 
 Kind: TypeAlias = Literal["log", "snapshot", "db", "state"]
 

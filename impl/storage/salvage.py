@@ -1,4 +1,4 @@
-"""Reads what is intact in a damaged log. Read-only; ``impl.node.integrity`` acts on the result.
+"""Reads what is intact in a damaged log. Read-only; ``telegraft.impl.node.integrity`` acts on the result.
 
 Every valid header and frame is used, also after the damage. A lost frame may have replaced earlier entries, so each
 gap starts a new *run* of entries. Memory holds one segment and an index, through which entries are read again.
@@ -12,9 +12,9 @@ from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 
-from impl.raft.configuration import configuration_of
-from impl.raft.messages import CONFIGURATION, Base, Entry, HardState
-from impl.storage.codec import (
+from telegraft.impl.raft.configuration import configuration_of
+from telegraft.impl.raft.messages import CONFIGURATION, Base, Entry, HardState
+from telegraft.impl.storage.codec import (
     FORMAT_VERSION,
     FRAME_HEADER_BYTES,
     RECORD,
@@ -27,14 +27,14 @@ from impl.storage.codec import (
     first_sequence_of,
     frame_seed,
 )
-from impl.storage.disk import Disk
-from impl.storage.errors import FormatTooNew, FormatTooOld, WrongIdentity, disk_operation
-from impl.storage.identity import Identity
-from impl.storage.recovery import end_of_data, read_extent
-from impl.storage.segments import Extent
-from impl.storage.spans import Position, Span, spans_of
-from impl.storage.sync_marker import read_sync_marker
-from impl.storage.torn_write import is_torn
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import FormatTooNew, FormatTooOld, WrongIdentity, disk_operation
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.recovery import end_of_data, read_extent
+from telegraft.impl.storage.segments import Extent
+from telegraft.impl.storage.spans import Position, Span, spans_of
+from telegraft.impl.storage.sync_marker import read_sync_marker
+from telegraft.impl.storage.torn_write import is_torn
 
 EXTENT_BYTES = 256 * 1024
 """Adjacent frames share an item of the index until it covers this much."""

@@ -19,9 +19,9 @@ from pathlib import Path
 
 import msgspec
 
-from impl.raft.messages import Entry
-from impl.storage.disk import Disk, DiskFile
-from impl.storage.errors import DiskFull, StorageFailed, disk_operation, is_out_of_space
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.storage.disk import Disk, DiskFile
+from telegraft.impl.storage.errors import DiskFull, StorageFailed, disk_operation, is_out_of_space
 
 DRAFT_NAME = "log.draft"
 

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import msgspec
 
-from impl.raft.messages import Base
-from impl.runtime import formats
-from impl.runtime.checksum import crc32c, extend_crc32c
-from impl.storage.disk import Disk
-from impl.storage.errors import FormatTooNew, SnapshotDamaged
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.checksum import crc32c, extend_crc32c
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import FormatTooNew, SnapshotDamaged
 
 MAGIC = b"tgrtsnap"
 SNAPSHOT_FORMAT = formats.SNAPSHOT_FILE

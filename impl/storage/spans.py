@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from impl.raft.messages import Base, Entry
+from telegraft.impl.raft.messages import Base, Entry
 
 
 class Position(NamedTuple):

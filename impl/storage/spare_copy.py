@@ -9,10 +9,10 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from impl.storage.checksummed_file import is_intact, read_if_exists, replace_file
-from impl.storage.disk import Disk
-from impl.storage.errors import DiskFull
-from impl.storage.segments import remove_draft, sync_directory
+from telegraft.impl.storage.checksummed_file import is_intact, read_if_exists, replace_file
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.segments import remove_draft, sync_directory
 
 COPY_SUFFIX = ".copy"
 DRAFT_SUFFIX = ".draft"

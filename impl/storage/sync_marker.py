@@ -14,13 +14,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from impl.runtime.checksum import extend_crc32c
-from impl.storage.checksummed_file import read_if_exists
-from impl.storage.codec import frame_seed
-from impl.storage.disk import Disk, DiskFile
-from impl.storage.errors import disk_operation, is_out_of_space
-from impl.storage.identity import Identity
-from impl.storage.spans import Position
+from telegraft.impl.runtime.checksum import extend_crc32c
+from telegraft.impl.storage.checksummed_file import read_if_exists
+from telegraft.impl.storage.codec import frame_seed
+from telegraft.impl.storage.disk import Disk, DiskFile
+from telegraft.impl.storage.errors import disk_operation, is_out_of_space
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.spans import Position
 
 SYNC_MARKER_FILE = "log.synced"
 

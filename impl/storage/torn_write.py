@@ -10,7 +10,13 @@ hole can be told from a tear only by ``sync_marker``.
 
 from __future__ import annotations
 
-from impl.storage.codec import ALIGNMENT_BYTES, FRAME_HEADER_BYTES, MAX_BODY_BYTES, claimed_length_and_crc, encode_frame
+from telegraft.impl.storage.codec import (
+    ALIGNMENT_BYTES,
+    FRAME_HEADER_BYTES,
+    MAX_BODY_BYTES,
+    claimed_length_and_crc,
+    encode_frame,
+)
 
 _HOLE = bytes(ALIGNMENT_BYTES)
 _SECTOR = bytes(512)

@@ -6,10 +6,10 @@ import shlex
 import pytest
 from typer.testing import CliRunner
 
-from impl.cli.app import app
-from impl.embedded.tests.clusters import Journal
-from impl.transport.tests.endpoints import free_port
 from telegraft.embedded import ConfigError, NotDone, open_node
+from telegraft.impl.cli.app import app
+from telegraft.impl.embedded.tests.clusters import Journal
+from telegraft.impl.transport.tests.endpoints import free_port
 
 ELSEWHERE = "192.0.2.1:9201"
 
@@ -50,7 +50,7 @@ async def test_a_node_on_loopback_does_not_greet_a_new_member_elsewhere(monkeypa
     async def dial(*_):
         raise AssertionError("the node has dialed")
 
-    monkeypatch.setattr("impl.embedded.membership.dial", dial)
+    monkeypatch.setattr("telegraft.impl.embedded.membership.dial", dial)
     address = f"127.0.0.1:{free_port()}"
     async with opened(peers={1: address}, peer=address) as node:
         with pytest.raises(NotDone, match="peer_allow_plain"):

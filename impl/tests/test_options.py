@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 import trio
 
-from impl.chat.commands import QueryInSession
-from impl.chat.out_of_process import proxy
-from impl.chat.out_of_process.tests.in_thread import InThread
-from impl.chat.push.keys import new_key
-from impl.chat.tests.custom import KV
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
-from impl.raft import CheckedCore
-from impl.runtime.config import NodeConfig
+from telegraft.impl.chat.commands import QueryInSession
+from telegraft.impl.chat.out_of_process import proxy
+from telegraft.impl.chat.out_of_process.tests.in_thread import InThread
+from telegraft.impl.chat.push.keys import new_key
+from telegraft.impl.chat.tests.custom import KV
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.raft import CheckedCore
+from telegraft.impl.runtime.config import NodeConfig
 
 pytestmark = pytest.mark.long
 

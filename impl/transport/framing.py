@@ -18,10 +18,10 @@ from typing import TypeAlias, final
 
 import msgspec
 
-from impl.raft.messages import Message, NodeId
-from impl.runtime import formats
-from impl.runtime.checksum import crc32c
-from impl.storage.peer_pins import PeerVersion, Pin
+from telegraft.impl.raft.messages import Message, NodeId
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.checksum import crc32c
+from telegraft.impl.storage.peer_pins import PeerVersion, Pin
 
 WIRE_VERSION = formats.PEER_PROTOCOL
 
@@ -39,7 +39,7 @@ TLS = b"\x16\x03"
 
 class Lineage(msgspec.Struct, frozen=True, array_like=True):
     """What tells a node's cluster from another of the same name, besides its pins; see
-    ``impl.node.membership.lineage``."""
+    ``telegraft.impl.node.membership.lineage``."""
 
     initial_members: tuple[tuple[NodeId, int], ...] = ()  # with incarnations; empty if the log does not show them
     voters: tuple[NodeId, ...] = ()  # of the committed configuration
@@ -65,16 +65,16 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
     expects: int = 0  # the target's incarnation in that configuration; 0: not a member
     schema: int = 1  # the newest schema of commands that the sender knows
     has_program: bool = False  # whether the sender has a custom state machine
-    has_accounts: bool = False  # as in the sender's identity file: see ``impl.storage.identity``
+    has_accounts: bool = False  # as in the sender's identity file: see ``telegraft.impl.storage.identity``
     format: int = 0  # the newest format that the sender can read; 0: format 5 or earlier
     versions: tuple[PeerVersion, ...] = ()  # of the other nodes, as far as the sender knows them
     lineage: Lineage | None = None  # None before format 6
-    history: bytes = b""  # see ``impl.node.integrity.log_guard``
+    history: bytes = b""  # see ``telegraft.impl.node.integrity.log_guard``
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=11):
     """A client request forwarded to the leader. ``request`` is unique within ``run_id``, and ``kind`` determines how
-    ``impl.node`` interprets ``body``."""
+    ``telegraft.impl.node`` interprets ``body``."""
 
     group: int
     source: NodeId
@@ -120,7 +120,7 @@ class Traffic(msgspec.Struct, frozen=True, array_like=True):
 
 @final
 class Ping(msgspec.Struct, frozen=True, array_like=True, tag=14):
-    """A sign of life, with the sender's term and leader; see ``impl.node.membership.pings``."""
+    """A sign of life, with the sender's term and leader; see ``telegraft.impl.node.membership.pings``."""
 
     source: NodeId
     target: NodeId
@@ -133,7 +133,7 @@ class Ping(msgspec.Struct, frozen=True, array_like=True, tag=14):
     padding: bytes = b""  # to find out whether large messages pass; a reply repeats it
     traffic: Traffic | None = None  # set by the transport that sends it, from format 11 on
     loss_delay_s: float = 0.0  # by which lost packets hold up a main stream; the transport at either end raises it
-    has_moved: bool = False  # set by the transport that receives it; see ``impl.raft.events.Contact``
+    has_moved: bool = False  # set by the transport that receives it; see ``telegraft.impl.raft.events.Contact``
 
 
 WireMessage: TypeAlias = Message | Forward | ForwardReply | Ping

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Generic, TypeVar
 
-from impl.raft.messages import NodeId
+from telegraft.impl.raft.messages import NodeId
 
 Address = tuple[str, int]
 

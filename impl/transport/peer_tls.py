@@ -18,13 +18,13 @@ from functools import partial
 
 import trio
 
-from impl.raft.messages import NodeId
-from impl.runtime.config import ConfigError, NodeConfig
-from impl.transport.framing import BadFrame
-from impl.transport.stream import DirectStream
-from impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_peers
-from impl.transport.tls.error_log import ErrorLog
-from impl.transport.tls.session import Session
+from telegraft.impl.raft.messages import NodeId
+from telegraft.impl.runtime.config import ConfigError, NodeConfig
+from telegraft.impl.transport.framing import BadFrame
+from telegraft.impl.transport.stream import DirectStream
+from telegraft.impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_peers
+from telegraft.impl.transport.tls.error_log import ErrorLog
+from telegraft.impl.transport.tls.session import Session
 
 PLAINTEXT_FALLBACK_S = 60.0
 """How long a peer is dialed in plaintext after a TLS error, with ``allow_plain``."""

@@ -2,7 +2,7 @@
 
 A node has two sides, ``peer`` and ``http``. Each needs its certificate, or its ``*_allow_plain`` option, if any of its
 addresses is beyond loopback. Names are not resolved, because the answer may change: only ``localhost`` is loopback.
-Addresses that a node learns from its cluster are checked when it dials them (``impl.transport.tcp``).
+Addresses that a node learns from its cluster are checked when it dials them (``telegraft.impl.transport.tcp``).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from impl.runtime.config import (
+from telegraft.impl.runtime.config import (
     PREFIX,
     WILDCARD_HOSTS,
     ConfigError,
@@ -25,9 +25,9 @@ from impl.runtime.config import (
     parse_address,
     url_host,
 )
-from impl.storage.disk import Disk
-from impl.storage.initialization import has_run
-from impl.transport.peer_tls import check_cluster_name
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.initialization import has_run
+from telegraft.impl.transport.peer_tls import check_cluster_name
 
 MANUAL = "`telegraft manual operations/encryption`"
 

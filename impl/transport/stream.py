@@ -21,11 +21,11 @@ from contextlib import suppress
 
 import trio
 
-from impl.runtime.direct_socket import direct_socket
-from impl.runtime.event_loop import give_way
-from impl.runtime.socket_progress import PathStatistics, path_statistics
-from impl.transport.tls.certificates import describe_ssl_error
-from impl.transport.tls.session import Session
+from telegraft.impl.runtime.direct_socket import direct_socket
+from telegraft.impl.runtime.event_loop import give_way
+from telegraft.impl.runtime.socket_progress import PathStatistics, path_statistics
+from telegraft.impl.transport.tls.certificates import describe_ssl_error
+from telegraft.impl.transport.tls.session import Session
 
 READ_BYTES = 64 * 1024
 """The read size, which usually covers an entire request or append."""

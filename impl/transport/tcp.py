@@ -40,17 +40,17 @@ import msgspec
 import structlog
 import trio
 
-from impl.raft.messages import NodeId
-from impl.runtime import log_events
-from impl.runtime.accept import accept
-from impl.runtime.config import is_loopback_host
-from impl.runtime.event_loop import Wakeup
-from impl.runtime.formats import FORMAT_10
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.port_conflicts import holder
-from impl.storage.errors import StorageError
-from impl.transport.framing import (
+from telegraft.impl.raft.messages import NodeId
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.accept import accept
+from telegraft.impl.runtime.config import is_loopback_host
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.runtime.formats import FORMAT_10
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.runtime.node_ids import MAX_NODE_ID
+from telegraft.impl.runtime.port_conflicts import holder
+from telegraft.impl.storage.errors import StorageError
+from telegraft.impl.transport.framing import (
     WIRE_VERSION,
     BadFrame,
     Frame,
@@ -62,11 +62,11 @@ from impl.transport.framing import (
     WireMessage,
     encode,
 )
-from impl.transport.links import LINGER_S, Address, Links
-from impl.transport.peer_tls import PeerSecurity, dial
-from impl.transport.retransmissions import Retransmissions
-from impl.transport.stream import DirectStream
-from impl.transport.tls.error_log import ErrorLog
+from telegraft.impl.transport.links import LINGER_S, Address, Links
+from telegraft.impl.transport.peer_tls import PeerSecurity, dial
+from telegraft.impl.transport.retransmissions import Retransmissions
+from telegraft.impl.transport.stream import DirectStream
+from telegraft.impl.transport.tls.error_log import ErrorLog
 
 CONNECT_TIMEOUT_S = 2.0
 """Time to connect to each address of a peer. The kernel repeats a lost attempt after one second."""

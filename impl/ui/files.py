@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import IO, Final
 
-from impl.chat.commands import CHUNK_BYTES
-from impl.client.errors import RequestRejected, Unsendable
-from impl.client.requests import FileUsage
+from telegraft.impl.chat.commands import CHUNK_BYTES
+from telegraft.impl.client.errors import RequestRejected, Unsendable
+from telegraft.impl.client.requests import FileUsage
 
 _UNITS: Final = (("GiB", 2**30), ("MiB", 2**20), ("KiB", 2**10))
 

@@ -20,7 +20,7 @@ import pytest
 from linearizability import History, formats
 from linearizability.verdict import ExitCode
 
-PROJECT = Path(__file__).parents[2]
+PROJECT = Path(__file__).resolve().parents[2]
 FETCH_COMMAND = "python -m linearizability.tests.corpora"
 GIT_TIMEOUT_S = 300
 

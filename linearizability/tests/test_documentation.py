@@ -19,11 +19,11 @@ from hypothesis.stateful import run_state_machine_as_test
 
 from linearizability import Outcome, Verdict, check, formats, models
 
-MANUAL = Path(__file__).parents[2] / "docs/histories"
+MANUAL = Path(__file__).resolve().parents[2] / "docs/histories"
 PYTHON_PAGE = (MANUAL / "python.md").read_text(encoding="utf-8")
 MODELS_PAGE = (MANUAL / "models.md").read_text(encoding="utf-8")
 FORMATS_PAGE = (MANUAL / "formats.md").read_text(encoding="utf-8")
-README = (Path(__file__).parents[1] / "README.md").read_text(encoding="utf-8")
+README = (Path(__file__).resolve().parents[1] / "README.md").read_text(encoding="utf-8")
 """What those see who have installed this package alone."""
 
 EXAMPLES = re.findall(r"```python\n(.*?)```", PYTHON_PAGE + FORMATS_PAGE, re.DOTALL)
@@ -144,7 +144,7 @@ def run_pytest(folder: Path) -> tuple[int, str]:
     command = [sys.executable, "-P", "-m", "pytest", "-p", "linearizability.pytest_plugin", "-p", "no:cacheprovider"]
     environment = os.environ | {
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-        "PYTHONPATH": os.pathsep.join((str(folder), str(Path(__file__).parents[2]))),
+        "PYTHONPATH": os.pathsep.join((str(folder), str(Path(__file__).resolve().parents[2]))),
     }
     done = subprocess.run(
         [*command, "--rootdir", str(folder), str(folder)],

@@ -108,7 +108,10 @@ def test_the_fixture_checks_the_recordings_of_each_test(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(TESTS)
     plugins = ["-p", "linearizability.pytest_plugin", "-p", "pytest_trio.plugin", "-p", "no:cacheprovider"]
     command = [sys.executable, "-P", "-m", "pytest", "-v", "--rootdir", str(tmp_path), *plugins, str(tmp_path)]
-    environment = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPATH": str(Path(__file__).parents[2])}
+    environment = os.environ | {
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+        "PYTHONPATH": str(Path(__file__).resolve().parents[2]),
+    }
     done = subprocess.run(
         command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=120, check=False
     )

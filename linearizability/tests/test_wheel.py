@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-PACKAGE = Path(__file__).parents[1]
+PACKAGE = Path(__file__).resolve().parents[1]
 PROJECT = tomllib.loads((PACKAGE / "pyproject.toml").read_text())["project"]
 
 ALLOWED = {"cli.py": {"typer"}, "pytest_plugin.py": {"pytest"}}

@@ -7,15 +7,15 @@ from typing import ClassVar
 
 import typer
 
-from impl.cli.help import Application, PlainGroup
-from model_checks.cli.chat import chat_command
-from model_checks.cli.check import CheckOptions, check_command
-from model_checks.cli.common import with_exit_codes
-from model_checks.cli.conformance import contracts_command, cover_command, trace_command
-from model_checks.cli.explore import explore_command
-from model_checks.cli.mutants import mutants_command
-from model_checks.cli.prove import prove_command
-from model_checks.cli.saved_paths import replay_command, why_command
+from telegraft.impl.cli.help import Application, PlainGroup
+from telegraft.model_checks.cli.chat import chat_command
+from telegraft.model_checks.cli.check import CheckOptions, check_command
+from telegraft.model_checks.cli.common import with_exit_codes
+from telegraft.model_checks.cli.conformance import contracts_command, cover_command, trace_command
+from telegraft.model_checks.cli.explore import explore_command
+from telegraft.model_checks.cli.mutants import mutants_command
+from telegraft.model_checks.cli.prove import prove_command
+from telegraft.model_checks.cli.saved_paths import replay_command, why_command
 
 
 class _Commands(PlainGroup):

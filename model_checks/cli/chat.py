@@ -8,12 +8,12 @@ from typing import Annotated
 
 import typer
 
-from impl.cli.options import JsonOption
 from linearizability.display.closing_lines import with_closing_lines
 from linearizability.verdict import EXIT_CODES
-from model_checks.cli.common import CommandError, parse_size, status_line
-from model_checks.mutants import injected
-from model_checks.mutants.demo_bug_names import IN_FILES
+from telegraft.impl.cli.options import JsonOption
+from telegraft.model_checks.cli.common import CommandError, parse_size, status_line
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.demo_bug_names import IN_FILES
 
 
 def chat_command(
@@ -32,7 +32,7 @@ def chat_command(
     Examples:
         telegraft model chat --size deep --seed 7
     """
-    from model_checks.conformance.chat_rules.check import SIZES, check, parts_of
+    from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, parts_of
 
     with _injection(bug), status_line() as show:
         result = check(parts_of(SIZES[parse_size(size)], seed), shrink=shrink, progress=show)
@@ -49,6 +49,6 @@ def _injection(bug: str) -> AbstractContextManager[None]:
     if bug not in IN_FILES:
         raise CommandError(f"unknown bug {bug!r}; expected one of {', '.join(IN_FILES)}")
 
-    from model_checks.mutants.node import BUGS
+    from telegraft.model_checks.mutants.node import BUGS
 
     return injected(BUGS[bug])

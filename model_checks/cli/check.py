@@ -18,27 +18,32 @@ from typing import Annotated, Any, ClassVar
 
 import typer
 
-from impl.cli.help import PlainCommand
-from impl.cli.options import JsonOption
-from impl.runtime.output import ERROR, print_error
 from linearizability.display.closing_lines import closing_lines
 from linearizability.report.formatting import plural, visible
 from linearizability.verdict import ExitCode
-from model_checks import profiles
-from model_checks.ci_options import Junit, Markdown
-from model_checks.cli.common import CiReports, parse_size, print_list, status_line
-from model_checks.cli.saved_paths import counterexample_trace, running_model, save_counterexample
-from model_checks.conformance.program_logs.saved_runs import save_runs
-from model_checks.counterexamples.annotated_trace import Trace
-from model_checks.counterexamples.notation import action_text, standard_fields_of, text_of
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.counterexamples.text import _counterexample_lines, _failure_sentence, as_text, constants_text
-from model_checks.explorer.explore import Search, explore
-from model_checks.explorer.limits import Limits, Progress, ProgressCallback
-from model_checks.explorer.result import Path, Result, Verdict
-from model_checks.explorer.transition_system import ExplorerError
-from model_checks.profiles import model_file
-from spec.language import Liveness, Sometimes, SometimesStep
+from telegraft.impl.cli.help import PlainCommand
+from telegraft.impl.cli.options import JsonOption
+from telegraft.impl.runtime.output import ERROR, print_error
+from telegraft.model_checks import profiles
+from telegraft.model_checks.ci_options import Junit, Markdown
+from telegraft.model_checks.cli.common import CiReports, parse_size, print_list, status_line
+from telegraft.model_checks.cli.saved_paths import counterexample_trace, running_model, save_counterexample
+from telegraft.model_checks.conformance.program_logs.saved_runs import save_runs
+from telegraft.model_checks.counterexamples.annotated_trace import Trace
+from telegraft.model_checks.counterexamples.notation import action_text, standard_fields_of, text_of
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.counterexamples.text import (
+    _counterexample_lines,
+    _failure_sentence,
+    as_text,
+    constants_text,
+)
+from telegraft.model_checks.explorer.explore import Search, explore
+from telegraft.model_checks.explorer.limits import Limits, Progress, ProgressCallback
+from telegraft.model_checks.explorer.result import Path, Result, Verdict
+from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.profiles import model_file
+from telegraft.spec.language import Liveness, Sometimes, SometimesStep
 
 DEFAULT_PROFILE = "election"
 """Small enough to explore in a few seconds."""

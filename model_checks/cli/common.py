@@ -21,12 +21,12 @@ from typing import Literal
 
 import typer
 
-from impl.cli.arguments import given_arguments
-from impl.cli.portable_paths import portable
-from impl.runtime.output import ERROR, print_error
 from linearizability.display.ci_report import CheckResult, overall_verdict, write_ci_reports
 from linearizability.display.output import OutputLost, writing_to
 from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
+from telegraft.impl.cli.arguments import given_arguments
+from telegraft.impl.cli.portable_paths import portable
+from telegraft.impl.runtime.output import ERROR, print_error
 
 ERASE_LINE = "\r\x1b[K"
 

@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from impl.cli.options import JsonOption
-from impl.runtime.extras import missing_extra
 from linearizability.display.closing_lines import with_closing_lines
-from model_checks.ci_options import Junit, Markdown
-from model_checks.cli.common import CiReports, CommandError, parse_size, print_list, status_line
-from model_checks.cli.program_logs import check_logs
-from model_checks.cli.saved_paths import ModelOption
-from model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
-from model_checks.contracts.run import (
+from telegraft.impl.cli.options import JsonOption
+from telegraft.impl.runtime.extras import missing_extra
+from telegraft.model_checks.ci_options import Junit, Markdown
+from telegraft.model_checks.cli.common import CiReports, CommandError, parse_size, print_list, status_line
+from telegraft.model_checks.cli.program_logs import check_logs
+from telegraft.model_checks.cli.saved_paths import ModelOption
+from telegraft.model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
+from telegraft.model_checks.contracts.run import (
     BUDGET_S,
     check_contracts,
     overall_verdict,
@@ -30,7 +30,7 @@ from model_checks.contracts.run import (
 )
 
 if TYPE_CHECKING:
-    from model_checks.conformance.traces.validation import Result
+    from telegraft.model_checks.conformance.traces.validation import Result
 
 MAX_CHARACTERS = 400
 """Characters shown of a message or difference; ``--json`` has the full text."""
@@ -56,7 +56,7 @@ def cover_command(
         telegraft model cover
         telegraft model cover --model restarts --junit junit.xml
     """
-    from model_checks.conformance.edge_cover import models, report
+    from telegraft.model_checks.conformance.edge_cover import models, report
 
     if model == ["list"]:
         print_list({each.name: each.about for each in models.MODELS.values()}, as_json=as_json)
@@ -126,8 +126,8 @@ def trace_command(
     if constants is not None or page is not None:
         raise CommandError("--constants and --html require --model")
 
-    from model_checks.conformance.traces.reader import InvalidTraceFile
-    from model_checks.conformance.traces.validation import validate
+    from telegraft.model_checks.conformance.traces.reader import InvalidTraceFile
+    from telegraft.model_checks.conformance.traces.validation import validate
 
     try:
         with status_line() as show:

@@ -10,10 +10,10 @@ from typing import Annotated
 
 import typer
 
-from impl.cli.options import JsonOption
-from model_checks.cli.common import CommandError, parse_size
-from model_checks.cli.saved_paths import ModelOption, find_model, read_path, running_model
-from model_checks.model_source import load_model
+from telegraft.impl.cli.options import JsonOption
+from telegraft.model_checks.cli.common import CommandError, parse_size
+from telegraft.model_checks.cli.saved_paths import ModelOption, find_model, read_path, running_model
+from telegraft.model_checks.model_source import load_model
 
 DEFAULT_PORT = 8190
 
@@ -42,9 +42,9 @@ def explore_command(
     """
     import trio
 
-    from model_checks.cli.state_browser.app import PortInUse, serve_browser
-    from model_checks.cli.state_browser.page import url_for
-    from model_checks.cli.state_browser.path_replay import StateBrowser
+    from telegraft.model_checks.cli.state_browser.app import PortInUse, serve_browser
+    from telegraft.model_checks.cli.state_browser.page import url_for
+    from telegraft.model_checks.cli.state_browser.path_replay import StateBrowser
 
     if bool(profile) == (path is not None or source is not None):
         raise CommandError("give either --profile NAME or --path FILE, or --model MODEL.py for your own model")

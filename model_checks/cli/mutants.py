@@ -10,19 +10,19 @@ from typing import Annotated, TextIO
 
 import typer
 
-from impl.cli.options import JsonOption
 from linearizability.verdict import ExitCode
-from model_checks import profiles
-from model_checks.cli.common import CommandError, write_file
-from model_checks.counterexamples.annotated_trace import Trace, build_trace
-from model_checks.counterexamples.page import render
-from model_checks.counterexamples.text import as_text
-from model_checks.explorer.explore import explore
-from model_checks.explorer.result import Path, Result
-from model_checks.mutants import injected
-from model_checks.mutants.specification import SPECIFICATION_BUGS, SpecificationBug
-from model_checks.profiles import PROFILES
-from spec.raft.constants import Constants
+from telegraft.impl.cli.options import JsonOption
+from telegraft.model_checks import profiles
+from telegraft.model_checks.cli.common import CommandError, write_file
+from telegraft.model_checks.counterexamples.annotated_trace import Trace, build_trace
+from telegraft.model_checks.counterexamples.page import render
+from telegraft.model_checks.counterexamples.text import as_text
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.result import Path, Result
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.specification import SPECIFICATION_BUGS, SpecificationBug
+from telegraft.model_checks.profiles import PROFILES
+from telegraft.spec.raft.constants import Constants
 
 
 def mutants_command(

@@ -8,21 +8,21 @@ from pathlib import Path
 
 import typer
 
-from impl.runtime.output import print_error
 from linearizability.display.ci_report import CheckResult
 from linearizability.display.closing_lines import with_closing_lines
 from linearizability.report.formatting import visible
 from linearizability.verdict import ExitCode, Verdict
-from model_checks.ci_options import would_overwrite_input
-from model_checks.cli.common import CiReports, CommandError, status_line, write_file
-from model_checks.cli.saved_paths import running_model
-from model_checks.conformance.program_logs import report
-from model_checks.conformance.program_logs.log_folders import find_logs
-from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.validation import LogResult, audited, validate, with_unchecked
-from model_checks.counterexamples.page import render
-from model_checks.counterexamples.text import path_lines
-from model_checks.model_source import load_model
+from telegraft.impl.runtime.output import print_error
+from telegraft.model_checks.ci_options import would_overwrite_input
+from telegraft.model_checks.cli.common import CiReports, CommandError, status_line, write_file
+from telegraft.model_checks.cli.saved_paths import running_model
+from telegraft.model_checks.conformance.program_logs import report
+from telegraft.model_checks.conformance.program_logs.log_folders import find_logs
+from telegraft.model_checks.conformance.program_logs.model import LogModel
+from telegraft.model_checks.conformance.program_logs.validation import LogResult, audited, validate, with_unchecked
+from telegraft.model_checks.counterexamples.page import render
+from telegraft.model_checks.counterexamples.text import path_lines
+from telegraft.model_checks.model_source import load_model
 
 
 def check_logs(

@@ -8,13 +8,13 @@ from typing import Annotated, NamedTuple
 
 import typer
 
-from impl.cli.options import JsonOption
-from impl.runtime.extras import missing_extra
 from linearizability.verdict import EXIT_CODES, Verdict
-from model_checks.cli.common import CommandError
-from model_checks.profiles import DEFAULT_PROFILES, PROFILES
-from spec import raft
-from spec.language import Disabled
+from telegraft.impl.cli.options import JsonOption
+from telegraft.impl.runtime.extras import missing_extra
+from telegraft.model_checks.cli.common import CommandError
+from telegraft.model_checks.profiles import DEFAULT_PROFILES, PROFILES
+from telegraft.spec import raft
+from telegraft.spec.language import Disabled
 
 RAFT_PROFILES = tuple(name for name, profile in PROFILES.items() if profile.specification is raft)
 
@@ -69,9 +69,9 @@ def _proof() -> Part:
         typer.echo(f"checking only the refinement, because {missing}", err=True)
         return Part("proof", Verdict.UNKNOWN, missing)
 
-    from model_checks.proof.prover import prove
-    from spec.raft_protocol import theorems
-    from spec.raft_protocol.notation import facts_of
+    from telegraft.model_checks.proof.prover import prove
+    from telegraft.spec.raft_protocol import theorems
+    from telegraft.spec.raft_protocol.notation import facts_of
 
     result = prove()
     if result.verdict != Verdict.VALID:
@@ -81,8 +81,8 @@ def _proof() -> Part:
 
 
 def _refinement(chosen: Sequence[str] | None) -> Part:
-    from model_checks.proof.model_refinement import check_model
-    from spec.raft_protocol.actions import ACTIONS
+    from telegraft.model_checks.proof.model_refinement import check_model
+    from telegraft.spec.raft_protocol.actions import ACTIONS
 
     names = chosen or [name for name in DEFAULT_PROFILES if name in RAFT_PROFILES]
     steps = 0

@@ -3,14 +3,14 @@
 Commands are written in the specification's types, translated into the implementation's structs, encoded as log entries
 and given to both sides. The replies are compared after each entry, and the whole logical state on request.
 
-Types are paired by name, starting from ``impl.chat.commands.DECLARATIONS``, and translated by position. ``MISMATCHES``
-is empty if both sides have the same commands with the same fields in the same order.
+Types are paired by name, starting from ``telegraft.impl.chat.commands.DECLARATIONS``, and translated by position.
+``MISMATCHES`` is empty if both sides have the same commands with the same fields in the same order.
 
 Named tuples of different types are equal if their fields are, so ``same`` compares types as well. Stored responses are
 compared by scope and body digest, which is all that the database keeps of a command. Expired ones are ignored.
 So are the chunks of deleted files, but only until the state machine reports that it has purged them.
 
-``model_checks.conformance.chat_rules`` chooses the commands for ``telegraft model chat``.
+``telegraft.model_checks.conformance.chat_rules`` chooses the commands for ``telegraft model chat``.
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar, cast, get_args
 
 import msgspec
 
-from impl.chat import commands as impl
-from impl.chat.commands.batch_entry import BatchEntry, encode_batch
-from impl.chat.rules.accounts import SELECT_SESSION
-from impl.chat.rules.registration import EVERY_NAME
-from impl.chat.rules.reset_codes import SELECT_CODE
-from impl.chat.secrets import digest_of
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.logical_state import RETENTION_MS
-from impl.raft.messages import Entry
-from spec import chat as spec
-from spec.chat import account_types, directory, file_types, files, old_rules, service, timeline, user_views
+from telegraft.impl.chat import commands as impl
+from telegraft.impl.chat.commands.batch_entry import BatchEntry, encode_batch
+from telegraft.impl.chat.rules.accounts import SELECT_SESSION
+from telegraft.impl.chat.rules.registration import EVERY_NAME
+from telegraft.impl.chat.rules.reset_codes import SELECT_CODE
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.logical_state import RETENTION_MS
+from telegraft.impl.raft.messages import Entry
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import account_types, directory, file_types, files, old_rules, service, timeline, user_views
 
 T = TypeVar("T")
 
@@ -97,7 +97,7 @@ def _pair_declarations() -> Iterator[str]:
             yield str(error)
             continue
         if SPEC_TYPES[command] not in specified:
-            file = SPEC_TYPES[command].__module__.replace(".", "/")
+            file = SPEC_TYPES[command].__module__.removeprefix("telegraft.").replace(".", "/")
             yield f"{file}.py: add {command.__name__} to its union"
 
     for name in sorted({kind.__name__ for kind in specified} - {kind.__name__ for kind in impl.DECLARATIONS}):

@@ -12,7 +12,7 @@ After every step, ``check_responses`` verifies that each response answers an ope
 - a membership change completes when its final configuration is committed;
 - no request is forgotten: served reads are answered, and nothing stays pending when leadership changes.
 
-Whether a refusal has a cause is a matter of ``spec.raft.obligations.refusals``.
+Whether a refusal has a cause is a matter of ``telegraft.spec.raft.obligations.refusals``.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple, TypeAlias
 
-from impl.raft import events
-from impl.raft.events import Accepted, Effects, Event, Token
-from impl.raft.messages import NodeId, ReadIndex, ReadIndexResponse
-from spec.raft import state
-from spec.raft.rules import configuration_index, configuration_of, term_at
-from spec.raft.state import Configuration, Read, Server
+from telegraft.impl.raft import events
+from telegraft.impl.raft.events import Accepted, Effects, Event, Token
+from telegraft.impl.raft.messages import NodeId, ReadIndex, ReadIndexResponse
+from telegraft.spec.raft import state
+from telegraft.spec.raft.rules import configuration_index, configuration_of, term_at
+from telegraft.spec.raft.state import Configuration, Read, Server
 
 
 class WrongResponse(Exception):

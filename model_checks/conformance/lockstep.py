@@ -15,21 +15,27 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from impl.raft import events
-from impl.raft.messages import Entry, HardState, NodeId
-from impl.raft.observation import HiddenState, Observed
-from model_checks.conformance import client_replies
-from model_checks.conformance import refinement_mapping as refinement
-from model_checks.conformance.recovery import Recovery
-from model_checks.conformance.shadow_state import FEATURES, NotRefined, ShadowState, chunk_message, is_contiguous
-from model_checks.conformance.step_check import StepCheck
-from model_checks.conformance.timing_check import TimedStep, TimingCheck
-from model_checks.proof.refinement import LeavesProtocol, Refinement
-from spec.language import Disabled
-from spec.raft import state as values
-from spec.raft.obligations import Breach, Timing
-from spec.raft.rules import configuration_index, configuration_of
-from spec.raft.state import Action
+from telegraft.impl.raft import events
+from telegraft.impl.raft.messages import Entry, HardState, NodeId
+from telegraft.impl.raft.observation import HiddenState, Observed
+from telegraft.model_checks.conformance import client_replies
+from telegraft.model_checks.conformance import refinement_mapping as refinement
+from telegraft.model_checks.conformance.recovery import Recovery
+from telegraft.model_checks.conformance.shadow_state import (
+    FEATURES,
+    NotRefined,
+    ShadowState,
+    chunk_message,
+    is_contiguous,
+)
+from telegraft.model_checks.conformance.step_check import StepCheck
+from telegraft.model_checks.conformance.timing_check import TimedStep, TimingCheck
+from telegraft.model_checks.proof.refinement import LeavesProtocol, Refinement
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft import state as values
+from telegraft.spec.raft.obligations import Breach, Timing
+from telegraft.spec.raft.rules import configuration_index, configuration_of
+from telegraft.spec.raft.state import Action
 
 __all__ = ["FEATURES", "Lockstep", "NotRefined", "chunk_message"]
 

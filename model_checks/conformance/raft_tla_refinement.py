@@ -1,6 +1,6 @@
-"""Checks on every edge of a model that ``spec.raft``, with its features off, refines raft.tla.
+"""Checks on every edge of a model that ``telegraft.spec.raft``, with its features off, refines raft.tla.
 
-One step of ``spec.raft`` corresponds to several steps of raft.tla:
+One step of ``telegraft.spec.raft`` corresponds to several steps of raft.tla:
 
     Timeout         Timeout, the server's vote for itself (request and response), and a request to every peer
     Receive         Receive until the message leaves the bag; then BecomeLeader or AdvanceCommitIndex if they apply
@@ -8,8 +8,8 @@ One step of ``spec.raft`` corresponds to several steps of raft.tla:
     AppendEntries   AppendEntries
 
 This is a forward simulation. After each step the states must agree, except for variables that no action reads any more
-(``spec.raft_tla.state_space_reduction.normal``) and ``votesResponded``, which ``spec.raft`` lacks. Pairs of states are
-explored, so nothing is assumed about that variable.
+(``telegraft.spec.raft_tla.state_space_reduction.normal``) and ``votesResponded``, which ``telegraft.spec.raft`` lacks.
+Pairs of states are explored, so nothing is assumed about that variable.
 
 One deviation is deliberate: in raft.tla a stale message may lower commitIndex or matchIndex.
 ``raft_tla.Constants.monotonic_commit`` takes the maximum instead; a test shows that refinement fails without it.
@@ -20,25 +20,25 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field
 
-from spec import raft, raft_tla
-from spec.language import Disabled
-from spec.raft import state as values
-from spec.raft.constants import Constants, Features
-from spec.raft.state import LEADER, Action, State
-from spec.raft_tla import state_and_actions as tla
-from spec.raft_tla.state_space_reduction import normal
+from telegraft.spec import raft, raft_tla
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft import state as values
+from telegraft.spec.raft.constants import Constants, Features
+from telegraft.spec.raft.state import LEADER, Action, State
+from telegraft.spec.raft_tla import state_and_actions as tla
+from telegraft.spec.raft_tla.state_space_reduction import normal
 
 MAX_SMALL_STEPS = 20
 """Maximum raft.tla steps per message: one per truncated entry, plus a few."""
 
 
 class NotRefined(AssertionError):
-    """A step of ``spec.raft`` has no counterpart in raft.tla."""
+    """A step of ``telegraft.spec.raft`` has no counterpart in raft.tla."""
 
 
 @dataclass
 class Refinement:
-    """Checks that every step of ``spec.raft`` corresponds to steps of raft.tla, and counts what it compared."""
+    """Checks that every step of ``spec/raft`` corresponds to steps of raft.tla, and counts what it compared."""
 
     constants: Constants
     monotonic_commit: bool = True
@@ -95,7 +95,7 @@ class Refinement:
         return tla_state
 
     def replay(self, tla_state: tla.State, before: State, action: Action, after: State) -> tla.State:
-        """Take the raft.tla steps for one step of ``spec.raft`` and return the new state. Raises ``NotRefined``."""
+        """Take the raft.tla steps for one step of ``spec/raft`` and return the new state. Raises ``NotRefined``."""
         i = action.server
         match action.name:
             case "Timeout":

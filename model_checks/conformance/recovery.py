@@ -13,12 +13,12 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 
-from impl.raft.messages import HardState, NodeId
-from impl.raft.observation import Observed
-from model_checks.conformance.shadow_state import NotRefined, ShadowState
-from spec.language import Disabled
-from spec.raft.rules import common_length
-from spec.raft.state import Action, Image, Log, Server
+from telegraft.impl.raft.messages import HardState, NodeId
+from telegraft.impl.raft.observation import Observed
+from telegraft.model_checks.conformance.shadow_state import NotRefined, ShadowState
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft.rules import common_length
+from telegraft.spec.raft.state import Action, Image, Log, Server
 
 
 def is_new_incarnation(shadow: ShadowState, node_id: NodeId, incarnation: int) -> bool:

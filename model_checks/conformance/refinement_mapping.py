@@ -1,10 +1,10 @@
 """The refinement mapping: converts values of the Raft core to values of the specification.
 
-``Observed`` covers all of ``spec.raft.state.Server`` except what follows from history (earlier log entries, disk
-images, held messages), which ``lockstep`` tracks. ``client_replies`` tracks tokens and read-index requests.
+``Observed`` covers all of ``telegraft.spec.raft.state.Server`` except what follows from history (earlier log entries,
+disk images, held messages), which ``lockstep`` tracks. ``client_replies`` tracks tokens and read-index requests.
 
 Timers, flow control, refusals and single snapshot chunks are not part of a server's state in the specification. They
-are compared with ``spec.raft.obligations``. Here, each chunk stands for the whole of its snapshot.
+are compared with ``telegraft.spec.raft.obligations``. Here, each chunk stands for the whole of its snapshot.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from collections.abc import Collection, Hashable, Iterable
 
 from msgspec.structs import replace
 
-from impl.raft.configuration import configuration_of
-from impl.raft.messages import (
+from telegraft.impl.raft.configuration import configuration_of
+from telegraft.impl.raft.messages import (
     NO_OP,
     AppendEntries,
     AppendEntriesResponse,
@@ -26,13 +26,13 @@ from impl.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from impl.raft.messages import Configuration as CoreConfiguration
-from impl.raft.messages import Entry as CoreEntry
-from impl.raft.messages import Message as CoreMessage
-from impl.raft.observation import HiddenState, Observed, numbers, stable
-from spec.raft import state
-from spec.raft.rules import naming
-from spec.raft.state import Log
+from telegraft.impl.raft.messages import Configuration as CoreConfiguration
+from telegraft.impl.raft.messages import Entry as CoreEntry
+from telegraft.impl.raft.messages import Message as CoreMessage
+from telegraft.impl.raft.observation import HiddenState, Observed, numbers, stable
+from telegraft.spec.raft import state
+from telegraft.spec.raft.rules import naming
+from telegraft.spec.raft.state import Log
 
 
 def configuration(config: CoreConfiguration) -> state.Configuration:

@@ -12,21 +12,21 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, overload
 
-from impl.raft import events
-from impl.raft.messages import Entry as CoreEntry
-from impl.raft.messages import InstallSnapshot, Message, NodeId
-from impl.raft.observation import Observed
-from model_checks.conformance import client_replies, refinement_mapping
-from model_checks.proof.refinement import ServerStep
-from spec import raft
-from spec.language import Always, EachPair, EachServer, EachServerStep, Property
-from spec.raft import state as values
-from spec.raft.cluster_steps import update_history
-from spec.raft.constants import Constants, Features
-from spec.raft.rules import stable_index
-from spec.raft.server_actions import apply_action
-from spec.raft.state import Action, Configuration, Entry, Server, State
-from spec.raft.step_builder import StepResult
+from telegraft.impl.raft import events
+from telegraft.impl.raft.messages import Entry as CoreEntry
+from telegraft.impl.raft.messages import InstallSnapshot, Message, NodeId
+from telegraft.impl.raft.observation import Observed
+from telegraft.model_checks.conformance import client_replies, refinement_mapping
+from telegraft.model_checks.proof.refinement import ServerStep
+from telegraft.spec import raft
+from telegraft.spec.language import Always, EachPair, EachServer, EachServerStep, Property
+from telegraft.spec.raft import state as values
+from telegraft.spec.raft.cluster_steps import update_history
+from telegraft.spec.raft.constants import Constants, Features
+from telegraft.spec.raft.rules import stable_index
+from telegraft.spec.raft.server_actions import apply_action
+from telegraft.spec.raft.state import Action, Configuration, Entry, Server, State
+from telegraft.spec.raft.step_builder import StepResult
 
 REPR_ENTRIES = 3
 """Number of trailing entries in the ``repr``."""

@@ -21,8 +21,8 @@ from collections import Counter
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 
-from impl.raft import events
-from impl.raft.messages import (
+from telegraft.impl.raft import events
+from telegraft.impl.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
     Base,
@@ -38,14 +38,20 @@ from impl.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from impl.raft.observation import HiddenState, Observed
-from model_checks.conformance import client_replies, refinement_mapping
-from model_checks.conformance.shadow_state import NotRefined, ShadowState, chunk_message, is_contiguous
-from spec.raft import state
-from spec.raft.obligations import detection, snapshots
-from spec.raft.rules import all_members, configuration_index, configuration_of, named_incarnation, stable_index
-from spec.raft.server_actions import apply_action
-from spec.raft.state import Action, Read, Server
+from telegraft.impl.raft.observation import HiddenState, Observed
+from telegraft.model_checks.conformance import client_replies, refinement_mapping
+from telegraft.model_checks.conformance.shadow_state import NotRefined, ShadowState, chunk_message, is_contiguous
+from telegraft.spec.raft import state
+from telegraft.spec.raft.obligations import detection, snapshots
+from telegraft.spec.raft.rules import (
+    all_members,
+    configuration_index,
+    configuration_of,
+    named_incarnation,
+    stable_index,
+)
+from telegraft.spec.raft.server_actions import apply_action
+from telegraft.spec.raft.state import Action, Read, Server
 
 RESPONSES = (RequestVoteResponse, AppendEntriesResponse, InstallSnapshotResponse, ReadIndexResponse)
 

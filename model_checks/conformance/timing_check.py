@@ -8,8 +8,19 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
-from impl.raft.events import Contact, DiskSpace, Effects, Event, Forgot, Persisted, Read, Tick, Transfer, Unreachable
-from impl.raft.messages import (
+from telegraft.impl.raft.events import (
+    Contact,
+    DiskSpace,
+    Effects,
+    Event,
+    Forgot,
+    Persisted,
+    Read,
+    Tick,
+    Transfer,
+    Unreachable,
+)
+from telegraft.impl.raft.messages import (
     NO_ROUND,
     AppendEntries,
     AppendEntriesResponse,
@@ -20,14 +31,14 @@ from impl.raft.messages import (
     RequestVote,
     TimeoutNow,
 )
-from impl.raft.observation import HiddenState, Observed
-from spec.raft.obligations import Timing
-from spec.raft.obligations.leadership import FORGOT, Leadership, is_bridged
-from spec.raft.obligations.leases import Lease, VotePromise
-from spec.raft.obligations.stalls import STALLED, Abstention, ReplicationProgress
-from spec.raft.obligations.transfers import Transfers, check_departure
-from spec.raft.rules import all_members, all_voters, replaced_members
-from spec.raft.state import FOLLOWER, LEADER, Configuration
+from telegraft.impl.raft.observation import HiddenState, Observed
+from telegraft.spec.raft.obligations import Timing
+from telegraft.spec.raft.obligations.leadership import FORGOT, Leadership, is_bridged
+from telegraft.spec.raft.obligations.leases import Lease, VotePromise
+from telegraft.spec.raft.obligations.stalls import STALLED, Abstention, ReplicationProgress
+from telegraft.spec.raft.obligations.transfers import Transfers, check_departure
+from telegraft.spec.raft.rules import all_members, all_voters, replaced_members
+from telegraft.spec.raft.state import FOLLOWER, LEADER, Configuration
 
 
 class TimedStep(NamedTuple):

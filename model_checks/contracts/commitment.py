@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from impl.raft.leader import Leader
-from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.core_builders import VOTERS, leader, spec_log
-from spec.raft import rules
-from spec.raft.state import Configuration
+from telegraft.impl.raft.leader import Leader
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.model_checks.contracts.core_builders import VOTERS, leader, spec_log
+from telegraft.spec.raft import rules
+from telegraft.spec.raft.state import Configuration
 
 
 def counts_unsynced_entries(original: Any) -> Any:

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
-from model_checks.mutants import Bug, Replacement
+from telegraft.model_checks.mutants import Bug, Replacement
 
 Predicate = TypeVar("Predicate", bound=Callable[..., bool])
 
@@ -82,7 +82,7 @@ def contracts_of(module: str) -> tuple[Contract, ...]:
 
 
 MODULES = tuple(
-    f"model_checks.contracts.{name}"
+    f"telegraft.model_checks.contracts.{name}"
     for name in (
         "quorums",
         "elections",

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from impl.raft.configuration import initial_configuration
-from impl.raft.core import Core
-from impl.raft.events import Event, Persisted
-from impl.raft.leader import Leader
-from impl.raft.log import RaftLog
-from impl.raft.messages import Base, Entry, HardState, Message
-from impl.raft.progress import Progress
-from impl.raft.settings import Settings
-from spec.raft import state
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Event, Persisted
+from telegraft.impl.raft.leader import Leader
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import Base, Entry, HardState, Message
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.raft.settings import Settings
+from telegraft.spec.raft import state
 
 GROUP = 0
 VOTERS = (1, 2, 3)

@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Callable
 from inspect import BoundArguments
 
-from model_checks.contracts.contract import (
+from telegraft.model_checks.contracts.contract import (
     CONFIRMED,
     NO_COUNTEREXAMPLE,
     REFUTED,
@@ -26,7 +26,7 @@ from model_checks.contracts.contract import (
     Exploration,
     format_arguments,
 )
-from model_checks.mutants import injected
+from telegraft.model_checks.mutants import injected
 
 try:
     import crosshair.core_and_libs as crosshair  # registers CrossHair's models of the standard library

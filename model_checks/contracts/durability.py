@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from impl.raft.log import RaftLog
-from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.core_builders import base, entries, spec_log
-from spec.raft import rules, state
+from telegraft.impl.raft.log import RaftLog
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.model_checks.contracts.core_builders import base, entries, spec_log
+from telegraft.spec.raft import rules, state
 
 
 @contract(

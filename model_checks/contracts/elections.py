@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from impl.raft.core import Core
-from impl.raft.events import Persisted, Receive, Tick
-from impl.raft.log import RaftLog
-from impl.raft.messages import NOBODY, RequestVote, RequestVoteResponse
-from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.core_builders import GROUP, base, follower, step
-from spec.raft import rules
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Persisted, Receive, Tick
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import NOBODY, RequestVote, RequestVoteResponse
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.model_checks.contracts.core_builders import GROUP, base, follower, step
+from telegraft.spec.raft import rules
 
 CANDIDATE = 2
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from impl.storage import codec
-from impl.storage.codec import ALIGNMENT_BYTES, FRAME_HEADER_BYTES, MAX_FRAME_BYTES
-from model_checks.contracts.contract import bug, contract
+from telegraft.impl.storage import codec
+from telegraft.impl.storage.codec import ALIGNMENT_BYTES, FRAME_HEADER_BYTES, MAX_FRAME_BYTES
+from telegraft.model_checks.contracts.contract import bug, contract
 
 HEADER_LEFT_OUT = bug(
     "header-left-out", codec, "frame_bytes", lambda original: lambda size: original(size) - FRAME_HEADER_BYTES

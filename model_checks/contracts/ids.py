@@ -5,13 +5,13 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from impl.chat import commands, snowflake
-from impl.chat.rules import dispatch, idempotency, registration
-from impl.chat.snowflake import EPOCH_MS, ID_MAX, SEQUENCE_MAX, TIME_SHIFT, Snowflakes
-from impl.chat.store.logical_state import Progress
-from model_checks.contracts.contract import bug, contract
-from model_checks.mutants import Bug, Replacement, injected
-from spec import chat
+from telegraft.impl.chat import commands, snowflake
+from telegraft.impl.chat.rules import dispatch, idempotency, registration
+from telegraft.impl.chat.snowflake import EPOCH_MS, ID_MAX, SEQUENCE_MAX, TIME_SHIFT, Snowflakes
+from telegraft.impl.chat.store.logical_state import Progress
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.model_checks.mutants import Bug, Replacement, injected
+from telegraft.spec import chat
 
 
 @contract(

@@ -7,13 +7,13 @@ terms, as in every Raft log.
 
 from __future__ import annotations
 
-from impl.raft.configuration import encode_configuration
-from impl.raft.core import Core
-from impl.raft.events import Receive
-from impl.raft.log import RaftLog
-from impl.raft.messages import CONFIGURATION, AppendEntries, AppendEntriesResponse, Configuration, Entry
-from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.core_builders import (
+from telegraft.impl.raft.configuration import encode_configuration
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Receive
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import CONFIGURATION, AppendEntries, AppendEntriesResponse, Configuration, Entry
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.model_checks.contracts.core_builders import (
     GROUP,
     LEADER_PAYLOAD,
     OWN_PAYLOAD,
@@ -24,7 +24,7 @@ from model_checks.contracts.core_builders import (
     spec_log,
     step,
 )
-from spec.raft import rules, state
+from telegraft.spec.raft import rules, state
 
 INITIAL = state.Configuration((1, 2, 3))
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from impl.raft import configuration as implementation
-from impl.raft.messages import Configuration, Member
-from model_checks.contracts.contract import bug, contract
-from spec.raft import rules, state
+from telegraft.impl.raft import configuration as implementation
+from telegraft.impl.raft.messages import Configuration, Member
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.spec.raft import rules, state
 
 SERVERS = (1, 2, 3, 4)
 ABSENT, LEARNER, VOTER = range(3)

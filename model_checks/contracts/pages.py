@@ -5,11 +5,11 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from impl.chat import commands
-from impl.chat.rules import chats
-from impl.chat.rules.context import Membership
-from model_checks.contracts.contract import bug, contract
-from spec import chat
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.rules import chats
+from telegraft.impl.chat.rules.context import Membership
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.spec import chat
 
 LENGTH = 3
 HUGE = 2**62

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from impl.raft import quorum
-from impl.raft.messages import Configuration
-from model_checks.contracts.contract import bug, contract
-from spec.raft import rules
-from spec.raft.state import Configuration as SpecConfiguration
+from telegraft.impl.raft import quorum
+from telegraft.impl.raft.messages import Configuration
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.spec.raft import rules
+from telegraft.spec.raft.state import Configuration as SpecConfiguration
 
 THREE = (1, 2, 3)
 FOUR = (1, 2, 3, 4)

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from impl.raft.events import Read, Receive, Tick
-from impl.raft.leader import Leader
-from impl.raft.messages import AppendEntriesResponse
-from impl.raft.read_index_requests import ReadIndexRequests
-from impl.raft.reads import PendingReads
-from impl.raft.settings import Settings
-from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.core_builders import GROUP, VOTERS, leader
-from spec.raft import rules, state
+from telegraft.impl.raft.events import Read, Receive, Tick
+from telegraft.impl.raft.leader import Leader
+from telegraft.impl.raft.messages import AppendEntriesResponse
+from telegraft.impl.raft.read_index_requests import ReadIndexRequests
+from telegraft.impl.raft.reads import PendingReads
+from telegraft.impl.raft.settings import Settings
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.model_checks.contracts.core_builders import GROUP, VOTERS, leader
+from telegraft.spec.raft import rules, state
 
 TOKEN = 7
 

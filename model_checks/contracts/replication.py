@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from impl.raft.chunk_schedule import ChunkSchedule
-from impl.raft.log import RaftLog
-from impl.raft.progress import Progress
-from impl.raft.settings import Settings
-from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.core_builders import base, entries, spec_log
-from spec.raft import rules
+from telegraft.impl.raft.chunk_schedule import ChunkSchedule
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.raft.settings import Settings
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.model_checks.contracts.core_builders import base, entries, spec_log
+from telegraft.spec.raft import rules
 
 SUCCESS, REJECTION, LOSS, SNAPSHOT, SENT = range(5)
 

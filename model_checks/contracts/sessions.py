@@ -6,9 +6,9 @@ instead, which ``conformance.chat_lockstep`` checks.
 
 from __future__ import annotations
 
-from model_checks.contracts.contract import bug, contract
-from spec.raft import rules
-from spec.raft.state import Command, Entry, Machine
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.spec.raft import rules
+from telegraft.spec.raft.state import Command, Entry, Machine
 
 
 @contract(

@@ -4,13 +4,21 @@ from __future__ import annotations
 
 from typing import Any
 
-from impl.raft.events import ChunkStored, Receive
-from impl.raft.follower import Follower
-from impl.raft.log import RaftLog
-from impl.raft.messages import AppendEntries, InstallSnapshot
-from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.core_builders import GROUP, LEADER_PAYLOAD, base, contents, entries, follower, spec_log
-from spec.raft import rules
+from telegraft.impl.raft.events import ChunkStored, Receive
+from telegraft.impl.raft.follower import Follower
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import AppendEntries, InstallSnapshot
+from telegraft.model_checks.contracts.contract import bug, contract
+from telegraft.model_checks.contracts.core_builders import (
+    GROUP,
+    LEADER_PAYLOAD,
+    base,
+    contents,
+    entries,
+    follower,
+    spec_log,
+)
+from telegraft.spec.raft import rules
 
 
 def forgets_commit_index(original: Any) -> Any:

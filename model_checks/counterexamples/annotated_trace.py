@@ -10,14 +10,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from model_checks.counterexamples.message_tracking import Flight, Traffic, flights
-from model_checks.counterexamples.notation import action_text
-from model_checks.counterexamples.property_results import Outcome, Status, evaluate_properties, violations
-from model_checks.counterexamples.spec_introspection import Narration
-from model_checks.counterexamples.state_diff import Change, difference
-from model_checks.explorer.derived_functions import with_derived_functions
-from model_checks.explorer.result import Behavior, Path, Verdict, to_behavior
-from spec.language import Liveness
+from telegraft.model_checks.counterexamples.message_tracking import Flight, Traffic, flights
+from telegraft.model_checks.counterexamples.notation import action_text
+from telegraft.model_checks.counterexamples.property_results import Outcome, Status, evaluate_properties, violations
+from telegraft.model_checks.counterexamples.spec_introspection import Narration
+from telegraft.model_checks.counterexamples.state_diff import Change, difference
+from telegraft.model_checks.explorer.derived_functions import with_derived_functions
+from telegraft.model_checks.explorer.result import Behavior, Path, Verdict, to_behavior
+from telegraft.spec.language import Liveness
 
 
 @dataclass(frozen=True, slots=True)

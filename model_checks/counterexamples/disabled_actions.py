@@ -11,9 +11,9 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from linearizability.named_tuples import same_classes
-from model_checks.counterexamples.notation import Vocabulary, action_name, action_text
-from model_checks.counterexamples.spec_introspection import ModelInstance, Narration
-from spec.language import Disabled
+from telegraft.model_checks.counterexamples.notation import Vocabulary, action_name, action_text
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance, Narration
+from telegraft.spec.language import Disabled
 
 EXAMPLE_STATES = 400
 """Number of states searched for example actions; takes at most a second."""

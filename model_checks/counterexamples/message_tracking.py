@@ -11,9 +11,9 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
-from model_checks.counterexamples.notation import text_of
-from model_checks.counterexamples.spec_introspection import Fate, Narration
-from model_checks.explorer.result import Behavior
+from telegraft.model_checks.counterexamples.notation import text_of
+from telegraft.model_checks.counterexamples.spec_introspection import Fate, Narration
+from telegraft.model_checks.explorer.result import Behavior
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,7 +30,7 @@ from types import ModuleType
 from typing import Any
 
 from linearizability.named_tuples import SCALARS, attributes, compared_attributes
-from model_checks.counterexamples.snapshot import member_text, snapshot
+from telegraft.model_checks.counterexamples.snapshot import member_text, snapshot
 
 TEXT_MAX_CHARACTERS = 100_000
 """Longer than any action, and short enough for Python's parser."""

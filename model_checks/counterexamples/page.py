@@ -14,15 +14,15 @@ from linearizability.report import html_document
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, document, sentence
 from linearizability.verdict import Verdict
-from model_checks.counterexamples.annotated_trace import Arrow, Step, Trace
-from model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
-from model_checks.counterexamples.path_file import MODEL_FILE
-from model_checks.counterexamples.property_results import Outcome, Status
-from model_checks.counterexamples.sequence_diagram import draw
-from model_checks.counterexamples.spec_introspection import Narration
-from model_checks.counterexamples.state_diff import Change, ChangeKind
-from model_checks.counterexamples.text import as_text, ending, opening, status_when
-from spec.language import Eventually
+from telegraft.model_checks.counterexamples.annotated_trace import Arrow, Step, Trace
+from telegraft.model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
+from telegraft.model_checks.counterexamples.path_file import MODEL_FILE
+from telegraft.model_checks.counterexamples.property_results import Outcome, Status
+from telegraft.model_checks.counterexamples.sequence_diagram import draw
+from telegraft.model_checks.counterexamples.spec_introspection import Narration
+from telegraft.model_checks.counterexamples.state_diff import Change, ChangeKind
+from telegraft.model_checks.counterexamples.text import as_text, ending, opening, status_when
+from telegraft.spec.language import Eventually
 
 ABOUT_ROWS = "How to read the diagram: each step has a row, and time runs downward."
 ABOUT_LANES = "Each server has a lane. A dot marks the server that acts."

@@ -1,9 +1,9 @@
 """Evaluates each property along one path, and describes its violations.
 
-This follows the definitions in ``spec.language`` directly, so it confirms the explorer's verdict independently. Only a
-lasso can violate a liveness property: the property is required from some state on, is never satisfied afterward, and
-the loop is fair. On a finite path such a property is satisfied or open. ``EventuallyAlways`` is violated by a fair loop
-through a state in which it is false, and is open on every finite path.
+This follows the definitions in ``telegraft.spec.language`` directly, so it confirms the explorer's verdict
+independently. Only a lasso can violate a liveness property: the property is required from some state on, is never
+satisfied afterward, and the loop is fair. On a finite path such a property is satisfied or open. ``EventuallyAlways``
+is violated by a fair loop through a state in which it is false, and is open on every finite path.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from types import FunctionType
 from typing import Any, NamedTuple
 
 from linearizability.named_tuples import exact
-from model_checks.explorer.callbacks import strict_properties
-from model_checks.explorer.result import Behavior
-from spec.language import (
+from telegraft.model_checks.explorer.callbacks import strict_properties
+from telegraft.model_checks.explorer.result import Behavior
+from telegraft.spec.language import (
     Always,
     EachPair,
     EachServer,
@@ -206,7 +206,7 @@ def holds(constants: Any, checked: Property, before: Any, action: Any, state: An
 def describe_failure(constants: Any, checked: Property, before: Any, action: Any, state: Any) -> str:
     """Describe how a state or step violates a property.
 
-    Uses ``holds.problems`` if the predicate has it (see ``spec.language.no_violations``), and
+    Uses ``holds.problems`` if the predicate has it (see ``telegraft.spec.language.no_violations``), and
     otherwise the first sentence of its docstring with the offending servers.
     """
     failures = [

@@ -20,7 +20,7 @@ from enum import StrEnum
 from types import ModuleType
 from typing import Any, NamedTuple, Protocol
 
-from model_checks.counterexamples.notation import (
+from telegraft.model_checks.counterexamples.notation import (
     action_name,
     action_parameters,
     action_text,
@@ -29,7 +29,9 @@ from model_checks.counterexamples.notation import (
     non_default_fields,
     text_of,
 )
-from telegraft.compat import released_name
+
+LABELS = {"telegraft.model_checks.profiles.two_phase": "model_checks.models.two_phase"}
+"""The specifications whose label in saved paths is not their module's name below ``telegraft``."""
 
 
 class ModelInstance(NamedTuple):
@@ -40,11 +42,15 @@ class ModelInstance(NamedTuple):
     constants: Any
 
     def specification_name(self) -> str:
-        """Return the specification's module or class name as in the installed package, for use in saved paths."""
+        """Return the label of the specification's module or class. Saved paths store it, so it must not change."""
         if isinstance(self.specification, ModuleType):
-            return released_name(self.specification.__name__)
+            return _label(self.specification.__name__)
         kind = type(self.specification)
-        return f"{released_name(kind.__module__)}.{kind.__qualname__}"
+        return f"{_label(kind.__module__)}.{kind.__qualname__}"
+
+
+def _label(module: str) -> str:
+    return LABELS.get(module, module.removeprefix("telegraft."))
 
 
 class NarrationHooks(Protocol):

@@ -11,10 +11,10 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.report.formatting import plural, visible
-from model_checks.counterexamples.annotated_trace import Step, Trace
-from model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
-from model_checks.counterexamples.property_results import Outcome, Status
-from spec.language import Eventually, EventuallyAlways, Terminal
+from telegraft.model_checks.counterexamples.annotated_trace import Step, Trace
+from telegraft.model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
+from telegraft.model_checks.counterexamples.property_results import Outcome, Status
+from telegraft.spec.language import Eventually, EventuallyAlways, Terminal
 
 INDENT = " " * 6
 

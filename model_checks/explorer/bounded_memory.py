@@ -16,14 +16,14 @@ import os
 from array import array
 from collections.abc import Iterable
 
-from model_checks.counterexamples.notation import action_name
-from model_checks.explorer.encoding import FINGERPRINT_BYTES, UnsupportedValue, canonical_bytes
-from model_checks.explorer.path_reconstruction import path_through_orbits, smallest
-from model_checks.explorer.property_checker import Finding
-from model_checks.explorer.result import Path
-from model_checks.explorer.search_base import BaseSearch
-from model_checks.explorer.specification import State
-from model_checks.explorer.transition_system import ExplorerError, Key
+from telegraft.model_checks.counterexamples.notation import action_name
+from telegraft.model_checks.explorer.encoding import FINGERPRINT_BYTES, UnsupportedValue, canonical_bytes
+from telegraft.model_checks.explorer.path_reconstruction import path_through_orbits, smallest
+from telegraft.model_checks.explorer.property_checker import Finding
+from telegraft.model_checks.explorer.result import Path
+from telegraft.model_checks.explorer.search_base import BaseSearch
+from telegraft.model_checks.explorer.specification import State
+from telegraft.model_checks.explorer.transition_system import ExplorerError, Key
 
 BYTES_PER_SLOT = FINGERPRINT_BYTES + 4
 

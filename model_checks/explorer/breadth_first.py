@@ -16,12 +16,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from model_checks.explorer.limits import OutOfTime
-from model_checks.explorer.path_reconstruction import chain_to, path_through_orbits
-from model_checks.explorer.property_checker import Finding
-from model_checks.explorer.result import Path
-from model_checks.explorer.search_base import BaseSearch
-from model_checks.explorer.transition_system import Key, no_deadline
+from telegraft.model_checks.explorer.limits import OutOfTime
+from telegraft.model_checks.explorer.path_reconstruction import chain_to, path_through_orbits
+from telegraft.model_checks.explorer.property_checker import Finding
+from telegraft.model_checks.explorer.result import Path
+from telegraft.model_checks.explorer.search_base import BaseSearch
+from telegraft.model_checks.explorer.transition_system import Key, no_deadline
 
 
 @dataclass

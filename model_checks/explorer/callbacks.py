@@ -13,8 +13,8 @@ from dataclasses import fields, is_dataclass
 from functools import wraps
 from typing import Any
 
-from model_checks.explorer.transition_system import ExplorerError
-from spec.language import Eventually, Liveness, Property
+from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.spec.language import Eventually, Liveness, Property
 
 FUNCTIONS = ("initial", "actions", "step", "properties", "within")
 

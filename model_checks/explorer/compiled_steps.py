@@ -24,11 +24,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, 
 from hashlib import blake2b
 from typing import Any, NamedTuple
 
-from model_checks.counterexamples.notation import action_name
-from model_checks.explorer.encoding import FINGERPRINT_BYTES, FINGERPRINT_MASK, canonical_bytes
-from model_checks.explorer.specification import Group, Part, State
-from model_checks.explorer.symmetry import Orbits
-from model_checks.explorer.transition_system import (
+from telegraft.model_checks.counterexamples.notation import action_name
+from telegraft.model_checks.explorer.encoding import FINGERPRINT_BYTES, FINGERPRINT_MASK, canonical_bytes
+from telegraft.model_checks.explorer.specification import Group, Part, State
+from telegraft.model_checks.explorer.symmetry import Orbits
+from telegraft.model_checks.explorer.transition_system import (
     Agree,
     CutHandler,
     DeadlineCheck,

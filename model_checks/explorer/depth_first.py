@@ -7,9 +7,9 @@ not exhaustive.
 
 from __future__ import annotations
 
-from model_checks.counterexamples.notation import action_name
-from model_checks.explorer.search_base import PathSearch
-from model_checks.explorer.transition_system import Successor
+from telegraft.model_checks.counterexamples.notation import action_name
+from telegraft.model_checks.explorer.search_base import PathSearch
+from telegraft.model_checks.explorer.transition_system import Successor
 
 STEPS_PER_CLOCK_CHECK = 4096
 """Steps between clock checks and progress reports."""

@@ -8,11 +8,11 @@ from itertools import islice
 from typing import Any
 
 from linearizability.named_tuples import exact
-from model_checks.counterexamples.notation import action_name
-from model_checks.explorer.encoding import FINGERPRINT_MASK, fingerprint
-from model_checks.explorer.specification import State, Symmetric
-from model_checks.explorer.state_orbits import StateOrbits
-from model_checks.explorer.transition_system import (
+from telegraft.model_checks.counterexamples.notation import action_name
+from telegraft.model_checks.explorer.encoding import FINGERPRINT_MASK, fingerprint
+from telegraft.model_checks.explorer.specification import State, Symmetric
+from telegraft.model_checks.explorer.state_orbits import StateOrbits
+from telegraft.model_checks.explorer.transition_system import (
     Agree,
     CutHandler,
     DeadlineCheck,

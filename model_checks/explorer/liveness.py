@@ -33,12 +33,12 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from linearizability.named_tuples import exact
-from model_checks.explorer.encoding import order_key
-from model_checks.explorer.limits import Clock
-from model_checks.explorer.result import Path
-from model_checks.explorer.specification import Action
-from model_checks.explorer.transition_system import Key, System
-from spec.language import Eventually, EventuallyAlways, Liveness
+from telegraft.model_checks.explorer.encoding import order_key
+from telegraft.model_checks.explorer.limits import Clock
+from telegraft.model_checks.explorer.result import Path
+from telegraft.model_checks.explorer.specification import Action
+from telegraft.model_checks.explorer.transition_system import Key, System
+from telegraft.spec.language import Eventually, EventuallyAlways, Liveness
 
 
 class FairnessClass(NamedTuple):

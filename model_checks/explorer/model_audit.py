@@ -18,20 +18,20 @@ from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
 from linearizability.named_tuples import exact
-from model_checks.counterexamples.notation import action_name, action_text
-from model_checks.counterexamples.snapshot import TOO_LARGE, snapshot
-from model_checks.explorer.audit.counted_call import counted_call
-from model_checks.explorer.audit.discarded_results import discarded_result
-from model_checks.explorer.audit.equal_states import hold_same_data
-from model_checks.explorer.audit.loop_variables import late_binding
-from model_checks.explorer.audit.mistake import Mistake
-from model_checks.explorer.audit.probe import Answers, Probe, likeness
-from model_checks.explorer.audit.used_up_iterators import used_up_iterator
-from model_checks.explorer.encoding import has_encoding
-from model_checks.explorer.limits import never_interrupted
-from model_checks.explorer.named_tuples import confusable_classes, watching
-from model_checks.explorer.transition_system import MODEL_ERRORS, all_initial_states
-from spec.language import Property
+from telegraft.model_checks.counterexamples.notation import action_name, action_text
+from telegraft.model_checks.counterexamples.snapshot import TOO_LARGE, snapshot
+from telegraft.model_checks.explorer.audit.counted_call import counted_call
+from telegraft.model_checks.explorer.audit.discarded_results import discarded_result
+from telegraft.model_checks.explorer.audit.equal_states import hold_same_data
+from telegraft.model_checks.explorer.audit.loop_variables import late_binding
+from telegraft.model_checks.explorer.audit.mistake import Mistake
+from telegraft.model_checks.explorer.audit.probe import Answers, Probe, likeness
+from telegraft.model_checks.explorer.audit.used_up_iterators import used_up_iterator
+from telegraft.model_checks.explorer.encoding import has_encoding
+from telegraft.model_checks.explorer.limits import never_interrupted
+from telegraft.model_checks.explorer.named_tuples import confusable_classes, watching
+from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS, all_initial_states
+from telegraft.spec.language import Property
 
 SURVEYED_STEPS = 500
 SURVEYED_CHARACTERS = 150_000

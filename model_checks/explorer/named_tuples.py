@@ -28,9 +28,6 @@ from linearizability.named_tuples import class_identity
 
 OUR_PACKAGES = ("telegraft", "linearizability")
 
-OUR_FOLDERS = [Path(__file__).parents[2] / name for name in ("spec", "impl", "model_checks", "harness")]
-"""Only in a checkout are these top-level packages. Beside an installation, a user's modules may have those names."""
-
 STANDARD_LIBRARY = Path(threading.__file__).parent
 
 IMPORT = re.compile(r"\bfrom +([\w.]+) +import\b|\bimport +([\w., ]+)")
@@ -156,7 +153,7 @@ def _is_foreign(package: str) -> bool:
         return False
     if package in sys.stdlib_module_names:
         return file is not None and not file.is_relative_to(STANDARD_LIBRARY)
-    return file is None or not any(folder.name == package and file.is_relative_to(folder) for folder in OUR_FOLDERS)
+    return True
 
 
 def is_users_package(package: str) -> bool:

@@ -14,11 +14,11 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from linearizability.named_tuples import exact
-from model_checks.counterexamples.notation import action_name, text_of
-from model_checks.explorer.encoding import has_encoding, order_key
-from model_checks.explorer.result import Path
-from model_checks.explorer.specification import Action
-from model_checks.explorer.transition_system import Key, Successor, System
+from telegraft.model_checks.counterexamples.notation import action_name, text_of
+from telegraft.model_checks.explorer.encoding import has_encoding, order_key
+from telegraft.model_checks.explorer.result import Path
+from telegraft.model_checks.explorer.specification import Action
+from telegraft.model_checks.explorer.transition_system import Key, Successor, System
 
 UNREPEATABLE = "no step leads to a visited state again; `step` must always give the same result, without a NaN"
 

@@ -16,12 +16,21 @@ from itertools import combinations
 from types import UnionType
 from typing import Any, NamedTuple
 
-from model_checks.explorer.compiled_steps import ID_MASK, WIDTH, GroupedSystem
-from model_checks.explorer.encoding import order_key
-from model_checks.explorer.path_reconstruction import StepPredicate
-from model_checks.explorer.specification import Action, Property
-from model_checks.explorer.transition_system import Key, System
-from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Sometimes, SometimesStep, Terminal
+from telegraft.model_checks.explorer.compiled_steps import ID_MASK, WIDTH, GroupedSystem
+from telegraft.model_checks.explorer.encoding import order_key
+from telegraft.model_checks.explorer.path_reconstruction import StepPredicate
+from telegraft.model_checks.explorer.specification import Action, Property
+from telegraft.model_checks.explorer.transition_system import Key, System
+from telegraft.spec.language import (
+    Always,
+    EachPair,
+    EachServer,
+    EachServerStep,
+    EachStep,
+    Sometimes,
+    SometimesStep,
+    Terminal,
+)
 
 NO_PROPERTY = -1
 """The property index of a deadlock that is only reported."""

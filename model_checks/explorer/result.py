@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from linearizability.verdict import Verdict
-from model_checks.explorer.specification import Action, State
+from telegraft.model_checks.explorer.specification import Action, State
 
 __all__ = ["ActionCount", "Behavior", "Cut", "Path", "Result", "Verdict", "Witness", "to_behavior"]
 

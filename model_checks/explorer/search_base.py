@@ -10,13 +10,13 @@ from itertools import islice
 from typing import Any, NamedTuple
 
 from linearizability.named_tuples import exact
-from model_checks.explorer.beyond_bounds import BeyondBounds
-from model_checks.explorer.encoding import has_encoding
-from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback
-from model_checks.explorer.path_reconstruction import smallest
-from model_checks.explorer.property_checker import NO_PROPERTY, Finding, PropertyChecker
-from model_checks.explorer.result import Path
-from model_checks.explorer.transition_system import DeadlineCheck, Key, Successor, System, Tally, no_deadline
+from telegraft.model_checks.explorer.beyond_bounds import BeyondBounds
+from telegraft.model_checks.explorer.encoding import has_encoding
+from telegraft.model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback
+from telegraft.model_checks.explorer.path_reconstruction import smallest
+from telegraft.model_checks.explorer.property_checker import NO_PROPERTY, Finding, PropertyChecker
+from telegraft.model_checks.explorer.result import Path
+from telegraft.model_checks.explorer.transition_system import DeadlineCheck, Key, Successor, System, Tally, no_deadline
 
 
 class Sample(NamedTuple):

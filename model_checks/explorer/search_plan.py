@@ -6,19 +6,19 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from model_checks.explorer.beyond_bounds import BeyondBounds
-from model_checks.explorer.bounded_memory import BoundedMemory
-from model_checks.explorer.breadth_first import BreadthFirst
-from model_checks.explorer.depth_first import DepthFirst
-from model_checks.explorer.limits import Clock, Limits, OutOfTime, ProgressCallback
-from model_checks.explorer.liveness import Graph, violating_lasso
-from model_checks.explorer.property_checker import PropertyChecker
-from model_checks.explorer.search_base import BaseSearch
-from model_checks.explorer.simulation import Simulation
-from model_checks.explorer.specification import Property
-from model_checks.explorer.transition_system import System
-from model_checks.explorer.workers import WorkerPool
-from spec.language import Liveness
+from telegraft.model_checks.explorer.beyond_bounds import BeyondBounds
+from telegraft.model_checks.explorer.bounded_memory import BoundedMemory
+from telegraft.model_checks.explorer.breadth_first import BreadthFirst
+from telegraft.model_checks.explorer.depth_first import DepthFirst
+from telegraft.model_checks.explorer.limits import Clock, Limits, OutOfTime, ProgressCallback
+from telegraft.model_checks.explorer.liveness import Graph, violating_lasso
+from telegraft.model_checks.explorer.property_checker import PropertyChecker
+from telegraft.model_checks.explorer.search_base import BaseSearch
+from telegraft.model_checks.explorer.simulation import Simulation
+from telegraft.model_checks.explorer.specification import Property
+from telegraft.model_checks.explorer.transition_system import System
+from telegraft.model_checks.explorer.workers import WorkerPool
+from telegraft.spec.language import Liveness
 
 Search = Literal["breadth-first", "depth-first", "simulation"]
 

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from random import Random
 
-from model_checks.counterexamples.notation import action_name, suggestion
-from model_checks.explorer.search_base import PathSearch
-from model_checks.explorer.specification import Action, NamesActions
-from model_checks.explorer.transition_system import ExplorerError, Key, Successor
+from telegraft.model_checks.counterexamples.notation import action_name, suggestion
+from telegraft.model_checks.explorer.search_base import PathSearch
+from telegraft.model_checks.explorer.specification import Action, NamesActions
+from telegraft.model_checks.explorer.transition_system import ExplorerError, Key, Successor
 
 STATES_PER_RUN = 100
 """Default length of a run: twice the depth of the models that can be searched exhaustively."""

@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, Protocol, runtime_checkable
 
-from spec.language import Group as Group
-from spec.language import Property as Property
+from telegraft.spec.language import Group as Group
+from telegraft.spec.language import Property as Property
 
 State = Hashable
 Action = Hashable
@@ -22,7 +22,7 @@ Part = Hashable
 
 
 class Specification(Protocol):
-    """Protocol of a checkable specification: the five functions in ``spec.language``. ``constants`` is immutable."""
+    """Protocol of a checkable specification: the five functions in ``spec/language.py``. ``constants`` is immutable."""
 
     def initial(self, constants: Any) -> Iterable[Any]: ...
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
-from model_checks.explorer.encoding import order_key
-from model_checks.explorer.specification import State
-from model_checks.explorer.transition_system import Key
+from telegraft.model_checks.explorer.encoding import order_key
+from telegraft.model_checks.explorer.specification import State
+from telegraft.model_checks.explorer.transition_system import Key
 
 MAX_CACHED_IMAGES = 80_000
 """About 10 MB. A full cache is emptied."""

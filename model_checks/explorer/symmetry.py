@@ -20,8 +20,8 @@ from functools import partial
 from operator import getitem, itemgetter
 from typing import Any
 
-from model_checks.explorer.specification import Part
-from model_checks.explorer.transition_system import ExplorerError, all_permutations
+from telegraft.model_checks.explorer.specification import Part
+from telegraft.model_checks.explorer.transition_system import ExplorerError, all_permutations
 
 Tables = tuple[dict[int, int], ...]
 """A permutation: for each position, maps the bits of a part to its bits at the new position."""

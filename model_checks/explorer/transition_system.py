@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any, NamedTuple, Protocol
 
-from model_checks.explorer.specification import Action, Specification, State
+from telegraft.model_checks.explorer.specification import Action, Specification, State
 
 MAX_PERMUTATIONS = 5040
 """7!. Every new part of a state is permuted in every way."""

@@ -30,11 +30,18 @@ from multiprocessing.connection import Connection
 from types import FunctionType
 from typing import Any, NoReturn
 
-from impl.runtime.shutdown import end_with_parent
-from model_checks.explorer.breadth_first import BreadthFirst, Communicator, Level
-from model_checks.explorer.limits import ignore_progress
-from model_checks.explorer.named_tuples import ClassesMerged
-from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerFailed, WorkerLost
+from telegraft.impl.runtime.shutdown import end_with_parent
+from telegraft.model_checks.explorer.breadth_first import BreadthFirst, Communicator, Level
+from telegraft.model_checks.explorer.limits import ignore_progress
+from telegraft.model_checks.explorer.named_tuples import ClassesMerged
+from telegraft.model_checks.explorer.transition_system import (
+    ExplorerError,
+    Key,
+    System,
+    Tally,
+    WorkerFailed,
+    WorkerLost,
+)
 
 FORK_THRESHOLD = 50_000
 """States seen before forking. With fewer, synchronization costs more than it saves."""

@@ -1,11 +1,11 @@
-"""Bugs injected into the chat specification, ``spec.chat``."""
+"""Bugs injected into the chat specification, ``telegraft.spec.chat``."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from model_checks.mutants import Bug, Original, Replacement, wrap
-from spec.chat import chats as spec
+from telegraft.model_checks.mutants import Bug, Original, Replacement, wrap
+from telegraft.spec.chat import chats as spec
 
 
 def _without_stored_responses(original: Original, state: spec.State, stamp_ms: int) -> Any:

@@ -15,14 +15,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from impl.raft import core, leader, quorum
-from impl.raft.core import Core
-from impl.raft.durability import Durability
-from impl.raft.events import Effects, Event, Persist, ProtocolViolation, ReadReady, Refused, Token
-from impl.raft.follower import Follower
-from impl.raft.leader import Leader
-from impl.raft.log import RaftLog
-from impl.raft.messages import (
+from telegraft.impl.raft import core, leader, quorum
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.durability import Durability
+from telegraft.impl.raft.events import Effects, Event, Persist, ProtocolViolation, ReadReady, Refused, Token
+from telegraft.impl.raft.follower import Follower
+from telegraft.impl.raft.leader import Leader
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import (
     NOBODY,
     AppendEntries,
     AppendEntriesResponse,
@@ -38,10 +38,10 @@ from impl.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from impl.raft.progress import Progress
-from impl.raft.read_index_requests import ReadIndexRequests
-from impl.raft.reads import PendingReads
-from model_checks.mutants import Bug, Original, Wrapper, wrap
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.raft.read_index_requests import ReadIndexRequests
+from telegraft.impl.raft.reads import PendingReads
+from telegraft.model_checks.mutants import Bug, Original, Wrapper, wrap
 
 BUGS: dict[str, Bug] = {}
 """Keyed by function name, with dashes for underscores."""

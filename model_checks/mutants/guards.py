@@ -1,4 +1,4 @@
-"""Finds the guards in the source of ``spec.raft``, and builds for each the bug that removes it.
+"""Finds the guards in the source of ``telegraft.spec.raft``, and builds for each the bug that removes it.
 
 A guard is a condition that decides what a server does. Its name is its function and the edit that removes it:
 
@@ -25,8 +25,8 @@ from functools import partial
 from types import CodeType, ModuleType
 from typing import Any
 
-from model_checks.mutants import Bug, Replacement
-from spec.raft import (
+from telegraft.model_checks.mutants import Bug, Replacement
+from telegraft.spec.raft import (
     cluster_steps,
     commitment,
     durability,

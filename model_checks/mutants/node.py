@@ -13,10 +13,10 @@ from weakref import WeakKeyDictionary, WeakSet
 
 import msgspec
 
-from impl.api.auth.sessions import SessionService
-from impl.api.endpoints import base as endpoints
-from impl.chat.chunk_window import ChunkWindow
-from impl.chat.commands import (
+from telegraft.impl.api.auth.sessions import SessionService
+from telegraft.impl.api.endpoints import base as endpoints
+from telegraft.impl.chat.chunk_window import ChunkWindow
+from telegraft.impl.chat.commands import (
     CHUNK_BYTES,
     Command,
     DeleteChat,
@@ -29,27 +29,27 @@ from impl.chat.commands import (
     SetMuted,
     SetPassword,
 )
-from impl.chat.node.node import ChatNode
-from impl.chat.rules import accounts, chats, context, dispatch, erasure, idempotency
-from impl.chat.state_machine import ChatStateMachine, EntryReply
-from impl.chat.store import files
-from impl.chat.store.cache import TableCache
-from impl.chat.store.change_log import Change
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.chat.subscriptions.subscriber import Gap, SharedMessage, Subscriber
-from impl.node import reasons
-from impl.node.requests.writes import Writes
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.raft import Core
-from impl.raft.chunk_schedule import ChunkSchedule
-from impl.raft.events import Accepted
-from impl.raft.leader import Leader
-from impl.raft.messages import Base, Entry, HardState
-from impl.raft.read_index_requests import ReadIndexRequests
-from impl.runtime.event_loop import current_time
-from impl.storage.wal import Recovered, Wal
-from model_checks.mutants import Bug, Original, Replacement, Wrapper, injected, wrap
-from model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.rules import accounts, chats, context, dispatch, erasure, idempotency
+from telegraft.impl.chat.state_machine import ChatStateMachine, EntryReply
+from telegraft.impl.chat.store import files
+from telegraft.impl.chat.store.cache import TableCache
+from telegraft.impl.chat.store.change_log import Change
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.chat.subscriptions.subscriber import Gap, SharedMessage, Subscriber
+from telegraft.impl.node import reasons
+from telegraft.impl.node.requests.writes import Writes
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.chunk_schedule import ChunkSchedule
+from telegraft.impl.raft.events import Accepted
+from telegraft.impl.raft.leader import Leader
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.raft.read_index_requests import ReadIndexRequests
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.storage.wal import Recovered, Wal
+from telegraft.model_checks.mutants import Bug, Original, Replacement, Wrapper, injected, wrap
+from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE
 
 
 async def _skipping_one_message(original: Original, self: Subscriber, limit: int) -> Sequence[SharedMessage] | Gap:

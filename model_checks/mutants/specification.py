@@ -1,7 +1,7 @@
 """Bugs injected into the Raft specification, each with a model that exposes it and the property that it violates.
 
-Every safety and liveness property of ``spec.raft.correctness_properties`` is violated by at least one bug. Most bugs
-wrap a rule with ``change_after`` or ``change_before``. Forked search workers inherit the injected bug.
+Every safety and liveness property of ``telegraft.spec.raft.correctness_properties`` is violated by at least one bug.
+Most bugs wrap a rule with ``change_after`` or ``change_before``. Forked search workers inherit the injected bug.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from functools import partial
 from types import MappingProxyType
 from typing import Any
 
-from model_checks.mutants import Bug, Original, Replacement, Wrapper, wrap
-from spec.raft import (
+from telegraft.model_checks.mutants import Bug, Original, Replacement, Wrapper, wrap
+from telegraft.spec.raft import (
     commitment,
     correctness_properties,
     elections,
@@ -23,9 +23,9 @@ from spec.raft import (
     server_actions,
     snapshots,
 )
-from spec.raft.constants import Features
-from spec.raft.rules import final
-from spec.raft.state import (
+from telegraft.spec.raft.constants import Features
+from telegraft.spec.raft.rules import final
+from telegraft.spec.raft.state import (
     CANDIDATE,
     FOLLOWER,
     LEADER,
@@ -37,7 +37,7 @@ from spec.raft.state import (
     RequestVoteRequest,
     RequestVoteResponse,
 )
-from spec.raft.step_builder import Step, require, with_item
+from telegraft.spec.raft.step_builder import Step, require, with_item
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

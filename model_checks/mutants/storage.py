@@ -9,16 +9,16 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from impl.chat.state_machine import ChatStateMachine
-from impl.raft.messages import Base, Entry, HardState
-from impl.storage import wal
-from impl.storage.errors import LogDamaged, StorageFailed
-from impl.storage.identity import Identity
-from impl.storage.record_validation import LogEnd
-from impl.storage.recovery import Recovery
-from impl.storage.snapshots import SnapshotStore
-from impl.storage.wal import Wal
-from model_checks.mutants import Bug, Original, wrap
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.storage import wal
+from telegraft.impl.storage.errors import LogDamaged, StorageFailed
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.record_validation import LogEnd
+from telegraft.impl.storage.recovery import Recovery
+from telegraft.impl.storage.snapshots import SnapshotStore
+from telegraft.impl.storage.wal import Wal
+from telegraft.model_checks.mutants import Bug, Original, wrap
 
 
 def _retrying_sync(original: Original, self: Wal) -> None:

@@ -8,12 +8,12 @@ from dataclasses import dataclass, replace
 from types import ModuleType
 from typing import Any, Literal
 
-from model_checks.explorer.transition_system import ExplorerError
-from model_checks.profiles import two_phase
-from model_checks.profiles.directed import DIRECTED
-from spec import raft, raft_tla
-from spec.chat import permissions
-from spec.raft.constants import Constants, Features
+from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.profiles import two_phase
+from telegraft.model_checks.profiles.directed import DIRECTED
+from telegraft.spec import raft, raft_tla
+from telegraft.spec.chat import permissions
+from telegraft.spec.raft.constants import Constants, Features
 
 Size = Literal["ci", "deep"]
 
@@ -82,13 +82,13 @@ BOUNDS = (
     "max_writes",
     "max_rounds",
 )
-"""The constants that may be set for a model of ``spec.raft``."""
+"""The constants that may be set for a model of ``telegraft.spec.raft``."""
 
 
 def raft_profile(
     name: str, about: str, ci: Constants, deep: Constants, deep_takes: str, *, reaches: tuple[str, ...] = ()
 ) -> Profile:
-    """Return a profile of ``spec.raft`` that must reach these situations, and refine ``spec.atomic_log``."""
+    """Return a profile of ``spec/raft`` that must reach these situations, and refine ``spec/atomic_log.py``."""
     ci = ci._replace(refinement=True, reaches=ci.reaches + reaches)
     deep = deep._replace(refinement=True, reaches=deep.reaches + reaches)
     return Profile(name, about, raft, ci=ci, deep=deep, deep_takes=deep_takes, adjustable=BOUNDS)

@@ -1,11 +1,11 @@
 """Directed models of Raft: each starts just before a hard case, and explores every behavior from there.
 
-``spec.raft.prefix`` explains the scripts. ``docs/internals/mutation.md`` says how these models are tested.
+``telegraft.spec.raft.prefix`` explains the scripts. ``docs/internals/mutation.md`` says how these models are tested.
 """
 
 from __future__ import annotations
 
-from spec.raft.constants import Constants, Features
+from telegraft.spec.raft.constants import Constants, Features
 
 
 def script(*lines: str) -> str:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from model_checks.counterexamples.notation import standard_fields_of
-from model_checks.model_source import load_model
-from model_checks.profiles import BOUNDS, Profile
+from telegraft.model_checks.counterexamples.notation import standard_fields_of
+from telegraft.model_checks.model_source import load_model
+from telegraft.model_checks.profiles import BOUNDS, Profile
 
 
 def load(file: Path, constants_text: str | None = None) -> Profile:

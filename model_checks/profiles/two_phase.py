@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from itertools import permutations as orders
 from typing import Any, NamedTuple
 
-from spec.language import Always, Disabled, Group, Property, Sometimes
+from telegraft.spec.language import Always, Disabled, Group, Property, Sometimes
 
 WORKING = "working"
 PREPARED = "prepared"

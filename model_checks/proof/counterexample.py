@@ -12,14 +12,14 @@ from typing import Any
 
 import z3
 
-from model_checks.proof.evaluation import Universe, violations
-from model_checks.proof.obligations import INITIAL_STATE, Obligation, universal
-from model_checks.proof.small_scope import find_example
-from spec.language import Disabled
-from spec.raft.state import Configuration, Entry
-from spec.raft_protocol import invariants
-from spec.raft_protocol.notation import Fact, facts_of
-from spec.raft_protocol.state import State
+from telegraft.model_checks.proof.evaluation import Universe, violations
+from telegraft.model_checks.proof.obligations import INITIAL_STATE, Obligation, universal
+from telegraft.model_checks.proof.small_scope import find_example
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft.state import Configuration, Entry
+from telegraft.spec.raft_protocol import invariants
+from telegraft.spec.raft_protocol.notation import Fact, facts_of
+from telegraft.spec.raft_protocol.state import State
 
 
 @dataclass

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any, TypeAlias
 
-from spec.raft.state import Configuration, Entry
-from spec.raft_protocol.notation import Fact
-from spec.raft_protocol.state import State
+from telegraft.spec.raft.state import Configuration, Entry
+from telegraft.spec.raft_protocol.notation import Fact
+from telegraft.spec.raft_protocol.state import State
 
 Universe: TypeAlias = Mapping[str, Sequence[Any]]
 """The values of each sort, by its name in annotations."""

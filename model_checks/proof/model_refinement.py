@@ -1,4 +1,4 @@
-"""Checks that every step of a model of ``spec.raft`` refines the proved protocol.
+"""Checks that every step of a model of ``telegraft.spec.raft`` refines the proved protocol.
 
 The protocol remembers every vote and acknowledgement, so making it a part of the model's state would multiply the
 states. Instead, each state keeps the protocol state of the first path that reached it. Every step is checked, including
@@ -14,14 +14,14 @@ from functools import cache
 from typing import cast
 
 from linearizability.verdict import Verdict
-from model_checks.explorer.explore import compile_specification
-from model_checks.explorer.transition_system import Key
-from model_checks.proof.refinement import LeavesProtocol, Refinement, ServerStep
-from spec import raft
-from spec.raft.constants import Constants
-from spec.raft.prefix import prefix_steps
-from spec.raft.server_actions import apply_action
-from spec.raft.state import Action, Server, State
+from telegraft.model_checks.explorer.explore import compile_specification
+from telegraft.model_checks.explorer.transition_system import Key
+from telegraft.model_checks.proof.refinement import LeavesProtocol, Refinement, ServerStep
+from telegraft.spec import raft
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.prefix import prefix_steps
+from telegraft.spec.raft.server_actions import apply_action
+from telegraft.spec.raft.state import Action, Server, State
 
 
 @dataclass(frozen=True)

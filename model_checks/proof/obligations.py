@@ -1,4 +1,4 @@
-"""Generates the proof obligations of ``spec.raft_protocol``. Together they are an induction over its behaviors:
+"""Generates the proof obligations of ``spec/raft_protocol``. Together they are an induction over its behaviors:
 
 1. The invariants hold in the initial state.
 2. In a state where they hold, the lemmas and theorems hold.
@@ -15,7 +15,7 @@ from typing import Any
 
 import z3
 
-from model_checks.proof.translation import (
+from telegraft.model_checks.proof.translation import (
     TERM,
     Formula,
     Hint,
@@ -26,8 +26,8 @@ from model_checks.proof.translation import (
     parameter_sorts,
     translate,
 )
-from spec.raft_protocol import actions, invariants, lemmas, theorems, values
-from spec.raft_protocol.notation import Fact, facts_of
+from telegraft.spec.raft_protocol import actions, invariants, lemmas, theorems, values
+from telegraft.spec.raft_protocol.notation import Fact, facts_of
 
 INITIAL_STATE = "the initial state"
 

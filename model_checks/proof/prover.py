@@ -1,4 +1,4 @@
-"""Checks the proof of ``spec.raft_protocol``: tests its axioms, and gives each obligation to the solver."""
+"""Checks the proof of ``telegraft.spec.raft_protocol``: tests its axioms, and gives each obligation to the solver."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from dataclasses import dataclass
 import z3
 
 from linearizability.verdict import Verdict
-from model_checks.proof.counterexample import describe_call, find_counterexample
-from model_checks.proof.evaluation import sample_universe, violations
-from model_checks.proof.obligations import Obligation, all_obligations
-from model_checks.proof.solver import solve
-from model_checks.proof.translation import Untranslatable
-from spec.raft_protocol import values
-from spec.raft_protocol.notation import facts_of
+from telegraft.model_checks.proof.counterexample import describe_call, find_counterexample
+from telegraft.model_checks.proof.evaluation import sample_universe, violations
+from telegraft.model_checks.proof.obligations import Obligation, all_obligations
+from telegraft.model_checks.proof.solver import solve
+from telegraft.model_checks.proof.translation import Untranslatable
+from telegraft.spec.raft_protocol import values
+from telegraft.spec.raft_protocol.notation import facts_of
 
 RETRY_SEEDS = (1, 2, 3)
 """The logic is undecidable, and the work for one obligation varies widely with the solver's seed."""

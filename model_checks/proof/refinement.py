@@ -1,8 +1,8 @@
-"""The refinement mapping: follows each step of ``spec.raft`` with actions of the proved protocol.
+"""The refinement mapping: follows each step of ``telegraft.spec.raft`` with actions of the proved protocol.
 
 The mapping only chooses actions and their arguments. The guards that it must pass are the functions of
-``spec.raft_protocol.actions`` that the solver reads. After each step, the protocol agrees with the server on its
-durable term, vote and log, on its leadership, on what it has committed and on the reads that it has served, so the
+``telegraft.spec.raft_protocol.actions`` that the solver reads. After each step, the protocol agrees with the server on
+its durable term, vote and log, on its leadership, on what it has committed and on the reads that it has served, so the
 theorems hold for the behavior so far. A bug shows at its first wrong step, which may be long before it loses an entry.
 
 Each incarnation is a server of its own in the protocol. One that has forgotten takes no further action.
@@ -18,9 +18,9 @@ from contextlib import suppress
 from copy import copy
 from typing import NamedTuple
 
-from spec.language import Disabled
-from spec.raft.constants import Constants
-from spec.raft.state import (
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.state import (
     LEADER,
     NOBODY,
     Action,
@@ -33,10 +33,10 @@ from spec.raft.state import (
     Read,
     Server,
 )
-from spec.raft.step_builder import StepResult
-from spec.raft_protocol import actions
-from spec.raft_protocol.state import State
-from spec.raft_protocol.values import Round, is_prefix, last_term, server_of
+from telegraft.spec.raft.step_builder import StepResult
+from telegraft.spec.raft_protocol import actions
+from telegraft.spec.raft_protocol.state import State
+from telegraft.spec.raft_protocol.values import Round, is_prefix, last_term, server_of
 
 
 class LeavesProtocol(Exception):
@@ -44,7 +44,7 @@ class LeavesProtocol(Exception):
 
 
 class ServerStep(NamedTuple):
-    """An action that one server of ``spec.raft`` took."""
+    """An action that one server of ``telegraft.spec.raft`` took."""
 
     before: Server
     action: Action
@@ -52,7 +52,7 @@ class ServerStep(NamedTuple):
 
 
 class Refinement:
-    """The state of the protocol after one behavior of ``spec.raft``. It is of no use after ``LeavesProtocol``."""
+    """The state of the protocol after one behavior of ``spec/raft``. It is of no use after ``LeavesProtocol``."""
 
     def __init__(self, constants: Constants) -> None:
         self.constants = constants

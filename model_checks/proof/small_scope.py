@@ -13,13 +13,22 @@ from typing import Any
 
 import z3
 
-from model_checks.proof import translation
-from model_checks.proof.evaluation import Universe
-from model_checks.proof.solver import solve
-from model_checks.proof.translation import GROUP, INITIAL_VOTERS, LOG, ROUND, SERVER, TERM, Formula, primitive_symbol
-from spec.raft.state import Configuration, Entry
-from spec.raft_protocol import values
-from spec.raft_protocol.state import State
+from telegraft.model_checks.proof import translation
+from telegraft.model_checks.proof.evaluation import Universe
+from telegraft.model_checks.proof.solver import solve
+from telegraft.model_checks.proof.translation import (
+    GROUP,
+    INITIAL_VOTERS,
+    LOG,
+    ROUND,
+    SERVER,
+    TERM,
+    Formula,
+    primitive_symbol,
+)
+from telegraft.spec.raft.state import Configuration, Entry
+from telegraft.spec.raft_protocol import values
+from telegraft.spec.raft_protocol.state import State
 
 SERVERS = frozenset({1, 2, 3})
 GROUPS = State(SERVERS, SERVERS).groups

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import z3
 
-from model_checks.proof.translation import Formula
+from telegraft.model_checks.proof.translation import Formula
 
 WORK_LIMIT = 3_000_000
 """In Z3's resource units, about a CPU second. With a time limit, the verdict would depend on the machine's load."""

@@ -1,4 +1,4 @@
-"""Translates the Python of ``spec.raft_protocol`` to Z3 formulas, by interpreting its syntax trees on symbolic values.
+"""Translates the Python of ``spec/raft_protocol`` to Z3 formulas, by interpreting its syntax trees on symbolic values.
 
 Sorts and primitives are uninterpreted, so what the solver proves holds at any size. Other functions are inlined. A
 table is a function from formulas to a formula, and an assignment wraps it in an if-then-else.
@@ -19,9 +19,9 @@ from typing import Any, NamedTuple, TypeAlias
 
 import z3
 
-from spec.raft.step_builder import require
-from spec.raft_protocol.notation import Fact, implies, use
-from spec.raft_protocol.state import State
+from telegraft.spec.raft.step_builder import require
+from telegraft.spec.raft_protocol.notation import Fact, implies, use
+from telegraft.spec.raft_protocol.state import State
 
 Formula: TypeAlias = Any
 """A Z3 expression of any sort."""

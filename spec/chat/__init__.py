@@ -2,7 +2,7 @@
 
 Start at ``service.apply``, which executes any command or query under today's rules:
 
-    >>> from spec.chat import CreateUser, service
+    >>> from telegraft.spec.chat import CreateUser, service
     >>> state, reply = service.apply(service.initial(), CreateUser("t1", "ann"))
     >>> reply
     UserCreated(user_id=1, as_of=1)
@@ -28,12 +28,12 @@ their function names working, including this package's own ``apply`` and ``write
 
 import sys
 
-from spec.chat import compat
-from spec.chat.chats import *  # noqa: F403
-from spec.chat.compat import apply as apply
-from spec.chat.compat import write as write
-from spec.chat.old_rules import RULES_V6 as RULES_V6
-from spec.chat.old_rules import RULES_V7 as RULES_V7
-from spec.chat.old_rules import RULES_V10 as RULES_V10
+from telegraft.spec.chat import compat
+from telegraft.spec.chat.chats import *  # noqa: F403
+from telegraft.spec.chat.compat import apply as apply
+from telegraft.spec.chat.compat import write as write
+from telegraft.spec.chat.old_rules import RULES_V6 as RULES_V6
+from telegraft.spec.chat.old_rules import RULES_V7 as RULES_V7
+from telegraft.spec.chat.old_rules import RULES_V10 as RULES_V10
 
 compat.add_released_names(sys.modules[__name__])

@@ -1,14 +1,14 @@
-"""State, commands, queries and responses for accounts. ``spec.chat.accounts`` defines their meaning."""
+"""State, commands, queries and responses for accounts. ``telegraft.spec.chat.accounts`` defines their meaning."""
 
 from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from spec.chat import chats as chat
-from spec.chat import user_views as personal
-from spec.chat.directory import DirectoryQuery, OpenChats
-from spec.chat.file_types import ExpireUploads, FileQuery, FileRecord, FileReply, FileWrite
-from spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat import user_views as personal
+from telegraft.spec.chat.directory import DirectoryQuery, OpenChats
+from telegraft.spec.chat.file_types import ExpireUploads, FileQuery, FileRecord, FileReply, FileWrite
+from telegraft.spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
 
 # --- contents of the state -------------------------------------------------------------------------------------
 
@@ -90,7 +90,7 @@ class State(NamedTuple):
 
     @property
     def needs_sessions(self) -> bool:
-        """Whether callers have to log in at every node. Until then, each node decides (``spec.chat.logins``)."""
+        """Whether callers have to log in at every node. Until then, each node decides (``spec/chat/logins.py``)."""
         return bool(self.administrators or self.claim or self.offered_claims)
 
 
@@ -137,7 +137,7 @@ class UseSession(NamedTuple):
 
 
 class CorrectClock(NamedTuple):
-    """Record how far the time in stamps is ahead from now on; see ``spec.chat.chats``, *Corrections*."""
+    """Record how far the time in stamps is ahead from now on; see ``telegraft.spec.chat.chats``, *Corrections*."""
 
     ahead_ms: int
     skip_to_ms: int = 0  # the time from the stamp to this one does not count as log time
@@ -296,7 +296,8 @@ class MayBackUp(NamedTuple):
     actor: int
 
 
-# --- push subscriptions: see ``spec.chat.push`` ----------------------------------------------------------------
+# --- push subscriptions: see ``telegraft.spec.chat.push``
+# ----------------------------------------------------------------
 
 
 class SubscribePush(NamedTuple):
@@ -338,7 +339,8 @@ class ListPushSubscriptions(NamedTuple):
     page: chat.Page  # by session id
 
 
-# --- join links: see ``spec.chat.join_links`` ------------------------------------------------------------------
+# --- join links: see ``telegraft.spec.chat.join_links``
+# ------------------------------------------------------------------
 
 
 class CreateJoinLink(NamedTuple):

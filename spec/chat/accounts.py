@@ -1,7 +1,7 @@
 """The rules for accounts: registration, login, administration and deletion.
 
 An *account* is a user with a password. Logging in opens a *session*, and an ``InSession`` command is applied only while
-its session is open. ``spec.chat.service`` checks that before any other rule.
+its session is open. ``telegraft.spec.chat.service`` checks that before any other rule.
 
 *A session ends on all nodes at once.* Sessions are replicated state. Each command is checked against the state at its
 log position and each query against the state it reads, so every node rejects every request after a session ends.
@@ -52,9 +52,9 @@ from __future__ import annotations
 
 from typing import assert_never
 
-from spec.chat import administrators, join_links, push
-from spec.chat import chats as chat
-from spec.chat.account_types import (
+from telegraft.spec.chat import administrators, join_links, push
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.account_types import (
     Account,
     AccountQuery,
     AccountWrite,
@@ -99,7 +99,7 @@ from spec.chat.account_types import (
     UnsubscribePush,
     UseSession,
 )
-from spec.chat.erasure import (
+from telegraft.spec.chat.erasure import (
     delete_chat_markers,
     delete_chat_uploads,
     delete_invitations,
@@ -115,7 +115,7 @@ from spec.chat.erasure import (
     without_uploads,
     without_user,
 )
-from spec.chat.sessions import (
+from telegraft.spec.chat.sessions import (
     end_other_sessions,
     end_session,
     find_session,
@@ -130,7 +130,7 @@ from spec.chat.sessions import (
     use_session,
     with_password,
 )
-from spec.chat.types import Rejected, UserCreated
+from telegraft.spec.chat.types import Rejected, UserCreated
 
 NEED_ACTOR = (
     MakeToken,

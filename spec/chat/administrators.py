@@ -1,8 +1,9 @@
 """The rules for becoming an administrator, and for the reset codes that administrators issue.
 
 The state trusts the user id in a command until it has an administrator, and never again, since the last one cannot be
-removed. Until then, a node may require logins by itself (``spec.chat.logins``). Its first administrator is the user who
-presents a claim. Releases before 0.11.0 began such a cluster with ``AskForSessions``, which ends the trust at once.
+removed. Until then, a node may require logins by itself (``telegraft.spec.chat.logins``). Its first administrator is
+the user who presents a claim. Releases before 0.11.0 began such a cluster with ``AskForSessions``, which ends the trust
+at once.
 
 *Claims* are secrets on the nodes' disks. While there is no administrator, each node that requires logins offers its
 own. Later, a node offers one only at the request of an operator with access to its disk, which revokes all others.
@@ -12,8 +13,8 @@ of an existing administrator. Each use ends all claims.
 
 from __future__ import annotations
 
-from spec.chat import chats as chat
-from spec.chat.account_types import (
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.account_types import (
     UNKNOWN_ISSUER,
     AskForSessions,
     ClaimAdministration,
@@ -26,13 +27,13 @@ from spec.chat.account_types import (
     SetAdministrator,
     State,
 )
-from spec.chat.sessions import (
+from telegraft.spec.chat.sessions import (
     may_administer,
     password_of,
     with_reset_code,
     without_claims,
 )
-from spec.chat.types import Rejected
+from telegraft.spec.chat.types import Rejected
 
 
 def ask_for_sessions(state: State, command: AskForSessions) -> tuple[State, Reply]:

@@ -11,9 +11,9 @@ A ``Message`` does not hold its label. Wherever it appears, also as a quote, it 
 
 from __future__ import annotations
 
-from spec.chat import chats as chat
-from spec.chat.account_types import Reply, Session, State
-from spec.chat.types import Chat, Rejected, Send, SendAsBot
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.account_types import Reply, Session, State
+from telegraft.spec.chat.types import Chat, Rejected, Send, SendAsBot
 
 DEFAULT_LABEL = "webhook"
 """Stands for a blank or erased label."""
@@ -45,7 +45,7 @@ def without_ended_webhooks(state: State, chat_id: int, user_id: int) -> State:
 
 
 def without_erased_labels(service: chat.State) -> chat.State:
-    """Drop the labels of messages that are erased or gone. ``spec.chat.service`` does this as part of every command."""
+    """Drop the labels of messages that are erased or gone. ``spec/chat/service.py`` does this in every command."""
     for subject in service.chats:
         if subject.bots:
             service = chat.with_chat(service, subject._replace(bots=remaining_labels(subject)))

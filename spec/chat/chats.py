@@ -16,7 +16,7 @@ The owner keeps the role and may always rejoin. If the owner's account is closed
 to it. A guest who has left needs a new invitation, except for the owner. An invitation is *pending* until it is
 accepted, declined or revoked, and stays valid if the chat becomes private. Removing a user ends the membership and the
 invitation, whichever the user has. A *ban* does the same, and keeps the user from joining or being invited, even to an
-open chat. ``spec.chat.permissions`` states what users may rely on.
+open chat. ``telegraft.spec.chat.permissions`` states what users may rely on.
 
 *Withdrawal.* A ban also withdraws the pending invitations that the user sent. A user sees only the last invitation to a
 chat, so the chat remembers what that *replaced*: other members' invitations, or being a guest. Those stay valid.
@@ -57,7 +57,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TypeAlias, assert_never
 
-from spec.chat.types import *  # noqa: F403
+from telegraft.spec.chat.types import *  # noqa: F403
 
 ID_MAX = 2**63 - 1
 """No user, chat or message has a greater id."""

@@ -10,10 +10,10 @@ from functools import partial
 from types import ModuleType
 from typing import TypeAlias
 
-from spec.chat import accounts, administrators, chats, erasure, old_rules, service, sessions
-from spec.chat.account_types import AccountWrite, CloseAccount, ForgetTexts, Reply, Request, State
-from spec.chat.old_rules import RULES_V7, RULES_V10, differs
-from spec.chat.types import Chat, Manage, Message, SendAbout, WriteOnChat
+from telegraft.spec.chat import accounts, administrators, chats, erasure, old_rules, service, sessions
+from telegraft.spec.chat.account_types import AccountWrite, CloseAccount, ForgetTexts, Reply, Request, State
+from telegraft.spec.chat.old_rules import RULES_V7, RULES_V10, differs
+from telegraft.spec.chat.types import Chat, Manage, Message, SendAbout, WriteOnChat
 
 ChatResult: TypeAlias = tuple[chats.State, chats.Reply]
 Result: TypeAlias = tuple[State, Reply]
@@ -60,7 +60,7 @@ def add_released_names(package: ModuleType) -> None:
 
 
 def apply(state: chats.State, command: chats.Command, rules_version: int = RULES_V10) -> ChatResult:
-    """Apply a command of ``spec.chat.types`` to a state without accounts, as a history records it."""
+    """Apply a command of ``telegraft.spec.chat.types`` to a state without accounts, as a history records it."""
     if isinstance(command, chats.Query):
         return state, chats.query(state, command)
     return chats.transact(state, command, partial(write, rules_version=rules_version))

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias, assert_never
 
-from spec.chat import chats as chat
-from spec.chat.types import Page, Rejected
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.types import Page, Rejected
 
 
 class ListOpenChats(NamedTuple):

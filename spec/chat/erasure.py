@@ -1,4 +1,4 @@
-"""The steps in which ``spec.chat.accounts`` closes accounts, deletes chats and erases texts.
+"""The steps in which ``telegraft.spec.chat.accounts`` closes accounts, deletes chats and erases texts.
 
 ``limit`` is the *step limit* of the command's log entry, in units of work, or 0 for none.
 A command works in *phases*. Each returns the new state and whether it is finished; only then does the next one begin.
@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
-from spec.chat import chats as chat
-from spec.chat import user_views
-from spec.chat.account_types import CloseAccount, Done, DoneInPart, ForgetTexts, Reply, State
-from spec.chat.file_types import FileRecord
-from spec.chat.sessions import remove_other_sessions
-from spec.chat.types import Message
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat import user_views
+from telegraft.spec.chat.account_types import CloseAccount, Done, DoneInPart, ForgetTexts, Reply, State
+from telegraft.spec.chat.file_types import FileRecord
+from telegraft.spec.chat.sessions import remove_other_sessions
+from telegraft.spec.chat.types import Message
 
 LEAVE_UNITS = 5
 """The work of leaving one chat. Deleting a small row is one unit."""

@@ -1,4 +1,4 @@
-"""State, commands, queries and responses for files. ``spec.chat.files`` defines their meaning.
+"""State, commands, queries and responses for files. ``telegraft.spec.chat.files`` defines their meaning.
 
 ``BeginUpload``, ``SendFiles`` and ``UploadBegun`` are defined in ``types``, beside the stored responses that hold them.
 """
@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from spec.chat.types import BeginUpload as BeginUpload
-from spec.chat.types import Page
-from spec.chat.types import SendFiles as SendFiles
-from spec.chat.types import UploadBegun as UploadBegun
+from telegraft.spec.chat.types import BeginUpload as BeginUpload
+from telegraft.spec.chat.types import Page
+from telegraft.spec.chat.types import SendFiles as SendFiles
+from telegraft.spec.chat.types import UploadBegun as UploadBegun
 
 # --- contents of the state -------------------------------------------------------------------------------------
 

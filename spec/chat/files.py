@@ -31,10 +31,10 @@ from __future__ import annotations
 
 from typing import assert_never
 
-from spec.chat import chats as chat
-from spec.chat.account_types import Done, DoneInPart, Reply, State
-from spec.chat.erasure import split_step, without_files
-from spec.chat.file_types import (
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.account_types import Done, DoneInPart, Reply, State
+from telegraft.spec.chat.erasure import split_step, without_files
+from telegraft.spec.chat.file_types import (
     BeginUpload,
     CancelUpload,
     Chunk,
@@ -54,9 +54,9 @@ from spec.chat.file_types import (
     StoredFiles,
     UploadBegun,
 )
-from spec.chat.sessions import may_administer
-from spec.chat.types import Rejected
-from spec.chat.user_views import Granted
+from telegraft.spec.chat.sessions import may_administer
+from telegraft.spec.chat.types import Rejected
+from telegraft.spec.chat.user_views import Granted
 
 CHUNK_BYTES = 64 * 1024
 """The length of every chunk of a file but the last."""
@@ -239,7 +239,7 @@ def expire_uploads(state: State, limit: int) -> tuple[State, Reply]:
 
 
 def without_deleted(state: State) -> State:
-    """Drop the files whose message is erased or gone. ``spec.chat.service`` does this as part of every command."""
+    """Drop the files whose message is erased or gone. ``spec/chat/service.py`` does this as part of every command."""
     deleted = []
     for file in state.files:
         message = message_of(state, file)

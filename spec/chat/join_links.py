@@ -13,8 +13,8 @@ the days during which the cluster was switched off. A clock that jumps ahead thu
 
 from __future__ import annotations
 
-from spec.chat import chats as chat
-from spec.chat.account_types import (
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.account_types import (
     CreateJoinLink,
     Done,
     FindJoinLink,
@@ -29,8 +29,8 @@ from spec.chat.account_types import (
     RevokeJoinLink,
     State,
 )
-from spec.chat.types import Chat, Rejected
-from spec.chat.user_views import Marker, username_of
+from telegraft.spec.chat.types import Chat, Rejected
+from telegraft.spec.chat.user_views import Marker, username_of
 
 MAX_JOIN_LINKS = 100
 """Maximum number of unexpired links in a cluster."""

@@ -6,8 +6,8 @@ the operator can change it at any start until the cluster has an administrator.
 
 from __future__ import annotations
 
-from spec.chat import service
-from spec.chat.account_types import Command, Reply, State
+from telegraft.spec.chat import service
+from telegraft.spec.chat.account_types import Command, Reply, State
 
 UNKNOWN_CLAIM = "unknown"
 """The digest of no secret."""

@@ -6,12 +6,12 @@ A user outside a chat is notified only of a pending invitation, and never of a t
 
 from __future__ import annotations
 
-from spec.chat.chats import BROADCAST_NAMES, content_of, is_deleted, is_direct, is_own
-from spec.chat.mentions import names_in
-from spec.chat.subscriptions import visible
-from spec.chat.timeline import TEXTS, Activity, target_of
-from spec.chat.types import Chat, Message, User
-from spec.chat.unread import unread_messages
+from telegraft.spec.chat.chats import BROADCAST_NAMES, content_of, is_deleted, is_direct, is_own
+from telegraft.spec.chat.mentions import names_in
+from telegraft.spec.chat.subscriptions import visible
+from telegraft.spec.chat.timeline import TEXTS, Activity, target_of
+from telegraft.spec.chat.types import Chat, Message, User
+from telegraft.spec.chat.unread import unread_messages
 
 LEVELS = ("none", "addressed", "all")
 """In ascending order. The default is "addressed"."""

@@ -1,4 +1,4 @@
-"""The rules that exist only to replay old logs. Today's rules begin at ``spec.chat.service``.
+"""The rules that exist only to replay old logs. Today's rules begin at ``telegraft.spec.chat.service``.
 
 Each log entry names the version of the rules that apply to it, so that it always replays as it first did. This module
 states how each version differs from today's. A command that it does not list has today's rules under every version.
@@ -30,9 +30,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from spec.chat import accounts, administrators, erasure, service, sessions
-from spec.chat import chats as chat
-from spec.chat.account_types import (
+from telegraft.spec.chat import accounts, administrators, erasure, service, sessions
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.account_types import (
     UNKNOWN_ISSUER,
     AccountWrite,
     CloseAccount,
@@ -51,7 +51,7 @@ from spec.chat.account_types import (
     SetRegistration,
     State,
 )
-from spec.chat.types import (
+from telegraft.spec.chat.types import (
     Chat,
     CreateUser,
     Decline,

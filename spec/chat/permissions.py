@@ -1,6 +1,6 @@
 """What users rely on in a chat's membership rules, as properties, and a model of one chat on which to check them.
 
-The actions are the commands of ``spec.chat`` that decide who may read, join and administer a chat. A state
+The actions are the commands of ``telegraft.spec.chat`` that decide who may read, join and administer a chat. A state
 leaves out the messages, on which these decisions do not depend. The model is therefore finite without any bounds, and a
 search covers every order of these commands, of any length.
 
@@ -18,12 +18,12 @@ from functools import cache, lru_cache
 from itertools import permutations, product
 from typing import NamedTuple
 
-from spec import chat
-from spec.chat import RULES_V10, old_rules, user_views
-from spec.chat.account_types import NARROW_SCOPES, CloseAccount, Command, InSession, Reply, Session
-from spec.chat.account_types import State as Service
-from spec.chat.service import apply
-from spec.language import Always, Disabled, EachStep, Property, Sometimes, Terminal
+from telegraft.spec import chat
+from telegraft.spec.chat import RULES_V10, old_rules, user_views
+from telegraft.spec.chat.account_types import NARROW_SCOPES, CloseAccount, Command, InSession, Reply, Session
+from telegraft.spec.chat.account_types import State as Service
+from telegraft.spec.chat.service import apply
+from telegraft.spec.language import Always, Disabled, EachStep, Property, Sometimes, Terminal
 
 CHAT_ID = 100
 CACHED_STEPS = 4096

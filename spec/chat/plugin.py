@@ -5,7 +5,7 @@ It must depend only on its arguments, because each replica calls it independentl
 
 - A command that returns an error changes nothing.
 - A retry with the same transaction id has no effect and returns the stored response, errors included. A different
-  command with that id is rejected. Stored responses expire as in ``spec.chat``, which is not modeled here.
+  command with that id is rejected. Stored responses expire as in ``telegraft.spec.chat``, which is not modeled here.
 - A query changes nothing.
 """
 
@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
-from spec.chat.types import Rejected
+from telegraft.spec.chat.types import Rejected
 
 MAX_REPLY_BYTES = 64 * 1024
 """A longer reply to a command is an error, because it would be stored for retries."""

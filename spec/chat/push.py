@@ -9,8 +9,8 @@ A subscription's *position* is the id up to which messages need no push. It lets
 
 from __future__ import annotations
 
-from spec.chat import chats as chat
-from spec.chat.account_types import (
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.account_types import (
     Done,
     DropPushSubscription,
     ListPushSubscriptions,
@@ -21,7 +21,7 @@ from spec.chat.account_types import (
     State,
     SubscribePush,
 )
-from spec.chat.types import Rejected
+from telegraft.spec.chat.types import Rejected
 
 MAX_POSITIONS = 100
 """Maximum number of positions that one ``RecordPushes`` sets; further ones are ignored."""
@@ -73,7 +73,7 @@ def list_subscriptions(state: State, command: ListPushSubscriptions) -> PushSubs
 
 
 def without_ended(state: State) -> State:
-    """Drop the subscriptions whose session is gone. ``spec.chat.service`` does this as part of every command."""
+    """Drop the subscriptions whose session is gone. ``spec/chat/service.py`` does this as part of every command."""
     session_ids = {session.session_id for session in state.sessions}
     kept = tuple(stored for stored in state.push_subscriptions if stored.session_id in session_ids)
     return state._replace(push_subscriptions=kept)

@@ -12,8 +12,8 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from spec.chat import chats as chat
-from spec.chat.unicode_14 import WORD_CHARACTERS
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.unicode_14 import WORD_CHARACTERS
 
 MAX_CHARACTERS = 32
 """Maximum length of a spelling."""

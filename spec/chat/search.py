@@ -19,8 +19,8 @@ import unicodedata
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from spec.chat import chats as chat
-from spec.chat.unicode_14 import WORD_CHARACTERS
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.unicode_14 import WORD_CHARACTERS
 
 IGNORED = re.compile(
     "[\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200d-\u200f\u202a-\u202e\u2060-\u206f\u3164\ufe00-\ufe0d"

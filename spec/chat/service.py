@@ -6,10 +6,10 @@ frozensets, so they are hashable, comparable and suitable for symbolic execution
 
 from __future__ import annotations
 
-from spec.chat import accounts, bots, directory, files, join_links, push
-from spec.chat import chats as chat
-from spec.chat import user_views as personal
-from spec.chat.account_types import (
+from telegraft.spec.chat import accounts, bots, directory, files, join_links, push
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat import user_views as personal
+from telegraft.spec.chat.account_types import (
     OPEN_TO_ALL,
     AccountQuery,
     AccountReply,
@@ -23,20 +23,20 @@ from spec.chat.account_types import (
     State,
     Write,
 )
-from spec.chat.directory import DirectoryQuery, OpenChats
-from spec.chat.erasure import (
+from telegraft.spec.chat.directory import DirectoryQuery, OpenChats
+from telegraft.spec.chat.erasure import (
     excess_edits,
     excess_invitees,
     without_texts,
 )
-from spec.chat.file_types import FileOnChat, FileQuery, FileReply, FileWrite
-from spec.chat.sessions import (
+from telegraft.spec.chat.file_types import FileOnChat, FileQuery, FileReply, FileWrite
+from telegraft.spec.chat.sessions import (
     open_session,
     record_use,
     scope_allows,
 )
-from spec.chat.types import Rejected
-from spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
+from telegraft.spec.chat.types import Rejected
+from telegraft.spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
 
 
 def initial() -> State:
@@ -135,7 +135,7 @@ def write_membership(
 
 
 def write_chat(state: State, command: chat.Write, step_limit: int) -> tuple[State, Reply]:
-    """Apply a write that ``spec.chat.chats`` defines, and return the new state and the response.
+    """Apply a write that ``telegraft.spec.chat.chats`` defines, and return the new state and the response.
 
     Deleting a message with many edits, or banning a user who sent many invitations, may exceed ``step_limit``. Then
     only the first edits or invitations are handled, and ``DoneInPart`` tells the caller to repeat the command.

@@ -1,10 +1,10 @@
-"""Passwords and sessions: login, expiry, reset codes, and the scopes of tokens. See ``spec.chat.accounts``."""
+"""Passwords and sessions: login, expiry, reset codes, and the scopes of tokens. See ``spec/chat/accounts.py``."""
 
 from __future__ import annotations
 
-from spec.chat import chats as chat
-from spec.chat import user_views
-from spec.chat.account_types import (
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat import user_views
+from telegraft.spec.chat.account_types import (
     UNKNOWN_ISSUER,
     AccountQuery,
     AccountWrite,
@@ -29,9 +29,9 @@ from spec.chat.account_types import (
     State,
     UseSession,
 )
-from spec.chat.file_types import FILE_ADMINISTRATION, FileWrite, FindFileUsage
-from spec.chat.types import Rejected
-from spec.chat.user_views import PersonalWrite
+from telegraft.spec.chat.file_types import FILE_ADMINISTRATION, FileWrite, FindFileUsage
+from telegraft.spec.chat.types import Rejected
+from telegraft.spec.chat.user_views import PersonalWrite
 
 IDLE_MS = 30 * 24 * 60 * 60 * 1000
 LIFETIME_MS = 180 * 24 * 60 * 60 * 1000

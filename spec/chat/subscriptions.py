@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from spec.chat.chats import affected_members, departing_user
-from spec.chat.types import Chat, Message, State
+from telegraft.spec.chat.chats import affected_members, departing_user
+from telegraft.spec.chat.types import Chat, Message, State
 
 
 class Event(NamedTuple):

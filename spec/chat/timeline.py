@@ -5,10 +5,11 @@ applied. An item keeps its sequence number and never disappears: a deleted messa
 counted in items, so no number of changes hides a message.
 
 *Staying current.* Each reply has the ``position`` from which a subscription delivers all later entries
-(``spec.chat.subscriptions``). An entry affects only the item that ``FindTimelineItems`` returns for it, and the quotes
-of that item. Erasing a user's texts appends no entry, so a client also reads its page again from time to time.
+(``telegraft.spec.chat.subscriptions``). An entry affects only the item that ``FindTimelineItems`` returns for it, and
+the quotes of that item. Erasing a user's texts appends no entry, so a client also reads its page again from time to
+time.
 
-*Read markers.* Only items are ever unread (``spec.chat.unread``), so a marker at the newest item leaves none.
+*Read markers.* Only items are ever unread (``telegraft.spec.chat.unread``), so a marker at the newest item leaves none.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
-from spec.chat import chats as chat
-from spec.chat.reactions import Reaction, ReactionEntry, entries_in, reactions_in
-from spec.chat.types import Message, Page, Rejected
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.reactions import Reaction, ReactionEntry, entries_in, reactions_in
+from telegraft.spec.chat.types import Message, Page, Rejected
 
 CHANGES = ("edit", "delete", "react")
 """Kinds of entries that are not items."""

@@ -1,4 +1,4 @@
-"""State, commands, queries and responses of the chat service. ``spec.chat.chats`` gives their meaning."""
+"""State, commands, queries and responses of the chat service. ``telegraft.spec.chat.chats`` gives their meaning."""
 
 from __future__ import annotations
 
@@ -199,7 +199,7 @@ class Send(NamedTuple):
 
 
 class SendAsBot(NamedTuple):
-    """Send a text under the label of the session's webhook token. See ``spec.chat.bots``."""
+    """Send a text under the label of the session's webhook token. See ``telegraft.spec.chat.bots``."""
 
     actor: int
     chat_id: int
@@ -228,7 +228,7 @@ class SendAbout(NamedTuple):
 
 
 class BeginUpload(NamedTuple):
-    """Announce a file, whose chunks follow. See ``spec.chat.files``."""
+    """Announce a file, whose chunks follow. See ``telegraft.spec.chat.files``."""
 
     actor: int
     chat_id: int
@@ -240,7 +240,7 @@ class BeginUpload(NamedTuple):
 
 
 class SendFiles(NamedTuple):
-    """Send a text or reply with the actor's uploads. See ``spec.chat.files``."""
+    """Send a text or reply with the actor's uploads. See ``telegraft.spec.chat.files``."""
 
     actor: int
     chat_id: int

@@ -10,7 +10,7 @@ moving the marker, which spans tens of thousands of messages. The messages of th
 
 from __future__ import annotations
 
-from spec.chat import chats as chat
+from telegraft.spec.chat import chats as chat
 
 SEGMENT_LENGTH = 128
 """Number of sequence numbers in a segment."""

@@ -2,12 +2,12 @@
 
 A *read marker* is the sequence number of the last message that a user has read in a chat. It is replicated, so all of
 the user's devices share it. Only members can move their marker, and it never moves back, so duplicate or late commands
-are harmless and need no transaction id. ``spec.chat.service`` defines who may send them. ``spec.chat.unread`` defines
-which messages after the marker count as unread.
+are harmless and need no transaction id. ``telegraft.spec.chat.service`` defines who may send them.
+``telegraft.spec.chat.unread`` defines which messages after the marker count as unread.
 
-A member's *level* decides which messages of a chat notify (``spec.chat.notifications``). Nothing else depends on it,
-not even the unread counts. To *mute* a chat is to choose "none", and unmuting it restores the level that ``SetMuted``
-found. The setting ends with the membership.
+A member's *level* decides which messages of a chat notify (``telegraft.spec.chat.notifications``). Nothing else depends
+on it, not even the unread counts. To *mute* a chat is to choose "none", and unmuting it restores the level that
+``SetMuted`` found. The setting ends with the membership.
 
 A text or reply *mentions* a user with ``@`` and the username. Users are never mentioned by their own messages, or by
 messages older than their account, which meant another user of that name.
@@ -17,20 +17,20 @@ who can look up the user sees both.
 
 *Roles* follow from a chat's log, but a client can query them without reading it. Likewise, ``ReadAround`` returns the
 messages around a search hit or a reply's target without the rest of the log, so it returns each text as last edited.
-``spec.chat.timeline`` also applies deletions and reactions.
+``telegraft.spec.chat.timeline`` also applies deletions and reactions.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias, assert_never
 
-from spec.chat import chats as chat
-from spec.chat import timeline
-from spec.chat.mentions import MAX_MENTIONS as MAX_MENTIONS
-from spec.chat.mentions import names_in
-from spec.chat.notifications import notifying, notifying_invitation
-from spec.chat.types import Message, Page, Rejected
-from spec.chat.unread import unread_messages
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat import timeline
+from telegraft.spec.chat.mentions import MAX_MENTIONS as MAX_MENTIONS
+from telegraft.spec.chat.mentions import names_in
+from telegraft.spec.chat.notifications import notifying, notifying_invitation
+from telegraft.spec.chat.types import Message, Page, Rejected
+from telegraft.spec.chat.unread import unread_messages
 
 UNREAD_WINDOW = 100
 """The cap on a chat's counts of unread messages, unread mentions and notifications."""
@@ -175,7 +175,7 @@ PersonalWrite: TypeAlias = MoveMarker | SetMuted | SetNotificationLevel | SetPro
 
 
 class MaySearch(NamedTuple):
-    """Query whether the actor may search its chats. ``spec.chat.search`` defines the search results."""
+    """Query whether the actor may search its chats. ``telegraft.spec.chat.search`` defines the search results."""
 
     actor: int
 

@@ -3,8 +3,8 @@
 Start here. Five functions define Raft: the initial state (``initial``), the enabled actions (``actions``), the state
 after an action (``step``), the properties that must hold (``properties``), and the bounds of a model (``within``):
 
-    >>> from spec import raft
-    >>> from spec.raft.constants import Constants
+    >>> from telegraft.spec import raft
+    >>> from telegraft.spec.raft.constants import Constants
     >>> constants = Constants(servers=3)
     >>> (state,) = raft.initial(constants)
     >>> raft.actions(constants, state)
@@ -13,24 +13,24 @@ after an action (``step``), the properties that must hold (``properties``), and 
     >>> [server.role for server in state.servers]
     ['Candidate', 'Follower', 'Follower']
 
-A state holds the servers, the messages in flight, and a history (``spec.raft.state``). An action concerns one server
-(``spec.raft.server_actions``, built on ``spec.raft.rules``) or the network (``spec.raft.network``). It has its raft.tla
-name, and its arguments hold every nondeterministic choice, such as which message arrives. ``spec.raft.constants`` has a
-flag for each feature.
+A state holds the servers, the messages in flight, and a history (``telegraft.spec.raft.state``). An action concerns one
+server (``telegraft.spec.raft.server_actions``, built on ``telegraft.spec.raft.rules``) or the network
+(``telegraft.spec.raft.network``). It has its raft.tla name, and its arguments hold every nondeterministic choice, such
+as which message arrives. ``telegraft.spec.raft.constants`` has a flag for each feature.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from spec.language import Property
-from spec.raft.cluster_steps import cluster_step
-from spec.raft.constants import Constants, describe_bounds
-from spec.raft.correctness_properties import PROPERTIES
-from spec.raft.prefix import after_prefix, empty_cluster
-from spec.raft.situations import situations
-from spec.raft.state import Action, State
-from spec.raft.state_space_reduction import (
+from telegraft.spec.language import Property
+from telegraft.spec.raft.cluster_steps import cluster_step
+from telegraft.spec.raft.constants import Constants, describe_bounds
+from telegraft.spec.raft.correctness_properties import PROPERTIES
+from telegraft.spec.raft.prefix import after_prefix, empty_cluster
+from telegraft.spec.raft.situations import situations
+from telegraft.spec.raft.state import Action, State
+from telegraft.spec.raft.state_space_reduction import (
     absent_action_names,
     action_names,
     group_steps,
@@ -50,7 +50,7 @@ __all__ = [
     "properties",
     "within",
     "describe_bounds",
-    # What makes the specification fast to explore: see ``spec.raft.state_space_reduction``.
+    # What makes the specification fast to explore: see ``telegraft.spec.raft.state_space_reduction``.
     "absent_action_names",
     "action_names",
     "group_steps",

@@ -1,19 +1,19 @@
 """Cluster-level steps: enumerate a server's actions and apply them to the server, the network and the history.
 
 ``candidates`` lists the actions that a server might take; ``server_step`` applies one, and raises ``Disabled`` if a
-guard of ``spec.raft.server_actions`` fails. The history records what the properties need and no server remembers: who
-was elected, which entries were committed, and which read was served.
+guard of ``telegraft.spec.raft.server_actions`` fails. The history records what the properties need and no server
+remembers: who was elected, which entries were committed, and which read was served.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from spec.raft.constants import Constants
-from spec.raft.network import canonical_order, deliverable, network_step, remove_message
-from spec.raft.rules import configuration_of, incarnation_in, last_term, naming
-from spec.raft.server_actions import apply_action
-from spec.raft.state import (
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.network import canonical_order, deliverable, network_step, remove_message
+from telegraft.spec.raft.rules import configuration_of, incarnation_in, last_term, naming
+from telegraft.spec.raft.server_actions import apply_action
+from telegraft.spec.raft.state import (
     LEADER,
     Action,
     Command,
@@ -28,7 +28,7 @@ from spec.raft.state import (
     Server,
     State,
 )
-from spec.raft.step_builder import StepResult, require
+from telegraft.spec.raft.step_builder import StepResult, require
 
 
 def cluster_step(constants: Constants, state: State, action: Action) -> State:

@@ -6,7 +6,7 @@ servers must store an entry to commit it. When a joint configuration is committe
 
 from __future__ import annotations
 
-from spec.raft.rules import (
+from telegraft.spec.raft.rules import (
     all_members,
     apply_entries,
     configuration_before_change,
@@ -19,8 +19,8 @@ from spec.raft.rules import (
     replaced_members,
     term_at,
 )
-from spec.raft.state import LEADER, Configuration, Entry, Id, Incarnations, Response, Value
-from spec.raft.step_builder import Step, require, with_item
+from telegraft.spec.raft.state import LEADER, Configuration, Entry, Id, Incarnations, Response, Value
+from telegraft.spec.raft.step_builder import Step, require, with_item
 
 
 def append(step: Step, value: Value) -> None:

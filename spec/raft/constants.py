@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from spec.raft.state import Configuration, Id
+from telegraft.spec.raft.state import Configuration, Id
 
 
 class Features(NamedTuple):
@@ -43,7 +43,7 @@ class Constants(NamedTuple):
     groups: tuple[tuple[Id, ...], ...] = ()  # membership: the sets of voters that a change may ask for
     standing: tuple[Id, ...] = ()  # the servers that stand for election; (): all of them
     in_turn: bool = False  # each term has one server of ``standing`` that may stand, in their order
-    refinement: bool = False  # check every step against the atomic log (``spec.atomic_log``)
+    refinement: bool = False  # check every step against the atomic log (``telegraft.spec.atomic_log``)
     liveness: bool = False  # check liveness; the model must have no permanent fault
     clients: int = 1  # sessions: each asks for commands 1, 2, ... and may repeat them
     initial_term: int = 1
@@ -63,8 +63,8 @@ class Constants(NamedTuple):
     max_writes: int = 1  # pending at one server
     max_rounds: int = 2  # confirmation rounds per leader
 
-    reaches: tuple[str, ...] = ()  # the situations that the model must reach (``spec.raft.situations``)
-    prefix: str = ""  # a directed model starts after these steps (``spec.raft.prefix``)
+    reaches: tuple[str, ...] = ()  # the situations that the model must reach (``telegraft.spec.raft.situations``)
+    prefix: str = ""  # a directed model starts after these steps (``telegraft.spec.raft.prefix``)
     links: tuple[tuple[Id, Id], ...] = ()  # the pairs (leader, follower) on which leaders send; (): all
     forgetful: tuple[Id, ...] = ()  # the servers that may lose durable state; each loss counts as a restart
 

@@ -4,10 +4,10 @@ Five properties come from figure 3 of the paper. Two concern clients: reads are 
 exactly once. The others are the assumptions of figure 2 that implementations break most often, such as values that must
 never decrease. Properties of one or two servers are declared as such, so that a model checker can cache their results.
 Each is written as a search for violations, so that a counterexample can describe one: "server 2 leads term 5 without
-entry 1". ``spec.raft.situations`` names what a model must reach, so that they do not hold vacuously.
+entry 1". ``telegraft.spec.raft.situations`` names what a model must reach, so that they do not hold vacuously.
 
-*Refinement.* The cluster behaves like a single log that grows one entry at a time (``spec.atomic_log``). ``atomic_log``
-is the refinement mapping, and the explorer checks each step against that specification.
+*Refinement.* The cluster behaves like a single log that grows one entry at a time (``telegraft.spec.atomic_log``).
+``atomic_log`` is the refinement mapping, and the explorer checks each step against that specification.
 
 *Liveness* assumes weak fairness: messages are eventually received, entries sent and writes synced. Timeouts must occur
 only at the servers that stand for election in the model; crashes and losses never have to. It requires models without
@@ -21,8 +21,8 @@ import itertools
 from collections.abc import Callable, Hashable, Iterator
 from typing import TypeAlias
 
-from spec.atomic_log import refined_by
-from spec.language import (
+from telegraft.spec.atomic_log import refined_by
+from telegraft.spec.language import (
     Always,
     EachPair,
     EachServer,
@@ -32,9 +32,9 @@ from spec.language import (
     Property,
     no_violations,
 )
-from spec.raft.constants import Constants
-from spec.raft.forbidden_actions import forbidden_actions_disabled
-from spec.raft.rules import (
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.forbidden_actions import forbidden_actions_disabled
+from telegraft.spec.raft.rules import (
     all_members,
     apply_entries,
     common_length,
@@ -46,7 +46,7 @@ from spec.raft.rules import (
     stable_index,
     term_at,
 )
-from spec.raft.state import (
+from telegraft.spec.raft.state import (
     CANDIDATE,
     LEADER,
     NOBODY,
@@ -414,7 +414,7 @@ def exactly_once(constants: Constants, i: Id, server: Server) -> Problems:
 
 
 def atomic_log(state: State) -> Log:
-    """Return the cluster's committed entries as one log, the abstraction that ``spec.atomic_log`` specifies."""
+    """Return the cluster's committed entries as one log, the abstraction that ``spec/atomic_log.py`` specifies."""
     return tuple(one.entry for one in state.history.committed)
 
 

@@ -1,17 +1,17 @@
 """The disk: writes become durable, and a server that crashes restarts from them (figure 2).
 
 The disk of a server is a sequence of images: the durable one, then one for each pending write
-(``spec.raft.step_builder``). ``Fsync`` makes the oldest pending writes durable and releases the messages that waited
-for them. A crash leaves the durable image or any later one.
+(``telegraft.spec.raft.step_builder``). ``Fsync`` makes the oldest pending writes durable and releases the messages that
+waited for them. A crash leaves the durable image or any later one.
 """
 
 from __future__ import annotations
 
-from spec.raft.commitment import advance_commit_index
-from spec.raft.elections import count_votes
-from spec.raft.rules import apply_entries
-from spec.raft.state import CANDIDATE, LEADER, Image, Machine, Server
-from spec.raft.step_builder import Step, require
+from telegraft.spec.raft.commitment import advance_commit_index
+from telegraft.spec.raft.elections import count_votes
+from telegraft.spec.raft.rules import apply_entries
+from telegraft.spec.raft.state import CANDIDATE, LEADER, Image, Machine, Server
+from telegraft.spec.raft.step_builder import Step, require
 
 
 def fsync(step: Step, writes: int) -> None:
@@ -46,7 +46,8 @@ def restart(step: Step, image: int, commit_index: int) -> None:
     require(kept.base_index <= server.snapshot_index, "entries that the log no longer holds are in a snapshot")
     require(kept.base_index <= commit_index, "entries that the log no longer holds are committed")
     # After an earlier restart, the snapshot may be ahead of the commit index. It holds only committed entries;
-    # that the log has the same ones is checked against the history (``spec.raft.cluster_steps.update_history``).
+    # that the log has the same ones is checked against the history
+    # (``telegraft.spec.raft.cluster_steps.update_history``).
     known = max(server.commit_index, server.snapshot_index)
     require(
         commit_index <= max(kept.base_index, min(known, len(kept.log))),

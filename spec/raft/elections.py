@@ -6,10 +6,10 @@ determines its election timeout.
 
 from __future__ import annotations
 
-from spec.raft.commitment import advance_commit_index, append, is_counted_member, is_from_named_incarnation
-from spec.raft.constants import Constants
-from spec.raft.reads import start_round
-from spec.raft.rules import (
+from telegraft.spec.raft.commitment import advance_commit_index, append, is_counted_member, is_from_named_incarnation
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.reads import start_round
+from telegraft.spec.raft.rules import (
     all_members,
     all_voters,
     configuration_index,
@@ -20,7 +20,7 @@ from spec.raft.rules import (
     is_up_to_date,
     last_term,
 )
-from spec.raft.state import (
+from telegraft.spec.raft.state import (
     CANDIDATE,
     FOLLOWER,
     LEADER,
@@ -34,7 +34,7 @@ from spec.raft.state import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from spec.raft.step_builder import Step, follow, require
+from telegraft.spec.raft.step_builder import Step, follow, require
 
 
 def timeout(step: Step) -> None:

@@ -1,19 +1,26 @@
 """The property that actions outside a server's authority are disabled.
 
-A search tries only plausible actions (``spec.raft.cluster_steps.candidates``), so it would not notice that a follower
-may append, or that a snapshot may hold uncommitted entries. Conformance checks rely on exactly these guards when they
-ask whether a step of the implementation is allowed.
+A search tries only plausible actions (``telegraft.spec.raft.cluster_steps.candidates``), so it would not notice that a
+follower may append, or that a snapshot may hold uncommitted entries. Conformance checks rely on exactly these guards
+when they ask whether a step of the implementation is allowed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from spec.language import Disabled, no_violations
-from spec.raft.constants import Constants
-from spec.raft.rules import configuration_index, configuration_of, incarnation_in, last_term, stable_index, term_at
-from spec.raft.server_actions import apply_action
-from spec.raft.state import LEADER, Action, Id, RequestVoteResponse, Server
+from telegraft.spec.language import Disabled, no_violations
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.rules import (
+    configuration_index,
+    configuration_of,
+    incarnation_in,
+    last_term,
+    stable_index,
+    term_at,
+)
+from telegraft.spec.raft.server_actions import apply_action
+from telegraft.spec.raft.state import LEADER, Action, Id, RequestVoteResponse, Server
 
 Forbidden = Iterator[tuple[Action, str]]
 """Actions, each with the reason why it must be disabled."""

@@ -5,16 +5,17 @@ it *reincarnates*: it keeps its id and whatever term and log remain, and takes a
 still reach it by its id, but a response counts only from the incarnation that the configuration names.
 
 Nothing else is special. The leader replaces the dead incarnation by three ordinary membership changes: it demotes it,
-names the new one as a learner in its place, and promotes that. In ``spec.raft_protocol``, each incarnation is a server.
+names the new one as a learner in its place, and promotes that. In ``telegraft.spec.raft_protocol``, each incarnation is
+a server.
 
 A server that loses only a snapshot has broken no promise, and stays the same incarnation (``rebase``).
 """
 
 from __future__ import annotations
 
-from spec.raft.rules import apply_entries, last_term
-from spec.raft.state import NOBODY, Id, Image, Log, Machine, Server
-from spec.raft.step_builder import Step, follow, require
+from telegraft.spec.raft.rules import apply_entries, last_term
+from telegraft.spec.raft.state import NOBODY, Id, Image, Log, Machine, Server
+from telegraft.spec.raft.step_builder import Step, follow, require
 
 
 def forget(
@@ -36,7 +37,7 @@ def forget(
 def reincarnate(step: Step, incarnation: int) -> None:
     """Continue as a new incarnation. A suspicion is enough, so the server may still lead or have pending writes.
 
-    That the number is new is checked against the history (``spec.raft.cluster_steps.update_history``).
+    That the number is new is checked against the history (``telegraft.spec.raft.cluster_steps.update_history``).
     """
     require_forgetful(step)
     follow(step, step.server.current_term, NOBODY)

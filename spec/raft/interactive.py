@@ -1,7 +1,7 @@
 """Step through a small cluster by hand at a Python prompt.
 
-``Cluster`` wraps a state of ``spec.raft`` and prints it readably. Its methods are named after the actions and return a
-new cluster, so different continuations of one state can be compared.
+``Cluster`` wraps a state of ``telegraft.spec.raft`` and prints it readably. Its methods are named after the actions and
+return a new cluster, so different continuations of one state can be compared.
 
     >>> cluster = Cluster().timeout(1).receive(2, 1)
     >>> cluster
@@ -19,10 +19,10 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from spec import raft
-from spec.language import Disabled
-from spec.raft.constants import Constants
-from spec.raft.state import Action, Id, Log, Message, Server, State, Value
+from telegraft.spec import raft
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.state import Action, Id, Log, Message, Server, State, Value
 
 DEFAULT = Constants()
 

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from spec.raft.constants import Constants
-from spec.raft.state import Action, Id, Message
-from spec.raft.step_builder import require
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.state import Action, Id, Message
+from telegraft.spec.raft.step_builder import require
 
 
 @lru_cache(maxsize=1 << 16)

@@ -18,11 +18,11 @@ from ast import literal_eval
 from collections.abc import Iterator
 from itertools import pairwise
 
-from spec.language import Disabled
-from spec.raft.cluster_steps import cluster_step
-from spec.raft.constants import Constants
-from spec.raft.server_actions import new_server
-from spec.raft.state import NOBODY, Action, Command, History, Message, State
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft.cluster_steps import cluster_step
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.server_actions import new_server
+from telegraft.spec.raft.state import NOBODY, Action, Command, History, Message, State
 
 
 def empty_cluster(constants: Constants) -> State:

@@ -7,10 +7,10 @@ all earlier rounds. With leases servers have clocks, which a ``Tick`` advances.
 
 from __future__ import annotations
 
-from spec.raft.commitment import has_committed
-from spec.raft.rules import quorum_index
-from spec.raft.state import LEADER, Read
-from spec.raft.step_builder import Step, require, with_item
+from telegraft.spec.raft.commitment import has_committed
+from telegraft.spec.raft.rules import quorum_index
+from telegraft.spec.raft.state import LEADER, Read
+from telegraft.spec.raft.step_builder import Step, require, with_item
 
 
 def read_request(step: Step) -> None:

@@ -8,7 +8,7 @@ with the index that is durable at that time.
 
 from __future__ import annotations
 
-from spec.raft.commitment import (
+from telegraft.spec.raft.commitment import (
     advance_commit_index,
     append,
     is_counted_member,
@@ -16,9 +16,9 @@ from spec.raft.commitment import (
     recipients,
     set_commit_index,
 )
-from spec.raft.reads import confirm_reads
-from spec.raft.rules import log_is_ok, term_at, with_entries
-from spec.raft.state import (
+from telegraft.spec.raft.reads import confirm_reads
+from telegraft.spec.raft.rules import log_is_ok, term_at, with_entries
+from telegraft.spec.raft.state import (
     LEADER,
     NOBODY,
     AppendEntriesRequest,
@@ -29,7 +29,7 @@ from spec.raft.state import (
     Server,
     Value,
 )
-from spec.raft.step_builder import Step, follow, require, with_item
+from telegraft.spec.raft.step_builder import Step, follow, require, with_item
 
 
 def client_request(step: Step, *values: Value) -> None:

@@ -1,15 +1,25 @@
 """The rules of Raft as small pure functions.
 
-The actions of ``spec.raft.server_actions`` use them. They are separate so that symbolic execution can compare each with
-the implementation (``telegraft model contracts``). They follow the paper literally, counting and comparing where the
-implementation sorts and slices.
+The actions of ``telegraft.spec.raft.server_actions`` use them. They are separate so that symbolic execution can compare
+each with the implementation (``telegraft model contracts``). They follow the paper literally, counting and comparing
+where the implementation sorts and slices.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
-from spec.raft.state import FIRST_INCARNATION, Command, Configuration, Entry, Id, Image, Incarnations, Log, Machine
+from telegraft.spec.raft.state import (
+    FIRST_INCARNATION,
+    Command,
+    Configuration,
+    Entry,
+    Id,
+    Image,
+    Incarnations,
+    Log,
+    Machine,
+)
 
 # --- quorums (paper 5.2, 5.3, 6) -------------------------------------------------------------------------------------
 

@@ -1,18 +1,18 @@
 """The actions of one server, by name.
 
-``apply_action`` applies one action to one server; ``spec.raft.cluster_steps`` adds the network and the history. An
-action corresponds to one step of a running server: a message is received and answered in one action, and a candidate
-becomes leader in the action that counts the deciding vote. (raft.tla has smaller actions; a test replays each action
-here as a sequence of them.) The rules are in the imported modules, by topic, with references to the paper.
+``apply_action`` applies one action to one server; ``telegraft.spec.raft.cluster_steps`` adds the network and the
+history. An action corresponds to one step of a running server: a message is received and answered in one action, and a
+candidate becomes leader in the action that counts the deciding vote. (raft.tla has smaller actions; a test replays each
+action here as a sequence of them.) The rules are in the imported modules, by topic, with references to the paper.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-from spec.raft import commitment, durability, elections, incarnations, reads, replication, snapshots
-from spec.raft.constants import Constants
-from spec.raft.state import (
+from telegraft.spec.raft import commitment, durability, elections, incarnations, reads, replication, snapshots
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.state import (
     Action,
     AppendEntriesRequest,
     AppendEntriesResponse,
@@ -27,7 +27,7 @@ from spec.raft.state import (
     Server,
     TimeoutNow,
 )
-from spec.raft.step_builder import Step, StepResult, require
+from telegraft.spec.raft.step_builder import Step, StepResult, require
 
 
 def apply_action(constants: Constants, i: Id, server: Server, action: Action, committed: int) -> StepResult:

@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
-from spec.language import Sometimes, SometimesStep
-from spec.raft.constants import Constants
-from spec.raft.correctness_properties import ModelFilter, always, atomic_log, durable_log, newest_leaders, with_feature
-from spec.raft.rules import configuration_of, incarnation_in, is_quorum, last_term, quorum_index
-from spec.raft.state import (
+from telegraft.spec.language import Sometimes, SometimesStep
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.correctness_properties import (
+    ModelFilter,
+    always,
+    atomic_log,
+    durable_log,
+    newest_leaders,
+    with_feature,
+)
+from telegraft.spec.raft.rules import configuration_of, incarnation_in, is_quorum, last_term, quorum_index
+from telegraft.spec.raft.state import (
     CANDIDATE,
     FIRST_INCARNATION,
     LEADER,
@@ -22,7 +29,7 @@ from spec.raft.state import (
     State,
     TimeoutNow,
 )
-from spec.raft.step_builder import with_item
+from telegraft.spec.raft.step_builder import with_item
 
 
 def situations(constants: Constants) -> list[Sometimes | SometimesStep]:

@@ -8,11 +8,11 @@ is complete on disk (``Store``) before it replaces the start of the log.
 
 from __future__ import annotations
 
-from spec.raft.commitment import recipients
-from spec.raft.replication import accept_leader
-from spec.raft.rules import apply_entries, log_is_ok, replaced_members, term_at
-from spec.raft.state import LEADER, Id, InstallSnapshot, InstallSnapshotResponse
-from spec.raft.step_builder import Step, require
+from telegraft.spec.raft.commitment import recipients
+from telegraft.spec.raft.replication import accept_leader
+from telegraft.spec.raft.rules import apply_entries, log_is_ok, replaced_members, term_at
+from telegraft.spec.raft.state import LEADER, Id, InstallSnapshot, InstallSnapshotResponse
+from telegraft.spec.raft.step_builder import Step, require
 
 
 def compact(step: Step, index: int, base_index: int) -> None:

@@ -19,7 +19,7 @@ NOBODY: Id = 0
 FIRST_INCARNATION = 1
 
 Incarnations: TypeAlias = tuple[tuple[Id, int], ...]
-"""The incarnation of each server that is not in its first one, by id (``spec.raft.incarnations``)."""
+"""The incarnation of each server that is not in its first one, by id (``telegraft.spec.raft.incarnations``)."""
 
 OMITTED_IF_DEFAULT = frozenset({"incarnation", "incarnations", "has_forgotten", "retired"})
 """Fields that the text of a value shows only if they are set. Saved paths hold digests of texts without them."""
@@ -61,7 +61,8 @@ Log: TypeAlias = tuple[Entry, ...]
 reader and the properties, and no action looks at them.
 
 Rules only read logs, slice them and append to them (``log[a:b]``, ``log + entries``). A long run may therefore use
-another sequence type that is faster (``model_checks.conformance.shadow_state``); it needs a ``configuration_index``."""
+another sequence type that is faster (``telegraft.model_checks.conformance.shadow_state``); it needs a
+``configuration_index``."""
 
 
 class Machine(NamedTuple):

@@ -1,9 +1,9 @@
-"""State decomposition and symmetry for fast model checking of ``spec.raft``. Not part of the protocol's definition.
+"""State decomposition and symmetry for fast model checking of ``spec/raft``. Not part of the protocol's definition.
 
 A state splits into *parts*: each server, the network and the history. Actions split into *groups*, one per server and
 one for the network. A group reads and writes only some parts, so a model checker can cache its steps by those parts
-(``model_checks.explorer.compiled_steps``). Renaming servers gives an equivalent state, unless the model distinguishes
-them.
+(``telegraft.model_checks.explorer.compiled_steps``). Renaming servers gives an equivalent state, unless the model
+distinguishes them.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any
 
-from spec.language import Disabled, Group, orders_of
-from spec.raft.cluster_steps import candidates, count_action, server_step
-from spec.raft.constants import Constants
-from spec.raft.network import canonical_order, network_step
-from spec.raft.state import (
+from telegraft.spec.language import Disabled, Group, orders_of
+from telegraft.spec.raft.cluster_steps import candidates, count_action, server_step
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.network import canonical_order, network_step
+from telegraft.spec.raft.state import (
     Action,
     AppendEntriesRequest,
     Committed,
@@ -29,7 +29,7 @@ from spec.raft.state import (
     Server,
     State,
 )
-from spec.raft.step_builder import sort_held
+from telegraft.spec.raft.step_builder import sort_held
 
 
 def action_names(constants: Constants) -> Sequence[str]:

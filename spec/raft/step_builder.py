@@ -13,10 +13,21 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from spec.language import Disabled
-from spec.raft.constants import Constants
-from spec.raft.rules import configuration_of, stable_index
-from spec.raft.state import FOLLOWER, LEADER, NOBODY, Configuration, Id, Image, Message, Read, Response, Server
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.rules import configuration_of, stable_index
+from telegraft.spec.raft.state import (
+    FOLLOWER,
+    LEADER,
+    NOBODY,
+    Configuration,
+    Id,
+    Image,
+    Message,
+    Read,
+    Response,
+    Server,
+)
 
 
 class StepResult(NamedTuple):

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from spec.raft.step_builder import require
-from spec.raft_protocol.state import State, is_quorum, overlaps_previous_configuration
-from spec.raft_protocol.values import (
+from telegraft.spec.raft.step_builder import require
+from telegraft.spec.raft_protocol.state import State, is_quorum, overlaps_previous_configuration
+from telegraft.spec.raft_protocol.values import (
     EMPTY,
     Group,
     Log,

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from spec.raft_protocol.notation import basic_fact, fact, implies
-from spec.raft_protocol.state import (
+from telegraft.spec.raft_protocol.notation import basic_fact, fact, implies
+from telegraft.spec.raft_protocol.state import (
     State,
     chooses,
     has_stored,
@@ -14,7 +14,7 @@ from spec.raft_protocol.state import (
     was_appended,
     wins,
 )
-from spec.raft_protocol.values import (
+from telegraft.spec.raft_protocol.values import (
     EMPTY,
     Log,
     Round,

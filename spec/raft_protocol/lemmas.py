@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from spec.raft_protocol import actions, invariants, values
-from spec.raft_protocol.notation import by_induction, fact, implies, use
-from spec.raft_protocol.state import (
+from telegraft.spec.raft_protocol import actions, invariants, values
+from telegraft.spec.raft_protocol.notation import by_induction, fact, implies, use
+from telegraft.spec.raft_protocol.state import (
     State,
     chooses,
     is_chosen,
@@ -21,7 +21,7 @@ from spec.raft_protocol.state import (
     was_appended,
     wins,
 )
-from spec.raft_protocol.values import (
+from telegraft.spec.raft_protocol.values import (
     Group,
     Log,
     Round,

@@ -10,8 +10,8 @@ from __future__ import annotations
 from itertools import combinations
 from typing import Any
 
-from spec.raft_protocol.notation import Table
-from spec.raft_protocol.values import (
+from telegraft.spec.raft_protocol.notation import Table
+from telegraft.spec.raft_protocol.values import (
     EMPTY,
     Group,
     Log,

@@ -2,10 +2,20 @@
 
 from __future__ import annotations
 
-from spec.raft_protocol import invariants, lemmas
-from spec.raft_protocol.notation import fact, implies, use
-from spec.raft_protocol.state import State, is_quorum
-from spec.raft_protocol.values import EMPTY, Log, Round, Server, Term, agree, is_no_longer, is_prefix, last_term
+from telegraft.spec.raft_protocol import invariants, lemmas
+from telegraft.spec.raft_protocol.notation import fact, implies, use
+from telegraft.spec.raft_protocol.state import State, is_quorum
+from telegraft.spec.raft_protocol.values import (
+    EMPTY,
+    Log,
+    Round,
+    Server,
+    Term,
+    agree,
+    is_no_longer,
+    is_prefix,
+    last_term,
+)
 
 
 @fact

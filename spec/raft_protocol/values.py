@@ -10,10 +10,10 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from spec.raft.rules import configuration_index, configuration_of, incarnation_in
-from spec.raft.state import FIRST_INCARNATION, Configuration, Id
-from spec.raft.state import Log as Log
-from spec.raft_protocol.notation import basic_fact, fact, implies, primitive
+from telegraft.spec.raft.rules import configuration_index, configuration_of, incarnation_in
+from telegraft.spec.raft.state import FIRST_INCARNATION, Configuration, Id
+from telegraft.spec.raft.state import Log as Log
+from telegraft.spec.raft_protocol.notation import basic_fact, fact, implies, primitive
 
 Server: TypeAlias = int
 """A pair of a node id and an incarnation, numbered by ``server_of``."""

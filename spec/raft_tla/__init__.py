@@ -1,6 +1,6 @@
 """Diego Ongaro's ``raft.tla``, translated to Python action by action.
 
-This module has the five functions of a specification (``spec.language``). The variables and actions are in
+This module has the five functions of a specification (``telegraft.spec.language``). The variables and actions are in
 ``state_and_actions``, and support for fast exploration in ``state_space_reduction``.
 
 The network is a bag: messages may arrive in any order, twice (``DuplicateMessage``) or never (``DropMessage``). A
@@ -19,8 +19,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from spec.language import Disabled, EachPair, EachServer, Property, Sometimes
-from spec.raft_tla.state_and_actions import (
+from telegraft.spec.language import Disabled, EachPair, EachServer, Property, Sometimes
+from telegraft.spec.raft_tla.state_and_actions import (
     FOLLOWER,
     LEADER,
     NETWORK_ACTIONS,
@@ -33,7 +33,7 @@ from spec.raft_tla.state_and_actions import (
     candidate_actions,
     received,
 )
-from spec.raft_tla.state_space_reduction import (
+from telegraft.spec.raft_tla.state_space_reduction import (
     action_names,
     group_steps,
     groups,

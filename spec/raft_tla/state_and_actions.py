@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import NamedTuple, TypeAlias
 
-from spec.language import Disabled
+from telegraft.spec.language import Disabled
 
 FOLLOWER = "Follower"
 CANDIDATE = "Candidate"

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from itertools import permutations as orders
 from typing import Any, NamedTuple
 
-from spec.language import Disabled, Group
-from spec.raft_tla.state_and_actions import (
+from telegraft.spec.language import Disabled, Group
+from telegraft.spec.raft_tla.state_and_actions import (
     ACTION_NAMES,
     CANDIDATE,
     LEADER,

@@ -11,11 +11,11 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Any
 
-from harness.bench.framework import BenchmarkError, Figure, Log
-from harness.bench.histories import outages
-from harness.bench.histories.concurrent_clients import Shape, history
-from harness.bench.histories.own_models import MODELS, Server, with_stale_read, with_wrong_contents
 from linearizability import Model, Operation, Result, Verdict, check
+from telegraft.harness.bench.framework import BenchmarkError, Figure, Log
+from telegraft.harness.bench.histories import outages
+from telegraft.harness.bench.histories.concurrent_clients import Shape, history
+from telegraft.harness.bench.histories.own_models import MODELS, Server, with_stale_read, with_wrong_contents
 
 CALLS = 2_000
 QUICK_CALLS = 100

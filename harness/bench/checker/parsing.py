@@ -9,11 +9,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from harness.bench.framework import BenchmarkError, Figure, Log, medians, timed
-from harness.bench.histories.concurrent_clients import Shape, edn_lines, history, json_lines
-from harness.bench.histories.objects import SUBJECTS, ListAppend
 from linearizability import Operation, formats
 from linearizability.limits import gc_paused
+from telegraft.harness.bench.framework import BenchmarkError, Figure, Log, medians, timed
+from telegraft.harness.bench.histories.concurrent_clients import Shape, edn_lines, history, json_lines
+from telegraft.harness.bench.histories.objects import SUBJECTS, ListAppend
 
 SHAPE = Shape(50_000, clients=20, unknown=0.01)
 QUICK = Shape(500, clients=20, unknown=0.01)

@@ -20,12 +20,21 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
-from harness.bench.checker.scaling import COLLECTION_CLIENTS, TIMEOUT_S
-from harness.bench.framework import BenchmarkError, Figure, Log, medians, output_tail, reported_seconds, run, timed
-from harness.bench.histories.concurrent_clients import Shape, history
-from harness.bench.histories.objects import COLLECTIONS
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
+from telegraft.harness.bench.checker.scaling import COLLECTION_CLIENTS, TIMEOUT_S
+from telegraft.harness.bench.framework import (
+    BenchmarkError,
+    Figure,
+    Log,
+    medians,
+    output_tail,
+    reported_seconds,
+    run,
+    timed,
+)
+from telegraft.harness.bench.histories.concurrent_clients import Shape, history
+from telegraft.harness.bench.histories.objects import COLLECTIONS
 
 PROGRAM_HINT = (
     "To compare with PolyLin, pass its executable: --polylin FILE.\n"

@@ -49,7 +49,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from harness.bench.framework import (
+from linearizability import Operation, Verdict, check, formats
+from linearizability.models import find
+from telegraft.harness.bench.framework import (
     BenchmarkError,
     Figure,
     InputError,
@@ -60,8 +62,6 @@ from harness.bench.framework import (
     run,
     timed,
 )
-from linearizability import Operation, Verdict, check, formats
-from linearizability.models import find
 
 ETCD_TARGET = 0.1
 TARGETS = {
@@ -158,7 +158,7 @@ def find_corpora(checkout: Path | None) -> Path:
     """Return the folder that contains ``jepsen`` and ``kv``, from the checkout or else the environment. Raises
     ``InputError``."""
     named = os.environ.get(CORPORA)
-    default = Path(__file__).parents[3] / ".." / "shared" / "corpora"
+    default = Path(__file__).resolve().parents[3] / ".." / "shared" / "corpora"
     candidates = [Path(named or default) / "porcupine"]
     if checkout is not None:
         candidates.insert(0, checkout / "test_data")

@@ -14,13 +14,22 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from harness.bench.framework import BenchmarkError, Figure, Log, interleave, peak_rss_bytes, python, run, timed
-from harness.bench.histories.chat import chat_history
-from harness.bench.histories.concurrent_clients import Shape, history
-from harness.bench.histories.objects import COLLECTIONS, log_history
 from linearizability import Operation, Verdict, check
 from linearizability.limits import process_bytes
 from linearizability.models import find
+from telegraft.harness.bench.framework import (
+    BenchmarkError,
+    Figure,
+    Log,
+    interleave,
+    peak_rss_bytes,
+    python,
+    run,
+    timed,
+)
+from telegraft.harness.bench.histories.chat import chat_history
+from telegraft.harness.bench.histories.concurrent_clients import Shape, history
+from telegraft.harness.bench.histories.objects import COLLECTIONS, log_history
 
 SHORT_HISTORY = 20_000
 """Histories up to this length are checked ``REPEATS`` times in one process."""

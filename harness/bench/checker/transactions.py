@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from harness.bench.checker.whole_command import THIS_COMMAND
-from harness.bench.framework import Figure, Log, interleave, run_measured
-from harness.bench.histories import files
+from telegraft.harness.bench.checker.whole_command import THIS_COMMAND
+from telegraft.harness.bench.framework import Figure, Log, interleave, run_measured
+from telegraft.harness.bench.histories import files
 
 TRANSACTIONS = 100_000
 QUICK_TRANSACTIONS = 300

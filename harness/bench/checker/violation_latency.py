@@ -19,13 +19,13 @@ from itertools import product
 from pathlib import Path
 from typing import TextIO
 
-from harness.bench.checker.porcupine import Corpus
-from harness.bench.framework import BenchmarkError, Figure, Log, launch, medians, python, timed
-from harness.bench.histories.concurrent_clients import Shape, json_lines
-from harness.bench.histories.violations import LOG_MODELS, MODELS, QUICK_MODELS, with_violation
 from linearizability import Operation, Verdict, check
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.models import find
+from telegraft.harness.bench.checker.porcupine import Corpus
+from telegraft.harness.bench.framework import BenchmarkError, Figure, Log, launch, medians, python, timed
+from telegraft.harness.bench.histories.concurrent_clients import Shape, json_lines
+from telegraft.harness.bench.histories.violations import LOG_MODELS, MODELS, QUICK_MODELS, with_violation
 
 EXPLANATION_SHAPES = (Shape(300, clients=3, unknown=0.0), Shape(3_000, clients=5, unknown=0.01))
 

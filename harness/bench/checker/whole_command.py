@@ -13,12 +13,21 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.bench.checker import porcupine
-from harness.bench.checker.porcupine import Corpus
-from harness.bench.framework import BenchmarkError, Figure, Log, Usage, interleave, output_tail, python, run_measured
-from harness.bench.histories import files
 from linearizability import Verdict
 from linearizability.verdict import EXIT_CODES
+from telegraft.harness.bench.checker import porcupine
+from telegraft.harness.bench.checker.porcupine import Corpus
+from telegraft.harness.bench.framework import (
+    BenchmarkError,
+    Figure,
+    Log,
+    Usage,
+    interleave,
+    output_tail,
+    python,
+    run_measured,
+)
+from telegraft.harness.bench.histories import files
 
 OPERATIONS = 100_000
 QUICK_OPERATIONS = 500
@@ -27,7 +36,7 @@ OURS = "ours"
 PORCUPINE = "Porcupine"
 BASELINE = "baseline"
 
-THIS_COMMAND = python("-m", "impl", "check")
+THIS_COMMAND = python("-m", "telegraft.impl", "check")
 
 VERDICT = re.compile(r"\b(?:valid|invalid|unknown)\b")
 

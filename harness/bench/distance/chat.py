@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 import msgspec
 import trio
 
-from harness.bench.distance.subject import TIMEOUT_S, Progress, Subject, read_metrics
-from harness.bench.framework import BenchmarkError
-from harness.bench.load.cluster import (
+from telegraft.harness.bench.distance.subject import TIMEOUT_S, Progress, Subject, read_metrics
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load.cluster import (
     CLUSTER_NAME,
     FOR_ANY_RELEASE,
     Endpoints,
@@ -19,17 +19,17 @@ from harness.bench.load.cluster import (
     set_program,
     trusting,
 )
-from harness.bench.load.generator import RawRequest, Workload
-from harness.bench.load.results import Load
-from harness.bench.load.systems import telegraft_system
-from harness.bench.load.workloads import PAGE, TEXT, RequestTemplates, new_run_id
-from harness.chat.cluster import Node, format_address, prepare_node, url
-from harness.cluster.node import HOST
-from harness.systems.system import Site
-from impl.client.connections import decode_status
-from impl.client.credentials import user_header
-from impl.client.errors import TelegraftError
-from impl.client.sync import SyncClient
+from telegraft.harness.bench.load.generator import RawRequest, Workload
+from telegraft.harness.bench.load.results import Load
+from telegraft.harness.bench.load.systems import telegraft_system
+from telegraft.harness.bench.load.workloads import PAGE, TEXT, RequestTemplates, new_run_id
+from telegraft.harness.chat.cluster import Node, format_address, prepare_node, url
+from telegraft.harness.cluster.node import HOST
+from telegraft.harness.systems.system import Site
+from telegraft.impl.client.connections import decode_status
+from telegraft.impl.client.credentials import user_header
+from telegraft.impl.client.errors import TelegraftError
+from telegraft.impl.client.sync import SyncClient
 
 SHORT_LOG = {"keep_entries": 5}
 

@@ -10,14 +10,14 @@ from statistics import median
 
 import msgspec
 
-from harness.bench.distance.chat import ChatSubject
-from harness.bench.distance.etcd import EtcdSubject
-from harness.bench.distance.measurements import NewSubject, Plan, Sample, measure
-from harness.bench.framework import BenchmarkError, Log, Table, format_number
-from harness.bench.load.cluster import THIS_RELEASE
-from harness.bench.load.results import MAIN_SYSTEM
-from harness.bench.load.systems import baseline_name
-from harness.cluster.network.wire import Distance
+from telegraft.harness.bench.distance.chat import ChatSubject
+from telegraft.harness.bench.distance.etcd import EtcdSubject
+from telegraft.harness.bench.distance.measurements import NewSubject, Plan, Sample, measure
+from telegraft.harness.bench.framework import BenchmarkError, Log, Table, format_number
+from telegraft.harness.bench.load.cluster import THIS_RELEASE
+from telegraft.harness.bench.load.results import MAIN_SYSTEM
+from telegraft.harness.bench.load.systems import baseline_name
+from telegraft.harness.cluster.network.wire import Distance
 
 
 class Result(msgspec.Struct, frozen=True):

@@ -10,14 +10,14 @@ from typing import Any
 
 import msgspec
 
-from harness.bench.distance.subject import FILL_CLIENTS, MIB, TIMEOUT_S, Progress, Subject, read_metrics
-from harness.bench.load.cluster import Endpoints, fetch
-from harness.bench.load.generator import Generator, RawRequest
-from harness.bench.load.grpc_calls import call, field, values_of
-from harness.bench.load.system_comparison import EtcdPut, EtcdRange, etcd_command, etcd_endpoints
-from harness.bench.load.workloads import TEXT
-from harness.cluster.node import HOST, SupervisedNode
-from harness.systems.system import Site
+from telegraft.harness.bench.distance.subject import FILL_CLIENTS, MIB, TIMEOUT_S, Progress, Subject, read_metrics
+from telegraft.harness.bench.load.cluster import Endpoints, fetch
+from telegraft.harness.bench.load.generator import Generator, RawRequest
+from telegraft.harness.bench.load.grpc_calls import call, field, values_of
+from telegraft.harness.bench.load.system_comparison import EtcdPut, EtcdRange, etcd_command, etcd_endpoints
+from telegraft.harness.bench.load.workloads import TEXT
+from telegraft.harness.cluster.node import HOST, SupervisedNode
+from telegraft.harness.systems.system import Site
 
 VALUE_BYTES = MIB
 """The size of a file's parts. etcd refuses requests above 1.5 MiB."""

@@ -21,18 +21,18 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from harness.bench.distance.network import Network, running_network
-from harness.bench.distance.subject import FILL_CLIENTS, MIB, TIMEOUT_S, Subject
-from harness.bench.framework import BenchmarkError, Refused, TimedOut, timed
-from harness.bench.load.cluster import wait_for_nodes
-from harness.bench.load.generator import Generator, Stats, Workload
-from harness.bench.load.system_comparison import NODES
-from harness.bench.load.workloads import TEXT
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.ports import free_ports
-from harness.cluster.network.wire import Distance
-from harness.cluster.node import SupervisedCluster
-from harness.systems.system import Site
+from telegraft.harness.bench.distance.network import Network, running_network
+from telegraft.harness.bench.distance.subject import FILL_CLIENTS, MIB, TIMEOUT_S, Subject
+from telegraft.harness.bench.framework import BenchmarkError, Refused, TimedOut, timed
+from telegraft.harness.bench.load.cluster import wait_for_nodes
+from telegraft.harness.bench.load.generator import Generator, Stats, Workload
+from telegraft.harness.bench.load.system_comparison import NODES
+from telegraft.harness.bench.load.workloads import TEXT
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.cluster.network.wire import Distance
+from telegraft.harness.cluster.node import SupervisedCluster
+from telegraft.harness.systems.system import Site
 
 WORKLOADS = ("lone", "send", "files", "log", "snapshot")
 

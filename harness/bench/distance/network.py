@@ -4,7 +4,8 @@ That process reads one command per line from its standard input, and answers eac
 
 The proxies differ from a real network. Each ends the TCP connection on both sides, so it hides slow start, congestion
 control and headers. Their timers add up to a millisecond in each direction, which matters on a short link. They also
-share the cores with the nodes. ``harness.cluster.network.wire`` has their limits on bytes in flight and in the queue.
+share the cores with the nodes. ``telegraft.harness.cluster.network.wire`` has their limits on bytes in flight and in
+the queue.
 """
 
 from __future__ import annotations
@@ -18,14 +19,14 @@ from pathlib import Path
 import msgspec
 import trio
 
-from harness.bench.framework import BenchmarkError, launch, output_tail, python
-from harness.cluster.network.links import CLIENTS
-from harness.cluster.network.wire import Distance
-from harness.cluster.node import NodeState, SupervisedNode
-from harness.run.machine_load import process_cpu_s
-from harness.systems.shared_proxies import SharedProxies
-from harness.systems.system import Site
-from impl.runtime import event_loop
+from telegraft.harness.bench.framework import BenchmarkError, launch, output_tail, python
+from telegraft.harness.cluster.network.links import CLIENTS
+from telegraft.harness.cluster.network.wire import Distance
+from telegraft.harness.cluster.node import NodeState, SupervisedNode
+from telegraft.harness.run.machine_load import process_cpu_s
+from telegraft.harness.systems.shared_proxies import SharedProxies
+from telegraft.harness.systems.system import Site
+from telegraft.impl.runtime import event_loop
 
 
 class _Open(msgspec.Struct):

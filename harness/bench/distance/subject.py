@@ -7,10 +7,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from typing import ClassVar, NamedTuple
 
-from harness.bench.load.cluster import Endpoints, fetch
-from harness.bench.load.generator import Address, Workload
-from harness.cluster.node import HOST, SupervisedNode
-from harness.systems.system import Site
+from telegraft.harness.bench.load.cluster import Endpoints, fetch
+from telegraft.harness.bench.load.generator import Address, Workload
+from telegraft.harness.cluster.node import HOST, SupervisedNode
+from telegraft.harness.systems.system import Site
 
 MIB = 1024 * 1024
 

@@ -10,12 +10,12 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from harness.bench.histories.concurrent_clients import NS_PER_MS, Request, Shape, Simulation, Subject
-from harness.chat.oracle.commands import DIRECTORY, acknowledged_entry, entry_of
-from harness.chat.oracle.history_records import command_of, reply_record
-from harness.chat.oracle.incremental_spec import Service
 from linearizability import Operation
-from spec import chat as spec
+from telegraft.harness.bench.histories.concurrent_clients import NS_PER_MS, Request, Shape, Simulation, Subject
+from telegraft.harness.chat.oracle.commands import DIRECTORY, acknowledged_entry, entry_of
+from telegraft.harness.chat.oracle.history_records import command_of, reply_record
+from telegraft.harness.chat.oracle.incremental_spec import Service
+from telegraft.spec import chat as spec
 
 STEP_NS = 1000
 """The duration of a call that no other overlaps."""

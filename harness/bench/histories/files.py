@@ -1,6 +1,6 @@
 """Generates the history files on which whole commands are timed.
 
-    python -m harness.bench.histories.files FOLDER OPERATIONS [NAME ...]
+    python -m telegraft.harness.bench.histories.files FOLDER OPERATIONS [NAME ...]
 
 Benchmarks run this as a process, because the peak RSS of their other children starts at their own.
 """
@@ -15,11 +15,11 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from harness.bench.framework import python, run
-from harness.bench.histories.concurrent_clients import Request, Shape, Subject, edn_lines, history, json_lines
-from harness.bench.histories.objects import ListAppend, Register, UniqueValueRegister
 from linearizability import UNKNOWN, Operation, Outcome
 from linearizability.limits import gc_paused
+from telegraft.harness.bench.framework import python, run
+from telegraft.harness.bench.histories.concurrent_clients import Request, Shape, Subject, edn_lines, history, json_lines
+from telegraft.harness.bench.histories.objects import ListAppend, Register, UniqueValueRegister
 
 CLIENTS = 10
 LOST = 0.01

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from harness.bench.histories.concurrent_clients import Request, Shape, Subject, history
 from linearizability import Operation
+from telegraft.harness.bench.histories.concurrent_clients import Request, Shape, Subject, history
 
 PHASE_LENGTH = 2_000
 """Requests after which a collection switches between filling and draining."""

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, Literal, NamedTuple
 
-from harness.bench.histories.concurrent_clients import Request, Shape, Simulation
-from harness.bench.histories.own_models import MAX_VALUE, Deterministic, Server, Store, Stream
 from linearizability import Operation, Outcome
+from telegraft.harness.bench.histories.concurrent_clients import Request, Shape, Simulation
+from telegraft.harness.bench.histories.own_models import MAX_VALUE, Deterministic, Server, Store, Stream
 
 MAX_ADDITION = 1_000
 

@@ -12,8 +12,8 @@ from dataclasses import replace
 from random import Random
 from typing import Any, NamedTuple
 
-from harness.bench.histories.concurrent_clients import Request, Subject
 from linearizability import UNKNOWN, Model, Operation
+from telegraft.harness.bench.histories.concurrent_clients import Request, Subject
 
 KEYS = 4
 MAX_VALUE = 10**9

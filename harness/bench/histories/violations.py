@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias
 
-from harness.bench.histories.chat import chat_history
-from harness.bench.histories.concurrent_clients import NS_PER_MS, Shape, history
-from harness.bench.histories.objects import SUBJECTS, log_history
 from linearizability import UNKNOWN, Operation
+from telegraft.harness.bench.histories.chat import chat_history
+from telegraft.harness.bench.histories.concurrent_clients import NS_PER_MS, Shape, history
+from telegraft.harness.bench.histories.objects import SUBJECTS, log_history
 
 Call: TypeAlias = tuple[str, Any, Any]
 """An operation's name, argument and response."""

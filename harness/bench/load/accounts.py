@@ -21,16 +21,16 @@ from typing import NamedTuple, TypeVar
 
 import trio
 
-from harness.bench.framework import BenchmarkError
-from harness.bench.load.generator import Address
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
-from harness.run.recorded_calls import Caller
-from harness.run.recorder import Value
-from impl.chat.commands import Posted
-from impl.chat.secrets import new_secret
-from impl.cli.options import token
-from impl.client.client import Client
-from impl.http.limits import BATCH_MAX_MESSAGES
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load.generator import Address
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
+from telegraft.harness.run.recorded_calls import Caller
+from telegraft.harness.run.recorder import Value
+from telegraft.impl.chat.commands import Posted
+from telegraft.impl.chat.secrets import new_secret
+from telegraft.impl.cli.options import token
+from telegraft.impl.client.client import Client
+from telegraft.impl.http.limits import BATCH_MAX_MESSAGES
 
 CONCURRENCY = 16
 """Setup calls in flight at a time."""

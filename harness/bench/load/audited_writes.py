@@ -9,11 +9,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from harness.bench.load.accounts import Setup
-from harness.bench.load.browser import BrowserWorkload, Tab
-from harness.bench.load.generator import Exchange, RawRequest
-from harness.http1 import message_body
-from impl.chat.commands import Message
+from telegraft.harness.bench.load.accounts import Setup
+from telegraft.harness.bench.load.browser import BrowserWorkload, Tab
+from telegraft.harness.bench.load.generator import Exchange, RawRequest
+from telegraft.harness.http1 import message_body
+from telegraft.impl.chat.commands import Message
 
 USERS = 6
 BOT = "alerts"

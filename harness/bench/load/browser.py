@@ -9,12 +9,12 @@ from typing import ClassVar
 
 import msgspec
 
-from harness.bench.framework import BenchmarkError
-from harness.bench.load import workloads
-from harness.bench.load.accounts import Setup
-from harness.bench.load.cluster import Endpoints
-from harness.bench.load.generator import RawRequest
-from harness.bench.load.workloads import TEXT, ChatWorkload
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load import workloads
+from telegraft.harness.bench.load.accounts import Setup
+from telegraft.harness.bench.load.cluster import Endpoints
+from telegraft.harness.bench.load.generator import RawRequest
+from telegraft.harness.bench.load.workloads import TEXT, ChatWorkload
 
 HEADERS = (
     "Host: {host}",

@@ -18,26 +18,26 @@ import msgspec
 import tomli_w
 import trio
 
-from harness.bench.framework import BenchmarkError, InputError, Refused, TimedOut, python, run
-from harness.bench.load.generator import Address
-from harness.bench.load.tls import tls_context
-from harness.chat.cluster import Cluster, Node, prepare_direct
-from harness.chat.registration import open_registration
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.node import SupervisedNode
-from impl.cli.dev_cluster import node_command
-from impl.client.connections import CA_VARIABLE, client_tls_context, open_http
-from impl.client.operator import NodeApi
-from impl.node.service import NodeStatus
+from telegraft.harness.bench.framework import BenchmarkError, InputError, Refused, TimedOut, python, run
+from telegraft.harness.bench.load.generator import Address
+from telegraft.harness.bench.load.tls import tls_context
+from telegraft.harness.chat.cluster import Cluster, Node, prepare_direct
+from telegraft.harness.chat.registration import open_registration
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.impl.cli.dev_cluster import node_command
+from telegraft.impl.client.connections import CA_VARIABLE, client_tls_context, open_http
+from telegraft.impl.client.operator import NodeApi
+from telegraft.impl.node.service import NodeStatus
 
 if TYPE_CHECKING:
-    from impl.cli.certificates import Authority
+    from telegraft.impl.cli.certificates import Authority
 
 RESPONSE_TIMEOUT_S = 5.0
 READY_TIMEOUT_S = 30.0
 POLL_S = 0.1
 
-THIS_RELEASE = tuple(python("-m", "impl"))
+THIS_RELEASE = tuple(python("-m", "telegraft.impl"))
 
 CLUSTER_NAME = "load"
 
@@ -226,7 +226,7 @@ def tmpfs_warning(directory: Path | None, mounts: Path = MOUNTS) -> str:
 @contextmanager
 def temporary_authority(nodes: int) -> Iterator[Authority]:
     """Create a CA with certificates for this many nodes. This process and its children trust it in the block."""
-    from impl.cli.certificates import Authority  # cryptography is slow to import
+    from telegraft.impl.cli.certificates import Authority  # cryptography is slow to import
 
     previous = os.environ.get(CA_VARIABLE)
     with tempfile.TemporaryDirectory(prefix="telegraft-certs-") as folder:

@@ -11,7 +11,7 @@ import struct
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from harness.http1 import message_length, skip_interim
+from telegraft.harness.http1 import message_length, skip_interim
 
 ERRORS: Final = {200: "done in part", 503: "not done", 504: "unknown"}
 """Error kinds by the status of an unsuccessful response. Other statuses are counted as refusals."""

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from time import perf_counter, process_time
 from typing import Final
 
-from harness.bench.load.generator import RECEIVE_BYTES, Address, RawRequest, Stats, run_queue_wait_s
-from harness.bench.load.tls import connect
-from harness.bench.load.workloads import FanOut
+from telegraft.harness.bench.load.generator import RECEIVE_BYTES, Address, RawRequest, Stats, run_queue_wait_s
+from telegraft.harness.bench.load.tls import connect
+from telegraft.harness.bench.load.workloads import FanOut
 
 MESSAGE: Final = b'\ndata: {"chat_id"'
 """The start of a message event's data."""

@@ -27,11 +27,11 @@ from dataclasses import dataclass, field
 from time import perf_counter, thread_time
 from typing import Any, ClassVar, NamedTuple, TypeAlias
 
-from harness.bench.framework import BenchmarkError
-from harness.bench.load.codecs import Codec, EventStreamCodec
-from harness.bench.load.tls import connect
-from harness.http1 import retry_after_s
-from harness.run.machine_load import cpu_times_of
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load.codecs import Codec, EventStreamCodec
+from telegraft.harness.bench.load.tls import connect
+from telegraft.harness.http1 import retry_after_s
+from telegraft.harness.run.machine_load import cpu_times_of
 
 Address: TypeAlias = tuple[str, int]
 

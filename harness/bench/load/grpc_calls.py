@@ -5,9 +5,9 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterator
 
-from harness.bench.framework import BenchmarkError, Refused, TimedOut
-from harness.bench.load.codecs import LargeGrpcCodec
-from harness.bench.load.generator import RECEIVE_BYTES, Address
+from telegraft.harness.bench.framework import BenchmarkError, Refused, TimedOut
+from telegraft.harness.bench.load.codecs import LargeGrpcCodec
+from telegraft.harness.bench.load.generator import RECEIVE_BYTES, Address
 
 _BYTES = 2
 """The wire type of a field with a length."""

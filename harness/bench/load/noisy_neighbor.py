@@ -17,15 +17,15 @@ from string import ascii_lowercase
 
 import trio
 
-from harness.bench.framework import OUTPUT_TAIL, BenchmarkError, launch, python
-from harness.bench.load.cluster import Endpoints, discover
-from harness.bench.load.generator import Generator, RawRequest, Workload
-from harness.bench.load.tls import connect
-from harness.bench.load.workloads import TEXT, NoisyNeighbor, new_run_id
-from harness.http1 import encode_http
-from impl.chat.store.mentions import MAX_MENTIONS
-from impl.client.credentials import user_header
-from impl.http.limits import BATCH_MAX_MESSAGES, PAGE_MAX_ITEMS, SYNC_WAIT_MAX_S
+from telegraft.harness.bench.framework import OUTPUT_TAIL, BenchmarkError, launch, python
+from telegraft.harness.bench.load.cluster import Endpoints, discover
+from telegraft.harness.bench.load.generator import Generator, RawRequest, Workload
+from telegraft.harness.bench.load.tls import connect
+from telegraft.harness.bench.load.workloads import TEXT, NoisyNeighbor, new_run_id
+from telegraft.harness.http1 import encode_http
+from telegraft.impl.chat.store.mentions import MAX_MENTIONS
+from telegraft.impl.client.credentials import user_header
+from telegraft.impl.http.limits import BATCH_MAX_MESSAGES, PAGE_MAX_ITEMS, SYNC_WAIT_MAX_S
 
 OTHER_CLIENTS, OTHER_RATE = 16, 50.0
 """The other user's connections, and its default number of requests per second."""

@@ -1,8 +1,8 @@
 """Runs one PySyncObj node behind a minimal HTTP server, until it is killed.
 
-Usage: ``python -m harness.bench.load.pysyncobj_node HTTP_PORT JOURNAL OWN_ADDRESS ADDRESS...``. ``POST /put`` appends
-the body to a replicated list, and PySyncObj's thread responds once it is applied. ``POST /leader`` returns whether this
-node is the leader.
+Usage: ``python -m telegraft.harness.bench.load.pysyncobj_node HTTP_PORT JOURNAL OWN_ADDRESS ADDRESS...``. ``POST /put``
+appends the body to a replicated list, and PySyncObj's thread responds once it is applied. ``POST /leader`` returns
+whether this node is the leader.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Any
 
 from pysyncobj import SyncObj, SyncObjConf, replicated
 
-from harness.http1 import InvalidHttp, message_body, message_length
+from telegraft.harness.http1 import InvalidHttp, message_body, message_length
 
 HOST = "127.0.0.1"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from harness.bench.load import browser, team, workloads
+from telegraft.harness.bench.load import browser, team, workloads
 
 WITH_LOGINS = "send-beside-log-ins"
 

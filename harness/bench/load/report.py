@@ -5,13 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from harness.bench.framework import TEXT_COLUMNS, Table, figure_table, format_number
-from harness.bench.load import targets
-from harness.bench.load.results import MAIN_SYSTEM, LoadRun, Report, Row, load_label, workload_label
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped, plural
 from linearizability.report.html_document import Column, document, note, section, stylesheet
 from linearizability.report.line_plot import Axis, Line, figure, linear_axis, log_axis
+from telegraft.harness.bench.framework import TEXT_COLUMNS, Table, figure_table, format_number
+from telegraft.harness.bench.load import targets
+from telegraft.harness.bench.load.results import MAIN_SYSTEM, LoadRun, Report, Row, load_label, workload_label
 
 PERCENTILES = ((0.0, "0"), (0.5, "50%"), (0.9, "90%"), (0.99, "99%"), (0.999, "99.9%"), (0.9999, "99.99%"))
 """The ticks of the latency plot's x axis."""

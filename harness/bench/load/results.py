@@ -14,12 +14,12 @@ from statistics import fmean, median
 
 import msgspec
 
-from harness.bench.framework import InputError
-from harness.bench.load.cluster import Counters
-from harness.bench.load.generator import Stats
-from harness.bench.processes import wall_time_s
-from harness.run.checker_process import HistoryCheck
 from linearizability.report.formatting import plural
+from telegraft.harness.bench.framework import InputError
+from telegraft.harness.bench.load.cluster import Counters
+from telegraft.harness.bench.load.generator import Stats
+from telegraft.harness.bench.processes import wall_time_s
+from telegraft.harness.run.checker_process import HistoryCheck
 
 FORMAT = 1
 

@@ -22,8 +22,8 @@ from typing import TypeAlias
 import trio
 from msgspec.structs import replace
 
-from harness.bench.load import noisy_neighbor
-from harness.bench.load.accounts import (
+from telegraft.harness.bench.load import noisy_neighbor
+from telegraft.harness.bench.load.accounts import (
     CALL_TIMEOUT_S,
     CONCURRENCY,
     Sessions,
@@ -31,30 +31,30 @@ from harness.bench.load.accounts import (
     background_logins,
     run_concurrently,
 )
-from harness.bench.load.cluster import Endpoints, discover
-from harness.bench.load.fan_out import FanOutGenerator
-from harness.bench.load.generator import Exchange, Generator, Stats
-from harness.bench.load.results import Load, LoadRun, summarize_run
-from harness.bench.load.systems import Meter, System
-from harness.bench.load.workloads import (
+from telegraft.harness.bench.load.cluster import Endpoints, discover
+from telegraft.harness.bench.load.fan_out import FanOutGenerator
+from telegraft.harness.bench.load.generator import Exchange, Generator, Stats
+from telegraft.harness.bench.load.results import Load, LoadRun, summarize_run
+from telegraft.harness.bench.load.systems import Meter, System
+from telegraft.harness.bench.load.workloads import (
     FanOut,
     NoisyNeighbor,
     RandomReadsAndSends,
     SendDuringLogins,
     new_run_id,
 )
-from harness.bench.processes import suspended
-from harness.chat.oracle.history_records import REQUESTS, reply_record
-from harness.chat.workloads.client_calls import ServiceCaller, failed
-from harness.http1 import message_body
-from harness.run.checker_process import HistoryCheck, check_in_subprocess
-from harness.run.recorded_calls import Completion, RecordedCaller
-from harness.run.recorder import EndType, Recorder
-from impl.client.client import Client
-from impl.client.outcomes import Attempt, AttemptOutcome, of_response
-from impl.client.requests import request_of
-from impl.http.limits import PAGE_MAX_ITEMS
-from impl.runtime.file_limit import RESERVED_FILES, open_file_limit
+from telegraft.harness.bench.processes import suspended
+from telegraft.harness.chat.oracle.history_records import REQUESTS, reply_record
+from telegraft.harness.chat.workloads.client_calls import ServiceCaller, failed
+from telegraft.harness.http1 import message_body
+from telegraft.harness.run.checker_process import HistoryCheck, check_in_subprocess
+from telegraft.harness.run.recorded_calls import Completion, RecordedCaller
+from telegraft.harness.run.recorder import EndType, Recorder
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.outcomes import Attempt, AttemptOutcome, of_response
+from telegraft.impl.client.requests import request_of
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS
+from telegraft.impl.runtime.file_limit import RESERVED_FILES, open_file_limit
 
 Progress: TypeAlias = Callable[[str, Load, Stats], None]
 """Called during a run, with the system, the load, and the measurements so far."""

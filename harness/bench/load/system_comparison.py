@@ -22,33 +22,33 @@ from typing import TYPE_CHECKING
 import msgspec
 import trio
 
-from harness.bench.framework import BenchmarkError, InputError, python
-from harness.bench.load.cluster import (
+from telegraft.harness.bench.framework import BenchmarkError, InputError, python
+from telegraft.harness.bench.load.cluster import (
     Deployment,
     Endpoints,
     fetch,
     temporary_authority,
     wait_for_nodes,
 )
-from harness.bench.load.codecs import Codec, GrpcCodec
-from harness.bench.load.generator import Address, RawRequest, Workload
-from harness.bench.load.grpc_calls import field
-from harness.bench.load.results import MAIN_SYSTEM, Load, LoadRun, Row, summarize_systems
-from harness.bench.load.systems import System, baseline_system, temporary_system
-from harness.bench.load.targets import net_throughput_ratio
-from harness.bench.load.tls import tls_context
-from harness.bench.load.workloads import PAGE, TEXT
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.ports import free_ports
-from harness.cluster.node import HOST, SupervisedNode
-from harness.http1 import encode_http
-from harness.systems.adapters import executables
-from harness.systems.adapters.etcd import Etcd
-from harness.systems.system import Site
-from impl.runtime.extras import install_hint
+from telegraft.harness.bench.load.codecs import Codec, GrpcCodec
+from telegraft.harness.bench.load.generator import Address, RawRequest, Workload
+from telegraft.harness.bench.load.grpc_calls import field
+from telegraft.harness.bench.load.results import MAIN_SYSTEM, Load, LoadRun, Row, summarize_systems
+from telegraft.harness.bench.load.systems import System, baseline_system, temporary_system
+from telegraft.harness.bench.load.targets import net_throughput_ratio
+from telegraft.harness.bench.load.tls import tls_context
+from telegraft.harness.bench.load.workloads import PAGE, TEXT
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.cluster.node import HOST, SupervisedNode
+from telegraft.harness.http1 import encode_http
+from telegraft.harness.systems.adapters import executables
+from telegraft.harness.systems.adapters.etcd import Etcd
+from telegraft.harness.systems.system import Site
+from telegraft.impl.runtime.extras import install_hint
 
 if TYPE_CHECKING:
-    from impl.cli.certificates import Authority
+    from telegraft.impl.cli.certificates import Authority
 
 NODES = 3
 
@@ -234,7 +234,9 @@ def running_pysyncobj(directory: Path) -> AbstractContextManager[System]:
         own = peers[node - 1]
         journal = str(directory / f"journal-{node}")
         others = [peer for peer in peers if peer != own]
-        return [python("-m", "harness.bench.load.pysyncobj_node", str(ports[node - 1]), journal, own, *others)]
+        return [
+            python("-m", "telegraft.harness.bench.load.pysyncobj_node", str(ports[node - 1]), journal, own, *others)
+        ]
 
     nodes = [SupervisedNode(n, directory / f"pysyncobj-{n}.log", partial(commands, n)) for n in range(1, NODES + 1)]
     return _supervise("pysyncobj", nodes, partial(pysyncobj_endpoints, addresses), {"send": PySyncObjPut})

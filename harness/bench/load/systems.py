@@ -14,9 +14,16 @@ from typing import NamedTuple
 import trio
 from msgspec.structs import replace
 
-from harness.bench.framework import BenchmarkError, run
-from harness.bench.load.accounts import ACCOUNTS, CALL_TIMEOUT_S, CONCURRENCY, Sessions, Setup, run_concurrently
-from harness.bench.load.cluster import (
+from telegraft.harness.bench.framework import BenchmarkError, run
+from telegraft.harness.bench.load.accounts import (
+    ACCOUNTS,
+    CALL_TIMEOUT_S,
+    CONCURRENCY,
+    Sessions,
+    Setup,
+    run_concurrently,
+)
+from telegraft.harness.bench.load.cluster import (
     Counters,
     Deployment,
     Endpoints,
@@ -26,14 +33,14 @@ from harness.bench.load.cluster import (
     version_of,
     wait_for_nodes,
 )
-from harness.bench.load.generator import Workload
-from harness.bench.load.registry import WORKLOADS
-from harness.bench.load.results import BASELINE, MAIN_SYSTEM, Load
-from harness.bench.load.workloads import ChatWorkload, new_run_id
-from harness.bench.processes import cpu_time_s, peak_rss_mb, total_s, wait_until_idle
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
-from harness.cluster.node import SupervisedNode
-from impl.client.client import Client
+from telegraft.harness.bench.load.generator import Workload
+from telegraft.harness.bench.load.registry import WORKLOADS
+from telegraft.harness.bench.load.results import BASELINE, MAIN_SYSTEM, Load
+from telegraft.harness.bench.load.workloads import ChatWorkload, new_run_id
+from telegraft.harness.bench.processes import cpu_time_s, peak_rss_mb, total_s, wait_until_idle
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.impl.client.client import Client
 
 IDLE_S = 0.12
 """How long nodes must be idle around a turn: longer than etcd delays a commit of its database."""

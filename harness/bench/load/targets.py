@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from harness.bench.framework import Figure, Relation, format_number
-from harness.bench.load.results import BASELINE, MAIN_SYSTEM, WITHOUT_TLS, Load, Row, load_label
 from linearizability.report.formatting import plural
+from telegraft.harness.bench.framework import Figure, Relation, format_number
+from telegraft.harness.bench.load.results import BASELINE, MAIN_SYSTEM, WITHOUT_TLS, Load, Row, load_label
 
 THROUGHPUT_TARGETS = {
     ("etcd", Load("send", 1)): 0.68,

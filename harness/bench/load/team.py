@@ -28,13 +28,13 @@ from string import ascii_lowercase
 
 import httpx2
 
-from harness.bench.framework import BenchmarkError
-from harness.bench.load.accounts import Setup
-from harness.bench.load.browser import REACTION, BrowserWorkload, Tab
-from harness.bench.load.cluster import RESPONSE_TIMEOUT_S, Endpoints
-from harness.bench.load.codecs import EventStreamCodec
-from harness.bench.load.generator import RawRequest
-from impl.client.connections import open_http
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load.accounts import Setup
+from telegraft.harness.bench.load.browser import REACTION, BrowserWorkload, Tab
+from telegraft.harness.bench.load.cluster import RESPONSE_TIMEOUT_S, Endpoints
+from telegraft.harness.bench.load.codecs import EventStreamCodec
+from telegraft.harness.bench.load.generator import RawRequest
+from telegraft.impl.client.connections import open_http
 
 PEOPLE = 24
 """Each registers and logs in, and a node allows a burst of 50 of those requests per address."""

@@ -15,9 +15,9 @@ from typing import NamedTuple
 
 import trio
 
-from harness.bench.framework import OUTPUT_TAIL, BenchmarkError, launch, python
-from harness.bench.load.accounts import CALL_TIMEOUT_S
-from impl.client.client import Client
+from telegraft.harness.bench.framework import OUTPUT_TAIL, BenchmarkError, launch, python
+from telegraft.harness.bench.load.accounts import CALL_TIMEOUT_S
+from telegraft.impl.client.client import Client
 
 FILE_BYTES = 1024 * 1024
 

@@ -9,16 +9,16 @@ from itertools import cycle
 from random import Random
 from typing import ClassVar
 
-from harness.bench.load.accounts import ACCOUNTS, Account, Setup, run_concurrently
-from harness.bench.load.cluster import Endpoints
-from harness.bench.load.codecs import Codec, WebSocketCodec
-from harness.bench.load.generator import RawRequest, Workload
-from harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS
-from harness.http1 import encode_http
-from impl.chat.commands import ReadMessages, Send
-from impl.client.credentials import user_header
-from impl.client.requests import Request, events_request, get, ignore_body, request_of, requests_of_many
-from impl.http.limits import PAGE_MAX_ITEMS, TEXT_MAX_CHARACTERS
+from telegraft.harness.bench.load.accounts import ACCOUNTS, Account, Setup, run_concurrently
+from telegraft.harness.bench.load.cluster import Endpoints
+from telegraft.harness.bench.load.codecs import Codec, WebSocketCodec
+from telegraft.harness.bench.load.generator import RawRequest, Workload
+from telegraft.harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS
+from telegraft.harness.http1 import encode_http
+from telegraft.impl.chat.commands import ReadMessages, Send
+from telegraft.impl.client.credentials import user_header
+from telegraft.impl.client.requests import Request, events_request, get, ignore_body, request_of, requests_of_many
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS, TEXT_MAX_CHARACTERS
 
 TEXT = "x" * 100
 """A message of typical length."""

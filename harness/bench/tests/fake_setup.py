@@ -3,7 +3,7 @@
 from collections import Counter
 from itertools import count
 
-from harness.bench.load.cluster import Endpoints
+from telegraft.harness.bench.load.cluster import Endpoints
 
 ENDPOINTS = Endpoints((1, 2, 3), (("127.0.0.1", 1), ("127.0.0.1", 2), ("127.0.0.1", 3)), leader=0)
 

@@ -8,7 +8,7 @@ import struct
 import sys
 import threading
 
-from harness.bench.tests.small_server import answer, served
+from telegraft.harness.bench.tests.small_server import answer, served
 
 METRICS = b"""etcd_disk_wal_fsync_duration_seconds_count 4
 etcd_server_proposals_committed_total 8

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.bench import raft_core, storage
-from harness.bench.failover import election_timeout_ms
-from harness.bench.framework import BenchmarkError, Figure, Relation, summary
-from harness.bench.raft_core import InMemoryCluster, seconds_per_entry
+from telegraft.harness.bench import raft_core, storage
+from telegraft.harness.bench.failover import election_timeout_ms
+from telegraft.harness.bench.framework import BenchmarkError, Figure, Relation, summary
+from telegraft.harness.bench.raft_core import InMemoryCluster, seconds_per_entry
 
 
 @pytest.mark.nightly
@@ -43,7 +43,9 @@ def test_the_bare_file_is_synced_like_the_log_on_macos(tmp_path: Path, monkeypat
     monkeypatch.delattr("os.fdatasync", raising=False)
     monkeypatch.setattr("fcntl.F_FULLFSYNC", 51, raising=False)
     monkeypatch.setattr("fcntl.fcntl", lambda descriptor, request: flushed.add(os.fstat(descriptor).st_ino))
-    monkeypatch.setattr("impl.storage.disk.RealFile.allocate", lambda file, size_bytes: file.truncate(size_bytes))
+    monkeypatch.setattr(
+        "telegraft.impl.storage.disk.RealFile.allocate", lambda file, size_bytes: file.truncate(size_bytes)
+    )
     storage.append_ratio(tmp_path, appends=1)
     assert (tmp_path / "bare").stat().st_ino in flushed
 

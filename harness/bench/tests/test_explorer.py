@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from harness.bench import explorer, user_model
-from harness.bench.cli import bench_app
-from harness.bench.explorer import (
+from telegraft.harness.bench import explorer, user_model
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.explorer import (
     Bounds,
     SearchResult,
     bounded_model,
@@ -18,9 +18,9 @@ from harness.bench.explorer import (
     require_same_counts,
     tlc_config,
 )
-from harness.bench.framework import BenchmarkError, InputError, ProcessResult
-from harness.bench.tests.tla_sketch import SKETCH
-from model_checks.explorer.explore import explore
+from telegraft.harness.bench.framework import BenchmarkError, InputError, ProcessResult
+from telegraft.harness.bench.tests.tla_sketch import SKETCH
+from telegraft.model_checks.explorer.explore import explore
 
 BOUNDS = Bounds(servers=2, values=1, max_term=2, max_log=1, max_messages=2)
 

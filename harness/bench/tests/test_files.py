@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.bench import files
-from harness.bench.framework import BenchmarkError
-from harness.bench.load.uploaders import FILE_BYTES, Uploaders, content_of
+from telegraft.harness.bench import files
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load.uploaders import FILE_BYTES, Uploaders, content_of
 
 
 def test_download_with_other_bytes_fails_the_benchmark():

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.bench import growth
-from harness.bench.framework import BenchmarkError
+from telegraft.harness.bench import growth
+from telegraft.harness.bench.framework import BenchmarkError
 
 
 @pytest.mark.parametrize(

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.bench import storage
-from harness.bench.storage import APPLY_BATCH, SnapshotTimes, measure_snapshot
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.snapshots import StateSnapshot
-from impl.node.state_machine import SnapshotAbandoned
+from telegraft.harness.bench import storage
+from telegraft.harness.bench.storage import APPLY_BATCH, SnapshotTimes, measure_snapshot
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.snapshots import StateSnapshot
+from telegraft.impl.node.state_machine import SnapshotAbandoned
 
 
 @pytest.fixture(autouse=True)

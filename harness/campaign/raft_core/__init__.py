@@ -1,10 +1,10 @@
-"""Runs the campaigns of ``harness.simulation.core.campaigns`` by name, alone or in lockstep with the specification."""
+"""Runs the campaigns of ``harness/simulation/core/campaigns`` by name, alone or in lockstep with the specification."""
 
-from harness.simulation.core.campaigns.episodes import Leadership, Snapshots
-from harness.simulation.core.campaigns.faults import Campaign, PartialConnectivity
-from harness.simulation.core.campaigns.forgetting import Forgetting
-from harness.simulation.core.campaigns.leases import Leases
-from harness.simulation.core.campaigns.membership import Membership
+from telegraft.harness.simulation.core.campaigns.episodes import Leadership, Snapshots
+from telegraft.harness.simulation.core.campaigns.faults import Campaign, PartialConnectivity
+from telegraft.harness.simulation.core.campaigns.forgetting import Forgetting
+from telegraft.harness.simulation.core.campaigns.leases import Leases
+from telegraft.harness.simulation.core.campaigns.membership import Membership
 
 CAMPAIGNS: dict[str, type[Campaign]] = {
     campaign.kind: campaign

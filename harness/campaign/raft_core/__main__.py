@@ -13,11 +13,11 @@ from collections import Counter
 from collections.abc import Mapping
 from itertools import product
 
-from harness.campaign.raft_core import CAMPAIGNS, Campaign
-from harness.simulation.core.contract import ContractCore
-from harness.simulation.core.invariants import Violation
-from impl.raft.core import Core
 from linearizability.verdict import EXIT_CODES
+from telegraft.harness.campaign.raft_core import CAMPAIGNS, Campaign
+from telegraft.harness.simulation.core.contract import ContractCore
+from telegraft.harness.simulation.core.invariants import Violation
+from telegraft.impl.raft.core import Core
 
 
 def main(campaigns: Mapping[str, type[Campaign]], core_class: type[Core] = Core) -> None:

@@ -1,4 +1,4 @@
-"""Compares the detectors of ``impl.raft`` with ``spec.raft.obligations.detection``.
+"""Compares the detectors of ``telegraft.impl.raft`` with ``telegraft.spec.raft.obligations.detection``.
 
 A run that the specification allows has nothing to detect, so it shows only false alarms. A *probe* shows the rest: it
 gives a copy of a core an input from another history, or starts a core from a disk whose parts do not belong together.
@@ -14,13 +14,13 @@ from itertools import product
 
 from msgspec.structs import replace
 
-from harness.simulation.core.contract import CoreContract
-from harness.simulation.core.member import Member
-from impl.raft import Core, ProtocolViolation, divergence
-from impl.raft.divergence import Landmark
-from impl.raft.events import Event, Persisted, Receive
-from impl.raft.log import RaftLog
-from impl.raft.messages import (
+from telegraft.harness.simulation.core.contract import CoreContract
+from telegraft.harness.simulation.core.member import Member
+from telegraft.impl.raft import Core, ProtocolViolation, divergence
+from telegraft.impl.raft.divergence import Landmark
+from telegraft.impl.raft.events import Event, Persisted, Receive
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import (
     NOBODY,
     AppendEntries,
     AppendEntriesResponse,
@@ -31,12 +31,12 @@ from impl.raft.messages import (
     Message,
     NodeId,
 )
-from model_checks.conformance import refinement_mapping
-from model_checks.conformance.lockstep import Lockstep
-from spec.raft.obligations import detection
-from spec.raft.obligations.detection import Claim, Witness, facts
-from spec.raft.rules import common_length
-from spec.raft.state import Image, Server
+from telegraft.model_checks.conformance import refinement_mapping
+from telegraft.model_checks.conformance.lockstep import Lockstep
+from telegraft.spec.raft.obligations import detection
+from telegraft.spec.raft.obligations.detection import Claim, Witness, facts
+from telegraft.spec.raft.rules import common_length
+from telegraft.spec.raft.state import Image, Server
 
 Probe = Callable[[], None]
 """Raises ``Breach``."""

@@ -1,10 +1,10 @@
 """Runs the random simulations of the Raft core, and checks that the specification allows each step of the core.
 
-The seeds and fault profiles are those of ``harness.campaign.raft_core``, in a ``LockstepWorld``.
+The seeds and fault profiles are those of ``telegraft.harness.campaign.raft_core``, in a ``LockstepWorld``.
 
 A failing run prints the command that replays its seed, with every action and the resulting states::
 
-    .venv/bin/python -m harness.campaign.raft_core.lockstep SEED --nodes 5 --kind membership
+    .venv/bin/python -m telegraft.harness.campaign.raft_core.lockstep SEED --nodes 5 --kind membership
 """
 
 from __future__ import annotations
@@ -15,21 +15,21 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
-from harness.campaign.raft_core import CAMPAIGNS, Campaign
-from harness.campaign.raft_core.__main__ import main
-from harness.campaign.raft_core.detectors import PROBE_KINDS, AppliedEntries, ProbeKind, Probes, contradicts
-from harness.simulation.core.contract import CoreContract
-from harness.simulation.core.invariants import Violation
-from harness.simulation.core.member import Member
-from harness.simulation.core.world import World
-from impl.raft.core import Core
-from impl.raft.events import Effects, Event
-from impl.raft.messages import Base, InstallSnapshot, Message, NodeId
-from impl.raft.observation import hidden_state, observed
-from model_checks.conformance.lockstep import Lockstep, NotRefined
-from spec.raft.obligations import Breach
-from spec.raft.obligations.detection import check_alarm
-from spec.raft.state import FIRST_INCARNATION
+from telegraft.harness.campaign.raft_core import CAMPAIGNS, Campaign
+from telegraft.harness.campaign.raft_core.__main__ import main
+from telegraft.harness.campaign.raft_core.detectors import PROBE_KINDS, AppliedEntries, ProbeKind, Probes, contradicts
+from telegraft.harness.simulation.core.contract import CoreContract
+from telegraft.harness.simulation.core.invariants import Violation
+from telegraft.harness.simulation.core.member import Member
+from telegraft.harness.simulation.core.world import World
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Effects, Event
+from telegraft.impl.raft.messages import Base, InstallSnapshot, Message, NodeId
+from telegraft.impl.raft.observation import hidden_state, observed
+from telegraft.model_checks.conformance.lockstep import Lockstep, NotRefined
+from telegraft.spec.raft.obligations import Breach
+from telegraft.spec.raft.obligations.detection import check_alarm
+from telegraft.spec.raft.state import FIRST_INCARNATION
 
 MAX_SERVERS = 9
 """The number of servers in the specification, including those that join later."""
@@ -162,7 +162,7 @@ def in_lockstep(campaign: type[Campaign]) -> type[Campaign]:
 
     class InLockstep(campaign):  # type: ignore[valid-type, misc]
         world_class = LockstepWorld
-        module = "harness.campaign.raft_core.lockstep"
+        module = "telegraft.harness.campaign.raft_core.lockstep"
 
         def demand_progress(self) -> None:
             self._probe_detectors()

@@ -29,25 +29,28 @@ import msgspec
 import typer
 from msgspec.structs import replace
 
-from harness import report as run_report
-from harness.campaign.processes import NoResult, Notice, Results, Runner, RunnerError
-from harness.campaign.real.crash_findings import Kind, add_findings
-from harness.campaign.real.pace import Pace
-from harness.campaign.real.processes import RunOutcome, RunPlan
-from harness.campaign.real.run_warnings import RunWarning, add_warnings
-from harness.campaign.real.shrink import RunShrinker, faults_of
-from harness.campaign.real.suspects import read_timeline, suspects
-from harness.campaign.real.unknown_seeds import cause_of, without_numbers
-from harness.campaign.seeds import FIX_AND_RUN_AGAIN, BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
-from harness.campaign.shrink import INTERRUPTED
-from harness.cluster.tracer.messages import CrashState
-from harness.faults.double_request import DoubleRequest
-from harness.faults.ledger import OUTCOMES
-from harness.message import Message, as_message, beginning_with, joined
-from harness.report import start_faults
-from harness.report.counts import crashes, operation_totals, with_outcomes
-from harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
-from harness.report.hints import (
+from linearizability.report.formatting import plural
+from linearizability.report.html_document import sentence
+from linearizability.verdict import Verdict
+from telegraft.harness import report as run_report
+from telegraft.harness.campaign.processes import NoResult, Notice, Results, Runner, RunnerError
+from telegraft.harness.campaign.real.crash_findings import Kind, add_findings
+from telegraft.harness.campaign.real.pace import Pace
+from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
+from telegraft.harness.campaign.real.run_warnings import RunWarning, add_warnings
+from telegraft.harness.campaign.real.shrink import RunShrinker, faults_of
+from telegraft.harness.campaign.real.suspects import read_timeline, suspects
+from telegraft.harness.campaign.real.unknown_seeds import cause_of, without_numbers
+from telegraft.harness.campaign.seeds import FIX_AND_RUN_AGAIN, BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
+from telegraft.harness.campaign.shrink import INTERRUPTED
+from telegraft.harness.cluster.tracer.messages import CrashState
+from telegraft.harness.faults.double_request import DoubleRequest
+from telegraft.harness.faults.ledger import OUTCOMES
+from telegraft.harness.message import Message, as_message, beginning_with, joined
+from telegraft.harness.report import start_faults
+from telegraft.harness.report.counts import crashes, operation_totals, with_outcomes
+from telegraft.harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
+from telegraft.harness.report.hints import (
     DoublingSuspected,
     FaultsEndedEarly,
     FaultsLeftOut,
@@ -58,14 +61,14 @@ from harness.report.hints import (
     StartupNamesLost,
     TryDoubleRequest,
 )
-from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
-from harness.report.result import Result, without_images
-from harness.report.result_keys import CrashOutcome, StartFaults
-from harness.report.scope import Scope, add_crash_images, faults_left_out, has_history, scope_of_checks
-from harness.report.violations import CrashImage
-from harness.run.options import schedule_command
-from harness.run.params import Params
-from harness.run.run_folder import (
+from telegraft.harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
+from telegraft.harness.report.result import Result, without_images
+from telegraft.harness.report.result_keys import CrashOutcome, StartFaults
+from telegraft.harness.report.scope import Scope, add_crash_images, faults_left_out, has_history, scope_of_checks
+from telegraft.harness.report.violations import CrashImage
+from telegraft.harness.run.options import schedule_command
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.run_folder import (
     COUNTEREXAMPLE,
     NotARunFolder,
     RunFolder,
@@ -74,10 +77,7 @@ from harness.run.run_folder import (
     saving_evidence,
     update_symlink,
 )
-from impl.cli.portable_paths import portable
-from linearizability.report.formatting import plural
-from linearizability.report.html_document import sentence
-from linearizability.verdict import Verdict
+from telegraft.impl.cli.portable_paths import portable
 
 WRAP_UP_S = 15.0
 """The part of the budget that is left for starting this program, stopping canceled runs and writing the reports."""

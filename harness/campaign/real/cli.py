@@ -1,4 +1,4 @@
-"""Implements the commands that run and shrink campaigns of real runs. ``harness.cli`` declares their options."""
+"""Implements the commands that run and shrink campaigns of real runs. ``harness/cli.py`` declares their options."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from pathlib import Path
 
 import typer
 
-from harness import report as run_report
-from harness.campaign.cli import (
+from telegraft.harness import report as run_report
+from telegraft.harness.campaign.cli import (
     choose_runner,
     conclude,
     describe_seeds,
@@ -19,14 +19,14 @@ from harness.campaign.cli import (
     progress_display,
     usable_cores,
 )
-from harness.campaign.processes import Notice
-from harness.campaign.real.campaign import WRAP_UP_S, Campaign, CampaignRun
-from harness.campaign.real.pace import OVERHEAD_S, Pace
-from harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
-from harness.campaign.real.report import detail_lines, write_report
-from harness.campaign.real.suspects import read_timeline
-from harness.report.result import Result
-from harness.run.run_folder import (
+from telegraft.harness.campaign.processes import Notice
+from telegraft.harness.campaign.real.campaign import WRAP_UP_S, Campaign, CampaignRun
+from telegraft.harness.campaign.real.pace import OVERHEAD_S, Pace
+from telegraft.harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
+from telegraft.harness.campaign.real.report import detail_lines, write_report
+from telegraft.harness.campaign.real.suspects import read_timeline
+from telegraft.harness.report.result import Result
+from telegraft.harness.run.run_folder import (
     CAMPAIGN_FILE,
     RunFolder,
     load_params,
@@ -35,11 +35,11 @@ from harness.run.run_folder import (
     new_folder,
     saving_evidence,
 )
-from harness.run.user_code import CodeFinder
-from harness.systems.run_setup import with_local_code
-from impl.cli.portable_paths import portable
-from impl.runtime.output import ERROR, print_error
-from impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.harness.run.user_code import CodeFinder
+from telegraft.harness.systems.run_setup import with_local_code
+from telegraft.impl.cli.portable_paths import portable
+from telegraft.impl.runtime.output import ERROR, print_error
+from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
 
 
 def execute_campaign(

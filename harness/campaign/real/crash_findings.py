@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from harness.campaign.real.processes import RunOutcome
-from harness.report.crash_findings import ShownFinding, findings_of, shown_findings, shows_anywhere
-from harness.report.result_keys import CrashFinding
-from harness.report.violations import FAILED_RESTART
+from telegraft.harness.campaign.real.processes import RunOutcome
+from telegraft.harness.report.crash_findings import ShownFinding, findings_of, shown_findings, shows_anywhere
+from telegraft.harness.report.result_keys import CrashFinding
+from telegraft.harness.report.violations import FAILED_RESTART
 
 _PARTICULARS = re.compile(r"[0-9a-f-]{32,}|[^\W_]*\d[^\W_]*")
 

@@ -6,10 +6,10 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from statistics import mean, median
 
-from harness.campaign.real.processes import RunOutcome, RunPlan
-from harness.faults.chain import longest_chain_s
-from harness.faults.kill import REPEAT_S, longest_aiming_s
-from harness.faults.schedule import draw_schedule
+from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
+from telegraft.harness.faults.chain import longest_chain_s
+from telegraft.harness.faults.kill import REPEAT_S, longest_aiming_s
+from telegraft.harness.faults.schedule import draw_schedule
 
 OVERHEAD_S = 8.0
 """The assumed time of a run beyond its duration: start, final reads and check."""

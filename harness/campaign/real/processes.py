@@ -20,17 +20,25 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from harness.campaign.processes import ForkServer, Jobs, NoResult, Notice, Results, call_in_child, run_in_processes
-from harness.cluster.reaper import adopt_orphans, kill_descendants
-from harness.message import prefixed
-from harness.report.crash_findings import FOLDER
-from harness.report.doubts import NeverSucceeded
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result import Result
-from harness.run.display import Display
-from harness.run.params import Params
-from harness.run.runner import FAILURES_SHOWN_AFTER, run
-from harness.systems.run_setup import enter_network, run_class
+from telegraft.harness.campaign.processes import (
+    ForkServer,
+    Jobs,
+    NoResult,
+    Notice,
+    Results,
+    call_in_child,
+    run_in_processes,
+)
+from telegraft.harness.cluster.reaper import adopt_orphans, kill_descendants
+from telegraft.harness.message import prefixed
+from telegraft.harness.report.crash_findings import FOLDER
+from telegraft.harness.report.doubts import NeverSucceeded
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result import Result
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.runner import FAILURES_SHOWN_AFTER, run
+from telegraft.harness.systems.run_setup import enter_network, run_class
 
 TIMEOUT_S = 900.0
 TIMEOUT_PER_DURATION = 60
@@ -91,7 +99,7 @@ def run_plans(
 
 
 def warm_up() -> None:
-    import_module("harness.systems.system_run")
+    import_module("telegraft.harness.systems.system_run")
 
 
 FORK_SERVER = ForkServer(warm_up)

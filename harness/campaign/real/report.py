@@ -7,20 +7,20 @@ from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import quote
 
-from harness.campaign import report
-from harness.campaign.cli import failure_lines, labeled, total_lines
-from harness.campaign.real.campaign import Reproduction, Summary
-from harness.campaign.real.unknown_seeds import grouped
-from harness.campaign.seeds import SeedWithoutResult, load_summary
-from harness.report.counts import restart_counts
-from harness.report.crash_findings import covered_lines, finding_lines, wrapped
-from harness.report.crash_section import covered_section, crash_section
-from harness.report.result_keys import CrashOutcome
-from harness.shape import format_parts
-from impl.cli.portable_paths import portable
 from linearizability.report import sections
 from linearizability.report.formatting import escaped, plural
 from linearizability.report.html_document import note, section, sentence, write_atomically
+from telegraft.harness.campaign import report
+from telegraft.harness.campaign.cli import failure_lines, labeled, total_lines
+from telegraft.harness.campaign.real.campaign import Reproduction, Summary
+from telegraft.harness.campaign.real.unknown_seeds import grouped
+from telegraft.harness.campaign.seeds import SeedWithoutResult, load_summary
+from telegraft.harness.report.counts import restart_counts
+from telegraft.harness.report.crash_findings import covered_lines, finding_lines, wrapped
+from telegraft.harness.report.crash_section import covered_section, crash_section
+from telegraft.harness.report.result_keys import CrashOutcome
+from telegraft.harness.shape import format_parts
+from telegraft.impl.cli.portable_paths import portable
 
 TIMES = "Times are those of the history. Planned times omit the nodes' start, and delays from load or slow recovery."
 

@@ -10,11 +10,11 @@ import re
 
 import msgspec
 
-from harness.report.remarks import Command, Suspicion
-from harness.report.result import Result
-from harness.report.warnings import AboutFile, AboutHistory, AboutSteps, OtherWarning
 from linearizability.report.formatting import plural
 from linearizability.report.html_document import sentence
+from telegraft.harness.report.remarks import Command, Suspicion
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.warnings import AboutFile, AboutHistory, AboutSteps, OtherWarning
 
 CATCH_ALL_CODES = {kind.code for kind in (AboutFile, AboutHistory, AboutSteps, OtherWarning)}
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from pathlib import Path
 
-from harness.randomness import substream
-from harness.run.params import DEFAULT_CLIENTS, DEFAULT_RATE, Params
-from harness.shape import Shape
-from harness.systems.run_setup import params_of_seed, shape_ranges
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.params import DEFAULT_CLIENTS, DEFAULT_RATE, Params
+from telegraft.harness.shape import Shape
+from telegraft.harness.systems.run_setup import params_of_seed, shape_ranges
 
 DEFAULT_LOAD = (DEFAULT_CLIENTS, DEFAULT_RATE)
 

@@ -18,13 +18,13 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from harness.campaign.processes import Runner
-from harness.campaign.real.processes import RunOutcome, RunPlan
-from harness.campaign.real.suspects import MAX_SUSPECTS
-from harness.campaign.shrink import BaseShrinker, without_chunks
-from harness.faults.family import FaultPlan
-from harness.faults.schedule import draw_schedule
-from harness.faults.timeline import LEAD_IN_S
+from telegraft.harness.campaign.processes import Runner
+from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
+from telegraft.harness.campaign.real.suspects import MAX_SUSPECTS
+from telegraft.harness.campaign.shrink import BaseShrinker, without_chunks
+from telegraft.harness.faults.family import FaultPlan
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.faults.timeline import LEAD_IN_S
 
 CONFIRMING_HITS = 3
 CONFIRMING_ATTEMPTS = 6

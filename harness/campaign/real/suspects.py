@@ -8,14 +8,14 @@ from dataclasses import dataclass, field
 import msgspec
 from msgspec.structs import replace
 
-from harness.campaign.real.processes import RunOutcome
-from harness.faults.chain import STEP
-from harness.faults.family import FaultPlan
-from harness.faults.schedule import draw_schedule
-from harness.run.params import Params
-from harness.run.recorder import CLUSTER, NEMESIS
-from harness.run.run_folder import RunFolder
-from harness.systems.checks.lost_writes import likeliest_kill_s
+from telegraft.harness.campaign.real.processes import RunOutcome
+from telegraft.harness.faults.chain import STEP
+from telegraft.harness.faults.family import FaultPlan
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.recorder import CLUSTER, NEMESIS
+from telegraft.harness.run.run_folder import RunFolder
+from telegraft.harness.systems.checks.lost_writes import likeliest_kill_s
 
 MAX_SUSPECTS = 3
 """The most faults in a first guess."""

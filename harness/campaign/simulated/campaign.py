@@ -8,7 +8,7 @@
       seed-7/           the plan and digest of each seed that failed or has no result
       corpus/           of a guided campaign: the plans that reached new code, the rarest first
 
-``harness.campaign.simulated.replay`` adds the files of the first failure.
+``telegraft.harness.campaign.simulated.replay`` adds the files of the first failure.
 """
 
 from __future__ import annotations
@@ -23,27 +23,27 @@ from pathlib import Path
 
 import msgspec
 
-from harness.campaign.processes import NoResult, Results, Runner
-from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds, seed_name
-from harness.campaign.simulated.corpus import Corpus
-from harness.campaign.simulated.counterexample import Counterexample
-from harness.campaign.versions import versions
-from harness.message import beginning_with, joined
-from harness.run.run_folder import RunFolder, saving_evidence
-from harness.run.user_code import save_code
-from harness.simulation.checks import repairs
-from harness.simulation.checks.coverage import required_events
-from harness.simulation.cluster.draw import CYCLE, draw_plan
-from harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.code_coverage import CodeCoverage, coverage_of
-from harness.simulation.retired import RETIRED, RETIRED_CHECKS
-from harness.simulation.service import coverage as service_coverage
-from harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
-from harness.simulation.service.loading import split_reference
-from impl.cli.portable_paths import portable, working_directory
 from linearizability.report.formatting import plural, visible
 from linearizability.verdict import Verdict
+from telegraft.harness.campaign.processes import NoResult, Results, Runner
+from telegraft.harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds, seed_name
+from telegraft.harness.campaign.simulated.corpus import Corpus
+from telegraft.harness.campaign.simulated.counterexample import Counterexample
+from telegraft.harness.campaign.versions import versions
+from telegraft.harness.message import beginning_with, joined
+from telegraft.harness.run.run_folder import RunFolder, saving_evidence
+from telegraft.harness.run.user_code import save_code
+from telegraft.harness.simulation.checks import repairs
+from telegraft.harness.simulation.checks.coverage import required_events
+from telegraft.harness.simulation.cluster.draw import CYCLE, draw_plan
+from telegraft.harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.code_coverage import CodeCoverage, coverage_of
+from telegraft.harness.simulation.retired import RETIRED, RETIRED_CHECKS
+from telegraft.harness.simulation.service import coverage as service_coverage
+from telegraft.harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
+from telegraft.harness.simulation.service.loading import split_reference
+from telegraft.impl.cli.portable_paths import portable, working_directory
 
 MISSING_EVENTS_NAMED = 8
 

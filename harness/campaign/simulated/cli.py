@@ -1,4 +1,4 @@
-"""Implements the commands that simulate, replay and shrink. ``harness.cli`` declares their options."""
+"""Implements the commands that simulate, replay and shrink. ``telegraft.harness.cli`` declares their options."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from pathlib import Path
 
 import typer
 
-from harness.campaign.cli import (
+from linearizability.report.formatting import plural
+from telegraft.harness.campaign.cli import (
     choose_runner,
     conclude,
     describe_seeds,
@@ -17,21 +18,20 @@ from harness.campaign.cli import (
     total_lines,
     usable_cores,
 )
-from harness.campaign.processes import Runner
-from harness.campaign.simulated import replay
-from harness.campaign.simulated.campaign import Campaign, Summary, program_of, run_campaign
-from harness.campaign.simulated.counterexample import as_text
-from harness.campaign.simulated.processes import run_plans
-from harness.campaign.simulated.report import write_report
-from harness.report.scope import Scope
-from harness.run.run_folder import NotARunFolder, RunFolder, mark_latest, new_folder, saving_evidence
-from harness.run.user_code import CodeFinder, CodeNotFound
-from harness.simulation.cluster.outcome import Outcome
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.service.diagnosis import ServiceUnusable
-from impl.runtime.output import ERROR, print_error
-from impl.runtime.shutdown import sigterm_as_interrupt
-from linearizability.report.formatting import plural
+from telegraft.harness.campaign.processes import Runner
+from telegraft.harness.campaign.simulated import replay
+from telegraft.harness.campaign.simulated.campaign import Campaign, Summary, program_of, run_campaign
+from telegraft.harness.campaign.simulated.counterexample import as_text
+from telegraft.harness.campaign.simulated.processes import run_plans
+from telegraft.harness.campaign.simulated.report import write_report
+from telegraft.harness.report.scope import Scope
+from telegraft.harness.run.run_folder import NotARunFolder, RunFolder, mark_latest, new_folder, saving_evidence
+from telegraft.harness.run.user_code import CodeFinder, CodeNotFound
+from telegraft.harness.simulation.cluster.outcome import Outcome
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.service.diagnosis import ServiceUnusable
+from telegraft.impl.runtime.output import ERROR, print_error
+from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
 
 DEFAULT_SEEDS = range(1, 61)
 """The default campaign runs these until every required event has occurred."""

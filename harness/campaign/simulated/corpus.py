@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from harness.randomness import substream
-from harness.simulation.cluster.faults import FAULT_KINDS
-from harness.simulation.cluster.moments import MOMENTS
-from harness.simulation.cluster.outcome import Outcome
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.code_coverage import BlockId
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.faults import FAULT_KINDS
+from telegraft.harness.simulation.cluster.moments import MOMENTS
+from telegraft.harness.simulation.cluster.outcome import Outcome
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.code_coverage import BlockId
 
 MAX_FAULTS = 600
 """Plans with more get no further ones, so that variants of variants stay within a seed's CPU limit."""

@@ -10,9 +10,9 @@ from textwrap import fill
 
 import msgspec
 
-from harness.campaign.simulated.relevant_events import relevant_events
-from harness.simulation.cluster.outcome import Event, Failure, Outcome
 from linearizability.report.formatting import escaped, plural, visible
+from telegraft.harness.campaign.simulated.relevant_events import relevant_events
+from telegraft.harness.simulation.cluster.outcome import Event, Failure, Outcome
 
 MARKS = {"fault": "✕", "heal": "○", "node": "●", "leader": "★", "operator": "◆", "internal": "▫", "client": "●"}
 LEGEND = "✕ fault, ○ recovery, ★ new leader, ◆ operator, ▫ inside a node, ● node or client, → request"

@@ -15,12 +15,12 @@ from pathlib import Path
 
 import msgspec
 
-from harness.campaign.processes import ForkServer, NoResult, Results, call_in_child, run_in_processes
-from harness.chat.workloads.subscribers import Behavior
-from harness.simulation.cluster.outcome import Failure, Outcome
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.code_coverage import instrument_imports, reached_so_far
-from harness.simulation.service.loading import BUILT_IN
+from telegraft.harness.campaign.processes import ForkServer, NoResult, Results, call_in_child, run_in_processes
+from telegraft.harness.chat.workloads.subscribers import Behavior
+from telegraft.harness.simulation.cluster.outcome import Failure, Outcome
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.code_coverage import instrument_imports, reached_so_far
+from telegraft.harness.simulation.service.loading import BUILT_IN
 
 WARM_UP = Plan(seed=5, duration_s=0.2, voters=2, auth="sessions", clients=1, subscribers=(Behavior(),))
 """Imports what most plans need. With this seed, that includes the transport of httpx2."""
@@ -52,7 +52,7 @@ def run_plans(plans: Iterable[Plan], jobs: int, sandbox: Sandbox = DEFAULT_SANDB
 
 def warm_up() -> None:
     """Run a small plan in the fork server, so that its children inherit loaded modules and filled caches."""
-    from harness.simulation.cluster.run import run_plan
+    from telegraft.harness.simulation.cluster.run import run_plan
 
     # Try the plan in a child first, because a bug in the code under test could hang the server.
     trial = run_in_child(Sandbox(cpu_limit_s=5.0), WARM_UP)
@@ -61,7 +61,7 @@ def warm_up() -> None:
 
 
 def warm_up_for_services() -> None:
-    import_module("harness.simulation.cluster.run")
+    import_module("telegraft.harness.simulation.cluster.run")
 
 
 FORK_SERVER = ForkServer(instrument_imports, warm_up, environment={"PYTHONOPTIMIZE": ""})
@@ -77,7 +77,7 @@ def run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome 
     Exceeding the CPU limit counts as a "busy-loop" failure. The process is killed early if standard input or one of the
     connections in ``callers`` closes.
     """
-    from harness.simulation.cluster.run import run_plan, scratch_folder
+    from telegraft.harness.simulation.cluster.run import run_plan, scratch_folder
 
     with scratch_folder() as scratch:
         stack = Path(scratch) / "stack.txt"

@@ -10,8 +10,8 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 
-from harness.simulation.cluster.outcome import Event, Failure
-from harness.simulation.service.diagnosis import SERVICE_PROPERTIES
+from telegraft.harness.simulation.cluster.outcome import Event, Failure
+from telegraft.harness.simulation.service.diagnosis import SERVICE_PROPERTIES
 
 MAX_EXTERNAL = 60
 """Faults, elections and actions. A plan that has not been shrunk can have hundreds."""

@@ -20,9 +20,10 @@ from typing import TypeVar
 
 import msgspec
 
-from harness.campaign.seeds import BaseSummary, load_summary, seed_name
-from harness.campaign.shrink import INTERRUPTED
-from harness.campaign.simulated.campaign import (
+from linearizability.report.formatting import plural
+from telegraft.harness.campaign.seeds import BaseSummary, load_summary, seed_name
+from telegraft.harness.campaign.shrink import INTERRUPTED
+from telegraft.harness.campaign.simulated.campaign import (
     DIGEST_FILE,
     PLAN_FILE,
     VERSIONS_FILE,
@@ -31,19 +32,23 @@ from harness.campaign.simulated.campaign import (
     replay_command,
     save_plan,
 )
-from harness.campaign.simulated.counterexample import Counterexample, as_text, counterexample_of, events_as_text
-from harness.campaign.simulated.processes import Sandbox, run_plans
-from harness.campaign.simulated.shrink import Shrinker
-from harness.campaign.versions import differences, versions
-from harness.run.run_folder import NotARunFolder, RunFolder
-from harness.run.user_code import CodeFinder
-from harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.cluster.validation import check_plan
-from harness.simulation.service.loading import split_reference
-from impl.cli.portable_paths import portable
-from linearizability.report.formatting import plural
+from telegraft.harness.campaign.simulated.counterexample import (
+    Counterexample,
+    as_text,
+    counterexample_of,
+    events_as_text,
+)
+from telegraft.harness.campaign.simulated.processes import Sandbox, run_plans
+from telegraft.harness.campaign.simulated.shrink import Shrinker
+from telegraft.harness.campaign.versions import differences, versions
+from telegraft.harness.run.run_folder import NotARunFolder, RunFolder
+from telegraft.harness.run.user_code import CodeFinder
+from telegraft.harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.validation import check_plan
+from telegraft.harness.simulation.service.loading import split_reference
+from telegraft.impl.cli.portable_paths import portable
 
 MAX_PLAN_BYTES = 1024 * 1024
 

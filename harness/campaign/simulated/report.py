@@ -5,11 +5,6 @@ from __future__ import annotations
 from itertools import groupby
 from pathlib import Path
 
-from harness.campaign import report
-from harness.campaign.seeds import load_summary
-from harness.campaign.simulated.campaign import Summary
-from harness.campaign.simulated.counterexample import Counterexample, as_html
-from harness.simulation.code_coverage import CodeCoverage, Gap
 from linearizability.report import sections
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import (
@@ -18,6 +13,11 @@ from linearizability.report.html_document import (
     section,
     write_atomically,
 )
+from telegraft.harness.campaign import report
+from telegraft.harness.campaign.seeds import load_summary
+from telegraft.harness.campaign.simulated.campaign import Summary
+from telegraft.harness.campaign.simulated.counterexample import Counterexample, as_html
+from telegraft.harness.simulation.code_coverage import CodeCoverage, Gap
 
 
 def write_report(folder: Path) -> Path:

@@ -13,11 +13,11 @@ from typing import Any
 from msgspec import NODEFAULT
 from msgspec.structs import fields, replace
 
-from harness.campaign.processes import Runner
-from harness.campaign.shrink import BaseShrinker, without_chunks
-from harness.simulation.cluster.outcome import Outcome
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.validation import check_plan
+from telegraft.harness.campaign.processes import Runner
+from telegraft.harness.campaign.shrink import BaseShrinker, without_chunks
+from telegraft.harness.simulation.cluster.outcome import Outcome
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.validation import check_plan
 
 MIN_DURATION_S = 0.2
 

@@ -3,8 +3,8 @@
 import pytest
 from typer.testing import CliRunner
 
-from harness.campaign.real import cli as campaign_cli
-from harness.cli import harness_app
+from telegraft.harness.campaign.real import cli as campaign_cli
+from telegraft.harness.cli import harness_app
 
 
 @pytest.fixture

@@ -3,14 +3,14 @@
 import json
 import random
 
-from harness.campaign.processes import NoResult
-from harness.campaign.real.campaign import Campaign, CampaignRun
-from harness.campaign.real.pace import OVERHEAD_S, Pace
-from harness.campaign.real.processes import RunOutcome
-from harness.campaign.real.shrink import faults_of
-from harness.report.result import Result
-from harness.run.run_folder import new_folder
-from harness.systems.params import SystemParams
+from telegraft.harness.campaign.processes import NoResult
+from telegraft.harness.campaign.real.campaign import Campaign, CampaignRun
+from telegraft.harness.campaign.real.pace import OVERHEAD_S, Pace
+from telegraft.harness.campaign.real.processes import RunOutcome
+from telegraft.harness.campaign.real.shrink import faults_of
+from telegraft.harness.report.result import Result
+from telegraft.harness.run.run_folder import new_folder
+from telegraft.harness.systems.params import SystemParams
 
 STRETCH = 3
 """How many times later than planned the faults start and end."""

@@ -6,7 +6,7 @@ import sys
 import time
 from pathlib import Path
 
-from harness.cluster.network.ports import free_ports
+from telegraft.harness.cluster.network.ports import free_ports
 
 
 def wait_until(condition):

@@ -6,18 +6,18 @@ import sys
 
 import pytest
 
-from harness.campaign.processes import Notice
-from harness.campaign.real.report import detail_lines
-from harness.campaign.tests.fake_system import FakeSystem
-from harness.faults.schedule import draw_schedule
-from harness.run.run_folder import create
+from telegraft.harness.campaign.processes import Notice
+from telegraft.harness.campaign.real.report import detail_lines
+from telegraft.harness.campaign.tests.fake_system import FakeSystem
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.run.run_folder import create
 
 pytestmark = pytest.mark.long
 
 STOPPED_CHILD = """
 import signal, sys
 from multiprocessing import Pipe
-from harness.campaign.processes import call_in_child
+from telegraft.harness.campaign.processes import call_in_child
 
 (caller, cancel), (sys.stdin, open_end) = Pipe(duplex=False), Pipe(duplex=False)
 
@@ -39,7 +39,7 @@ def test_the_result_that_a_child_sends_after_sigterm_counts():
 LATE_CHILD = """
 import sys, time
 from multiprocessing import Pipe
-from harness.campaign.processes import call_in_child
+from telegraft.harness.campaign.processes import call_in_child
 
 (extensions, extend), (sys.stdin, open_end) = Pipe(duplex=False), Pipe(duplex=False)
 extend.send(0.01)

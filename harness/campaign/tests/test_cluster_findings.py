@@ -8,21 +8,21 @@ from types import SimpleNamespace
 import pytest
 from rich.console import Console
 
-from harness.campaign.real.crash_findings import add_findings
-from harness.campaign.tests import fake_system
-from harness.campaign.tests.test_crash_findings import Store
-from harness.campaign.tests.test_run_evidence import LOST, outputs
-from harness.report import write_report
-from harness.report.crash_findings import announcement, coverage
-from harness.report.hints import SyncSuspected
-from harness.report.recorded_run import read_run
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result import Result
-from harness.report.result_keys import CrashFinding, CrashOutcome
-from harness.report.scope import CHECK_COMMAND
-from harness.report.tests.fixtures import MS, History
-from harness.report.violations import OtherViolation, TwoLeaders
-from harness.run.summary import details_text, headline_text, show
+from telegraft.harness.campaign.real.crash_findings import add_findings
+from telegraft.harness.campaign.tests import fake_system
+from telegraft.harness.campaign.tests.test_crash_findings import Store
+from telegraft.harness.campaign.tests.test_run_evidence import LOST, outputs
+from telegraft.harness.report import write_report
+from telegraft.harness.report.crash_findings import announcement, coverage
+from telegraft.harness.report.hints import SyncSuspected
+from telegraft.harness.report.recorded_run import read_run
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.result_keys import CrashFinding, CrashOutcome
+from telegraft.harness.report.scope import CHECK_COMMAND
+from telegraft.harness.report.tests.fixtures import MS, History
+from telegraft.harness.report.violations import OtherViolation, TwoLeaders
+from telegraft.harness.run.summary import details_text, headline_text, show
 
 BROKEN = {
     "anomaly": "failed-restart",

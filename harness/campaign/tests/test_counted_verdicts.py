@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.campaign.processes import NoResult
-from harness.campaign.real import processes
-from harness.campaign.real.processes import RunOutcome, RunPlan
-from harness.campaign.seeds import BaseSummary, SeedWithoutResult, run_seeds
-from harness.campaign.tests.fake_system import FakeSystem, params_of
-from harness.report.result import Result
+from telegraft.harness.campaign.processes import NoResult
+from telegraft.harness.campaign.real import processes
+from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
+from telegraft.harness.campaign.seeds import BaseSummary, SeedWithoutResult, run_seeds
+from telegraft.harness.campaign.tests.fake_system import FakeSystem, params_of
+from telegraft.harness.report.result import Result
 
 WAIT_S = 60
 

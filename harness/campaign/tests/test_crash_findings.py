@@ -9,17 +9,17 @@ from types import SimpleNamespace
 import pytest
 from rich.console import Console
 
-from harness.campaign.real.crash_findings import add_findings
-from harness.campaign.real.processes import RunOutcome, pack_images
-from harness.campaign.tests import fake_system
-from harness.campaign.tests.test_run_evidence import LOST, outputs
-from harness.report.crash_findings import shown_findings
-from harness.report.crash_section import crash_section
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result import Result
-from harness.report.result_keys import CrashFinding
-from harness.run.summary import details_text, headline_text, show
-from harness.systems.history_calls import contradiction_lines
+from telegraft.harness.campaign.real.crash_findings import add_findings
+from telegraft.harness.campaign.real.processes import RunOutcome, pack_images
+from telegraft.harness.campaign.tests import fake_system
+from telegraft.harness.campaign.tests.test_run_evidence import LOST, outputs
+from telegraft.harness.report.crash_findings import shown_findings
+from telegraft.harness.report.crash_section import crash_section
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.result_keys import CrashFinding
+from telegraft.harness.run.summary import details_text, headline_text, show
+from telegraft.harness.systems.history_calls import contradiction_lines
 
 START = f"sh {'long/' * 30}start.sh"
 LOSS = {"anomaly": "lost-write", "state": "kill", "calls": ["openat <b> log"], "next_call": "write log", "start": START}

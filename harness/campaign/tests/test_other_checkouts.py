@@ -10,28 +10,28 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from harness import cli
-from harness.campaign.simulated.campaign import Campaign, run_campaign
-from harness.campaign.simulated.replay import load_campaign
-from harness.campaign.simulated.tests.stand_ins import outcome_of
-from harness.chat.params import ChatParams, PluginParams
-from harness.faults.schedule import draw_schedule
-from harness.run.run_folder import create, new_folder
-from harness.run.user_code import CodeFinder, CodeNotFound, save_code
-from harness.run.wrappers import Wrapper, read_wrapper, write_wrapper
-from harness.simulation.service.loading import load_service
-from harness.systems.params import params_for
-from harness.systems.registry import load
-from harness.systems.run_setup import with_local_code
+from telegraft.harness import cli
+from telegraft.harness.campaign.simulated.campaign import Campaign, run_campaign
+from telegraft.harness.campaign.simulated.replay import load_campaign
+from telegraft.harness.campaign.simulated.tests.stand_ins import outcome_of
+from telegraft.harness.chat.params import ChatParams, PluginParams
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.run.run_folder import create, new_folder
+from telegraft.harness.run.user_code import CodeFinder, CodeNotFound, save_code
+from telegraft.harness.run.wrappers import Wrapper, read_wrapper, write_wrapper
+from telegraft.harness.simulation.service.loading import load_service
+from telegraft.harness.systems.params import params_for
+from telegraft.harness.systems.registry import load
+from telegraft.harness.systems.run_setup import with_local_code
 
 FILE = "checks/shop.py"
 RUN = "runs/simulate/first"
 
 CODE = """
-from harness.run.workload import Workload
-from harness.simulation.service.built_in import Checksum
-from harness.simulation.service.definition import Service
-from harness.systems.tests import small_system
+from telegraft.harness.run.workload import Workload
+from telegraft.harness.simulation.service.built_in import Checksum
+from telegraft.harness.simulation.service.definition import Service
+from telegraft.harness.systems.tests import small_system
 from linearizability.models.counter import Counter
 
 class Stock(Counter):
@@ -207,7 +207,7 @@ def test_import_path_that_leaves_the_checkout_is_announced(ci, laptop, capfd):
     "imports", ["from shop import Shop as Base", "module = import_file({!r}, 'shop')\nservice = module.service"]
 )
 def test_released_wrapper_imports_from_the_local_checkout(ci, laptop, monkeypatch, imports, is_moved):
-    telegraft = Path(cli.__file__).parents[1]
+    telegraft = Path(cli.__file__).resolve().parents[1]
     paths = [str(ci), str(ci / "checks"), "/opt/lib/python3.11", str(telegraft)]
     text = f"sys.path += [path for path in {paths} if path not in sys.path]\n{imports.format(str(ci / FILE))}\n"
     file = ci / "runs/adapters" / blake2b(text.encode(), digest_size=6).hexdigest() / "Shop.py"

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from harness.campaign.processes import ForkServer, run_in_processes
+from telegraft.harness.campaign.processes import ForkServer, run_in_processes
 
 pytestmark = pytest.mark.long
 

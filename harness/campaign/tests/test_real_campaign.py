@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.campaign.real.campaign import FRESH_RUNS, RUNS_KEPT, WRAP_UP_S
-from harness.campaign.real.pace import MAX_JOBS, Pace
-from harness.campaign.real.processes import RunOutcome, RunPlan
-from harness.campaign.real.report import detail_lines, write_report
-from harness.campaign.real.shrink import faults_of
-from harness.campaign.tests import fake_system
-from harness.campaign.tests.fake_system import STRETCH, FakeSystem, params_of
+from telegraft.harness.campaign.real.campaign import FRESH_RUNS, RUNS_KEPT, WRAP_UP_S
+from telegraft.harness.campaign.real.pace import MAX_JOBS, Pace
+from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
+from telegraft.harness.campaign.real.report import detail_lines, write_report
+from telegraft.harness.campaign.real.shrink import faults_of
+from telegraft.harness.campaign.tests import fake_system
+from telegraft.harness.campaign.tests.fake_system import STRETCH, FakeSystem, params_of
 
 SEED = range(1, 2)
 FAULTS = faults_of(RunPlan(params_of(1), Path()))

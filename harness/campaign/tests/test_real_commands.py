@@ -14,17 +14,17 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from harness.campaign.cli import notice_display
-from harness.campaign.processes import NoResult, Notice
-from harness.campaign.real.processes import FORK_SERVER, NeverWorked, RunPlan, run_plans
-from harness.campaign.testing import assert_valid_under_faults
-from harness.campaign.tests.support import DaskCluster, wait_until
-from harness.chat.params import ChatParams
-from harness.cli import harness_app
-from harness.faults.schedule import draw_schedule
-from harness.run.options import schedule_command
-from harness.systems.params import params_for
-from harness.systems.tests import small_system
+from telegraft.harness.campaign.cli import notice_display
+from telegraft.harness.campaign.processes import NoResult, Notice
+from telegraft.harness.campaign.real.processes import FORK_SERVER, NeverWorked, RunPlan, run_plans
+from telegraft.harness.campaign.testing import assert_valid_under_faults
+from telegraft.harness.campaign.tests.support import DaskCluster, wait_until
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.cli import harness_app
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.run.options import schedule_command
+from telegraft.harness.systems.params import params_for
+from telegraft.harness.systems.tests import small_system
 
 pytestmark = pytest.mark.long
 
@@ -32,8 +32,8 @@ STORE = small_system.__file__
 
 WRONG_ROUTE = """
 import os
-from harness.systems import NotDone
-from harness.systems.tests import small_system
+from telegraft.harness.systems import NotDone
+from telegraft.harness.systems.tests import small_system
 
 class WrongRoute(small_system.SmallStore):
     def ask(self, connection, f, key, value):
@@ -125,7 +125,18 @@ def test_assert_valid_fails_with_the_path_of_the_report(tmp_path):
 
 
 def test_ctrl_c_ends_parallel_runs_and_their_nodes(tmp_path):
-    command = [sys.executable, "-P", "-m", "impl", "harness", "run", "--system", STORE, "--out", str(tmp_path)]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl",
+        "harness",
+        "run",
+        "--system",
+        STORE,
+        "--out",
+        str(tmp_path),
+    ]
     command += ["--seeds", "1..9", "--jobs", "2", "--nodes", "1", "--duration", "600", "--faults", "none", "--json"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
         try:

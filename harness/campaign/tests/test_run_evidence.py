@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.campaign import testing
-from harness.campaign.real.report import detail_lines, write_report
-from harness.campaign.tests.fake_system import FakeSystem
-from harness.report.doubts import NeverSucceeded, ValueWrapped
-from harness.report.remarks import HARNESS_RUN
-from harness.report.warnings import AboutFile, AboutHistory, ServerKilled
-from harness.run.tests.records import headline_text
+from telegraft.harness.campaign import testing
+from telegraft.harness.campaign.real.report import detail_lines, write_report
+from telegraft.harness.campaign.tests.fake_system import FakeSystem
+from telegraft.harness.report.doubts import NeverSucceeded, ValueWrapped
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.warnings import AboutFile, AboutHistory, ServerKilled
+from telegraft.harness.run.tests.records import headline_text
 
 LOST = ("lost-write", 0)
 CONTROL = {"failed_control": "No fault and no concurrency were needed", "contradiction": ["#7 read <b> -> null"]}

@@ -7,27 +7,27 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from harness import cli
-from harness.campaign.real.pace import OVERHEAD_S, Pace
-from harness.campaign.real.processes import RunOutcome, RunPlan
-from harness.campaign.real.shrink import with_faults
-from harness.chat.params import ChatParams
-from harness.faults.schedule import draw_schedule
-from harness.run.options import schedule_command
-from harness.run.run_folder import create, load_params
-from harness.run.verdict import Findings, sanity_rows, success_row
-from harness.shape import Shape
-from harness.systems.adapters.etcd import Etcd
-from harness.systems.tests.table_system import VALID, Table
+from telegraft.harness import cli
+from telegraft.harness.campaign.real.pace import OVERHEAD_S, Pace
+from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
+from telegraft.harness.campaign.real.shrink import with_faults
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.run.options import schedule_command
+from telegraft.harness.run.run_folder import create, load_params
+from telegraft.harness.run.verdict import Findings, sanity_rows, success_row
+from telegraft.harness.shape import Shape
+from telegraft.harness.systems.adapters.etcd import Etcd
+from telegraft.harness.systems.tests.table_system import VALID, Table
 
 pytestmark = pytest.mark.long
 
 SEEDS = range(1, 13)
 
 ADAPTER = """
-from harness.run.built_in_workloads import ListAppend, Mix
-from harness.systems import Workload
-from harness.systems.tests.table_system import Table
+from telegraft.harness.run.built_in_workloads import ListAppend, Mix
+from telegraft.harness.systems import Workload
+from telegraft.harness.systems.tests.table_system import Table
 
 class Own(Workload):
     operations, model, generate = ("read",), "register", print

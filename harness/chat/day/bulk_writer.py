@@ -14,13 +14,13 @@ from dataclasses import dataclass, field
 
 import trio
 
-from harness.randomness import substream
-from harness.run.recorded_calls import RecordedCaller
-from harness.run.recorder import Value
-from impl.chat import commands
-from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown
-from impl.http.limits import TEXT_MAX_CHARACTERS
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.recorded_calls import RecordedCaller
+from telegraft.harness.run.recorder import Value
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown
+from telegraft.impl.http.limits import TEXT_MAX_CHARACTERS
 
 LANES = 8
 """Enough to batch syncs, but few enough to leave CPU for the workload on two cores."""

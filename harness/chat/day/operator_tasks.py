@@ -17,15 +17,15 @@ import httpx2
 import tomli_w
 import trio
 
-from harness.chat.cluster import Cluster, Node, prepare_direct
-from harness.chat.day.bulk_writer import BulkWriter
-from harness.chat.day.params import DayParams
-from harness.cluster.disk_control import DiskState
-from harness.cluster.log_reading import contains
-from impl.cli.members import Group, member_of
-from impl.client.operator import NodeApi, OperatorError
-from impl.runtime import log_events
-from impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.harness.chat.cluster import Cluster, Node, prepare_direct
+from telegraft.harness.chat.day.bulk_writer import BulkWriter
+from telegraft.harness.chat.day.params import DayParams
+from telegraft.harness.cluster.disk_control import DiskState
+from telegraft.harness.cluster.log_reading import contains
+from telegraft.impl.cli.members import Group, member_of
+from telegraft.impl.client.operator import NodeApi, OperatorError
+from telegraft.impl.runtime import log_events
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
 
 INITIAL_MEMBERS = (1, 2, 3)
 SPARES = (4, 5)

@@ -8,7 +8,7 @@ from typing import ClassVar
 
 from pydantic import Field
 
-from harness.chat.params import ChatParams
+from telegraft.harness.chat.params import ChatParams
 
 NAME = "day"
 

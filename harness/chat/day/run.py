@@ -1,7 +1,7 @@
 """Executes the scripted day phase by phase under client load, and records each phase's outcome.
 
-It uses the clients, recorder and oracle of a normal run (``harness.run.runner``), but a script replaces the fault
-schedule, and extra chats are filled with data that is audited at the end.
+It uses the clients, recorder and oracle of a normal run (``telegraft.harness.run.runner``), but a script replaces the
+fault schedule, and extra chats are filled with data that is audited at the end.
 
 Each phase reports its longest gap between successful writes. Under constant load, a long gap means that the cluster was
 unavailable.
@@ -18,28 +18,28 @@ from typing import Any
 
 import trio
 
-from harness.chat.cluster import Cluster
-from harness.chat.day.bulk_writer import BulkWriteFailed, BulkWriter
-from harness.chat.day.operator_tasks import DayCluster, Maintenance, Operator, prepare_day
-from harness.chat.day.params import DayParams
-from harness.chat.day.script import MAX_WRITE_GAP_S, PHASES, Phase
-from harness.chat.oracle.commands import QUERIES
-from harness.chat.run import ChatRun
-from harness.chat.workloads.client_calls import ServiceCaller
-from harness.cluster.fault_interface import NodeFailed
-from harness.report.doubts import CheckIncomplete
-from harness.report.result_keys import BulkData, PhaseOutcome, ScenarioKeys
-from harness.run.checker_process import HistoryCheck
-from harness.run.display import HEALED_COLOR
-from harness.run.node_status import StatusObserver
-from harness.run.recorded_calls import RecordedCaller
-from harness.run.verdict import Findings
-from impl.client.client import Client
-from impl.client.connections import open_http
-from impl.client.operator import REQUEST_TIMEOUT_S
-from impl.runtime.output import leaf_exceptions
 from linearizability import Outcome
 from linearizability.formats import jsonl
+from telegraft.harness.chat.cluster import Cluster
+from telegraft.harness.chat.day.bulk_writer import BulkWriteFailed, BulkWriter
+from telegraft.harness.chat.day.operator_tasks import DayCluster, Maintenance, Operator, prepare_day
+from telegraft.harness.chat.day.params import DayParams
+from telegraft.harness.chat.day.script import MAX_WRITE_GAP_S, PHASES, Phase
+from telegraft.harness.chat.oracle.commands import QUERIES
+from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.chat.workloads.client_calls import ServiceCaller
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.report.doubts import CheckIncomplete
+from telegraft.harness.report.result_keys import BulkData, PhaseOutcome, ScenarioKeys
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.display import HEALED_COLOR
+from telegraft.harness.run.node_status import StatusObserver
+from telegraft.harness.run.recorded_calls import RecordedCaller
+from telegraft.harness.run.verdict import Findings
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.operator import REQUEST_TIMEOUT_S
+from telegraft.impl.runtime.output import leaf_exceptions
 
 BULK_PROCESS = 1_000_000
 """Multiplied by the client count, a process number that clients never reach by renumbering after unknown outcomes."""

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeAlias
 
-from harness.chat.day.operator_tasks import INITIAL_MEMBERS, SPARES, Maintenance
-from harness.cluster.disk_control import DiskState
+from telegraft.harness.chat.day.operator_tasks import INITIAL_MEMBERS, SPARES, Maintenance
+from telegraft.harness.cluster.disk_control import DiskState
 
 Facts: TypeAlias = dict[str, Any]
 

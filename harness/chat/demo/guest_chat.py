@@ -12,15 +12,15 @@ import httpx2
 import tomli_w
 import trio
 
-from harness.chat.cluster import Cluster, Node, format_address
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.ports import is_free
-from impl.chat.subscriptions.subscriber import ChatPresence
-from impl.cli.connection_hints import connection_instructions
-from impl.cli.dev_cluster import node_command
-from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.http.server import parse_bind
+from telegraft.harness.chat.cluster import Cluster, Node, format_address
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.ports import is_free
+from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+from telegraft.impl.cli.connection_hints import connection_instructions
+from telegraft.impl.cli.dev_cluster import node_command
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.http.server import parse_bind
 
 HOST: Final = "telegraft"
 """The user who creates the guest chat."""

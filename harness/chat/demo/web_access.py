@@ -15,10 +15,10 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from harness.chat.cluster import Cluster
-from harness.cluster.network.direct_stream import CHUNK_BYTES
-from harness.cluster.network.proxy import Link, PrefixedStream
-from harness.run.node_status import StatusObserver
+from telegraft.harness.chat.cluster import Cluster
+from telegraft.harness.cluster.network.direct_stream import CHUNK_BYTES
+from telegraft.harness.cluster.network.proxy import Link, PrefixedStream
+from telegraft.harness.run.node_status import StatusObserver
 
 REQUEST: Final = b"GET /page/faults.json HTTP/1.1\r\n"
 """The web UI's request line. It cannot occur in a request body, because JSON escapes line breaks."""

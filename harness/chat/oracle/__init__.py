@@ -1,4 +1,4 @@
-"""The chat oracle: a linearizability model whose step is ``spec.chat``.
+"""The chat oracle: a linearizability model whose step is ``telegraft.spec.chat``.
 
     history = jsonl.read("history.jsonl")
     result = check(chat_model(), history.operations + history.failed)
@@ -52,8 +52,8 @@ guess, and keeps calls 1 and 5. No order explains those two, so the whole histor
 
 from __future__ import annotations
 
-from harness.chat.oracle.model import ChatModel
-from harness.chat.oracle.wording import ANOMALIES
+from telegraft.harness.chat.oracle.model import ChatModel
+from telegraft.harness.chat.oracle.wording import ANOMALIES
 
 __all__ = ["ANOMALIES", "ChatModel", "chat_model"]
 

@@ -2,7 +2,8 @@
 
 The table is frozen. The oracle serves recorded runs and histories without a log, and the simulator's saved plans depend
 on the workload that makes these commands. A new command or kind of message goes only into ``workloads/api_calls.py``
-and, if it needs a particular state, a scenario. ``harness.chat.replay`` then checks it in the order of the log.
+and, if it needs a particular state, a scenario. ``telegraft.harness.chat.replay`` then checks it in the order of the
+log.
 
 Each chat is a log, and so is the user directory, whose entries are represented as messages of the kind ``user``.
 """
@@ -13,7 +14,7 @@ import enum
 from collections.abc import Mapping
 from typing import Any, NamedTuple, TypeAlias, TypeGuard
 
-from spec import chat as spec
+from telegraft.spec import chat as spec
 
 DIRECTORY = -1
 """The log key of the user directory. The key of a chat is its id."""
@@ -21,7 +22,7 @@ DIRECTORY = -1
 FIRST_RULES = 0
 TODAYS_RULES = spec.RULES_V10
 RULES_VERSIONS = (FIRST_RULES, spec.RULES_V6, spec.RULES_V7, TODAYS_RULES)
-"""The versions of the chat's rules (``spec.chat.old_rules``). A cluster adopts the next when all members know it, and
+"""The versions of the rules (``spec/chat/old_rules.py``). A cluster adopts the next when all members know it, and
 never goes back."""
 
 HIDDEN_LENGTHS = 2

@@ -12,12 +12,12 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from harness.chat.oracle.commands import BY_TYPE, CLOSED, NEW_ID, Scope, is_reuse, log_name, log_of
-from harness.chat.oracle.evidence import Evidence, Sighting, is_beyond_retention, reports_whole_length
-from harness.chat.oracle.history_records import Call
-from harness.chat.oracle.wording import Anomaly, describe_order, describe_reply, entry_name, name_call
 from linearizability.limits import ticking
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import BY_TYPE, CLOSED, NEW_ID, Scope, is_reuse, log_name, log_of
+from telegraft.harness.chat.oracle.evidence import Evidence, Sighting, is_beyond_retention, reports_whole_length
+from telegraft.harness.chat.oracle.history_records import Call
+from telegraft.harness.chat.oracle.wording import Anomaly, describe_order, describe_reply, entry_name, name_call
+from telegraft.spec import chat as spec
 
 
 def conflicts_of(evidence: Evidence) -> list[Anomaly]:

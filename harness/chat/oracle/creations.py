@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import Any
 
-from harness.chat.oracle.commands import DIRECTORY, is_rejected
-from harness.chat.oracle.evidence import Evidence, Sighting
-from harness.chat.oracle.history_records import ID_FIELDS, Call
 from linearizability.limits import ticking
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import DIRECTORY, is_rejected
+from telegraft.harness.chat.oracle.evidence import Evidence, Sighting
+from telegraft.harness.chat.oracle.history_records import ID_FIELDS, Call
+from telegraft.spec import chat as spec
 
 
 class Creations:

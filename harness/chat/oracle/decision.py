@@ -6,20 +6,6 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from harness.chat.oracle import excuses
-from harness.chat.oracle.commands import FIRST_RULES, TODAYS_RULES, changed_before_v10
-from harness.chat.oracle.conflicts import conflicts_of
-from harness.chat.oracle.evidence import Evidence, reports_whole_length
-from harness.chat.oracle.explanation import explain_reply
-from harness.chat.oracle.history_records import Call
-from harness.chat.oracle.linked_lists import Linked, items_of
-from harness.chat.oracle.projection import AnyText, with_equal_texts, without_guessed_logs
-from harness.chat.oracle.proposer import Proposal, propose, revise
-from harness.chat.oracle.relaxation import upgrades_shown
-from harness.chat.oracle.requests import Request, requests_of
-from harness.chat.oracle.state import State
-from harness.chat.oracle.step import path_of, successors
-from harness.chat.oracle.wording import Anomaly, describe_call
 from linearizability import Model, Operation, Verdict
 from linearizability._reasons import suffixed
 from linearizability.contracts.subclass_overrides import built_in
@@ -27,7 +13,21 @@ from linearizability.fast_check import Contradiction, FastResult
 from linearizability.limits import Exhausted, Limits, limits_of
 from linearizability.search.just_in_time import Search
 from linearizability.search.witness import order_error
-from spec import chat as spec
+from telegraft.harness.chat.oracle import excuses
+from telegraft.harness.chat.oracle.commands import FIRST_RULES, TODAYS_RULES, changed_before_v10
+from telegraft.harness.chat.oracle.conflicts import conflicts_of
+from telegraft.harness.chat.oracle.evidence import Evidence, reports_whole_length
+from telegraft.harness.chat.oracle.explanation import explain_reply
+from telegraft.harness.chat.oracle.history_records import Call
+from telegraft.harness.chat.oracle.linked_lists import Linked, items_of
+from telegraft.harness.chat.oracle.projection import AnyText, with_equal_texts, without_guessed_logs
+from telegraft.harness.chat.oracle.proposer import Proposal, propose, revise
+from telegraft.harness.chat.oracle.relaxation import upgrades_shown
+from telegraft.harness.chat.oracle.requests import Request, requests_of
+from telegraft.harness.chat.oracle.state import State
+from telegraft.harness.chat.oracle.step import path_of, successors
+from telegraft.harness.chat.oracle.wording import Anomaly, describe_call
+from telegraft.spec import chat as spec
 
 METHOD = "chain of all logs"
 """The method of a history whose proposed order passed its replay."""

@@ -15,7 +15,9 @@ from functools import cached_property
 from itertools import accumulate
 from typing import NamedTuple, TypeAlias
 
-from harness.chat.oracle.commands import (
+from linearizability import Operation
+from linearizability.limits import ticking
+from telegraft.harness.chat.oracle.commands import (
     BY_TYPE,
     CLOSED,
     DIRECTORY,
@@ -28,10 +30,8 @@ from harness.chat.oracle.commands import (
     log_of,
     scope_of_entry,
 )
-from harness.chat.oracle.history_records import OPEN_DIRECTORY, Call, Decoder
-from linearizability import Operation
-from linearizability.limits import ticking
-from spec import chat as spec
+from telegraft.harness.chat.oracle.history_records import OPEN_DIRECTORY, Call, Decoder
+from telegraft.spec import chat as spec
 
 Lengths: TypeAlias = tuple[tuple[int, int], ...]
 """Pairs of a log and its length."""

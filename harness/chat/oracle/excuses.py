@@ -21,18 +21,18 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from harness.chat.oracle.commands import CLOSED, FIRST_RULES, TODAYS_RULES, is_rejected, is_reuse
-from harness.chat.oracle.evidence import Evidence, reports_user_count
-from harness.chat.oracle.history_records import Call, call_order
-from harness.chat.oracle.requests import Request
-from harness.chat.oracle.state import State
-from harness.chat.oracle.step import path_of, specified_reply, successors
-from harness.chat.oracle.wording import name_call
-from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE
 from linearizability._reasons import sentences
 from linearizability.limits import ticking
 from linearizability.verdict import Result, Verdict, no_verdict_reason, with_progress
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import CLOSED, FIRST_RULES, TODAYS_RULES, is_rejected, is_reuse
+from telegraft.harness.chat.oracle.evidence import Evidence, reports_user_count
+from telegraft.harness.chat.oracle.history_records import Call, call_order
+from telegraft.harness.chat.oracle.requests import Request
+from telegraft.harness.chat.oracle.state import State
+from telegraft.harness.chat.oracle.step import path_of, specified_reply, successors
+from telegraft.harness.chat.oracle.wording import name_call
+from telegraft.harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE
+from telegraft.spec import chat as spec
 
 USER_COUNT = "a user count that is right only if clients outside the history created users"
 CLOSED_REGISTRATION = "a refusal that is right only if a client outside the history closed registration"

@@ -10,7 +10,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from harness.chat.oracle.commands import (
+from linearizability.limits import ticking
+from linearizability.values import shorten
+from telegraft.harness.chat.oracle.commands import (
     DIRECTORY,
     FIRST_RULES,
     NEW_ID,
@@ -21,15 +23,13 @@ from harness.chat.oracle.commands import (
     is_reuse,
     log_of,
 )
-from harness.chat.oracle.evidence import Evidence
-from harness.chat.oracle.history_records import Call
-from harness.chat.oracle.requests import Request
-from harness.chat.oracle.state import State
-from harness.chat.oracle.step import fits, missing_entry, specified_reply, successors
-from harness.chat.oracle.wording import Anomaly, describe_order, describe_reply, entry_name
-from linearizability.limits import ticking
-from linearizability.values import shorten
-from spec import chat as spec
+from telegraft.harness.chat.oracle.evidence import Evidence
+from telegraft.harness.chat.oracle.history_records import Call
+from telegraft.harness.chat.oracle.requests import Request
+from telegraft.harness.chat.oracle.state import State
+from telegraft.harness.chat.oracle.step import fits, missing_entry, specified_reply, successors
+from telegraft.harness.chat.oracle.wording import Anomaly, describe_order, describe_reply, entry_name
+from telegraft.spec import chat as spec
 
 IGNORED_REJECTIONS = {
     "unknown-user": "unknown-actor",

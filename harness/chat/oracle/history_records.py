@@ -1,7 +1,7 @@
 """Converts commands and replies to and from the JSON records of a history, in which ids are decimal strings.
 
 An operation has the input ``(f, request)`` and the output ``reply``. Their fields are those of the named tuples in
-``spec.chat`` and are converted by type. A missing or malformed value raises
+``telegraft.spec.chat`` and are converted by type. A missing or malformed value raises
 ``HistoryError``. A well-formed reply of the wrong type is decoded normally, and the check reports it as a violation.
 """
 
@@ -14,11 +14,20 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any, NamedTuple, TypeAlias
 
-from harness.chat.oracle.commands import BY_NAME, BY_TYPE, CLOSED, QUERIES, REPLY_TYPES, Scope, Target, is_rejected
 from linearizability import UNKNOWN, HistoryError, Operation
 from linearizability.history import OK
 from linearizability.values import literal
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import (
+    BY_NAME,
+    BY_TYPE,
+    CLOSED,
+    QUERIES,
+    REPLY_TYPES,
+    Scope,
+    Target,
+    is_rejected,
+)
+from telegraft.spec import chat as spec
 
 ADVICE = "Restore the file, or record the history again with `telegraft harness run`"
 

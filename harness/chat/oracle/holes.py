@@ -17,10 +17,10 @@ from heapq import heapify, heappop, heappush
 from itertools import accumulate
 from typing import NamedTuple
 
-from harness.chat.oracle.commands import DIRECTORY, NEW_ID, is_ban
-from harness.chat.oracle.evidence import NO_POSITION, Evidence, Lengths, Place, reports_whole_length
-from harness.chat.oracle.history_records import Call
 from linearizability.limits import ticking
+from telegraft.harness.chat.oracle.commands import DIRECTORY, NEW_ID, is_ban
+from telegraft.harness.chat.oracle.evidence import NO_POSITION, Evidence, Lengths, Place, reports_whole_length
+from telegraft.harness.chat.oracle.history_records import Call
 
 MAX_ENTRIES_PER_CALL = 2
 """The ban of a member appends a removal, and then the ban."""

@@ -1,4 +1,4 @@
-"""Runs ``spec.chat`` in time that does not depend on the length of the history.
+"""Runs ``telegraft.spec.chat`` in time that does not depend on the length of the history.
 
 The specification copies a chat's log for every message. So it is given an excerpt of the state, with only the users,
 chats and messages that a command names, and its changes are stored in versioned tables. Every reply and every change
@@ -12,10 +12,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias
 
-from harness.chat.oracle.commands import DIRECTORY, FIRST_RULES, Position, Scope
-from harness.chat.oracle.linked_lists import Linked, items_of
-from harness.chat.oracle.versions import Version
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import DIRECTORY, FIRST_RULES, Position, Scope
+from telegraft.harness.chat.oracle.linked_lists import Linked, items_of
+from telegraft.harness.chat.oracle.versions import Version
+from telegraft.spec import chat as spec
 
 
 class _Chat(spec.Chat):

@@ -10,19 +10,6 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES
-from harness.chat.oracle.conflicts import conflicts_of
-from harness.chat.oracle.decision import decide, possible_rules
-from harness.chat.oracle.evidence import NO_POSITION, Evidence, reports_whole_length
-from harness.chat.oracle.excuses import ExcuseWarning
-from harness.chat.oracle.explanation import explain_reply
-from harness.chat.oracle.history_records import Decoder
-from harness.chat.oracle.proposer import propose, revise
-from harness.chat.oracle.requests import Request, requests_of
-from harness.chat.oracle.state import State
-from harness.chat.oracle.step import successors
-from harness.chat.oracle.wording import Anomaly, describe_call
-from harness.chat.replay.run_files import RECORDING_MARK
 from linearizability import Model, Operation, Result
 from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import FastResult
@@ -30,11 +17,24 @@ from linearizability.history import History, validated
 from linearizability.limits import Exhausted, gc_paused, ticking
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation
 from linearizability.model import WHOLE
+from telegraft.harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES
+from telegraft.harness.chat.oracle.conflicts import conflicts_of
+from telegraft.harness.chat.oracle.decision import decide, possible_rules
+from telegraft.harness.chat.oracle.evidence import NO_POSITION, Evidence, reports_whole_length
+from telegraft.harness.chat.oracle.excuses import ExcuseWarning
+from telegraft.harness.chat.oracle.explanation import explain_reply
+from telegraft.harness.chat.oracle.history_records import Decoder
+from telegraft.harness.chat.oracle.proposer import propose, revise
+from telegraft.harness.chat.oracle.requests import Request, requests_of
+from telegraft.harness.chat.oracle.state import State
+from telegraft.harness.chat.oracle.step import successors
+from telegraft.harness.chat.oracle.wording import Anomaly, describe_call
+from telegraft.harness.chat.replay.run_files import RECORDING_MARK
 
 
 @built_in
 class ChatModel(Model[State]):
-    """The checker's model of ``spec.chat``."""
+    """The checker's model of ``telegraft.spec.chat``."""
 
     name = "chat"
 
@@ -69,7 +69,7 @@ class ChatModel(Model[State]):
         mark = next((record.value for record in history.observations if record.f == RECORDING_MARK), None)
         if not isinstance(mark, dict):
             return result  # a simulation or an early release, which has no log that could confirm an excuse
-        from harness.chat.replay.run_check import check_run  # imported late: loading the API's routes is slow
+        from telegraft.harness.chat.replay.run_check import check_run  # imported late: loading the API's routes is slow
 
         return check_run(self, history, mark.get("run"), result, deadline_s)
 

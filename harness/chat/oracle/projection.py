@@ -11,13 +11,13 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 
-from harness.chat.oracle.commands import DIRECTORY, Target, is_reuse, log_of
-from harness.chat.oracle.evidence import Evidence
-from harness.chat.oracle.history_records import Call, reply_record
-from harness.chat.oracle.proposer import Sweep
-from harness.chat.oracle.requests import Request
 from linearizability import Operation
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import DIRECTORY, Target, is_reuse, log_of
+from telegraft.harness.chat.oracle.evidence import Evidence
+from telegraft.harness.chat.oracle.history_records import Call, reply_record
+from telegraft.harness.chat.oracle.proposer import Sweep
+from telegraft.harness.chat.oracle.requests import Request
+from telegraft.spec import chat as spec
 
 
 def without_guessed_logs(requests: Sequence[Request], sweep: Sweep) -> Evidence | None:

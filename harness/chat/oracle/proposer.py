@@ -23,14 +23,14 @@ from functools import cached_property
 from itertools import islice
 from typing import NamedTuple
 
-from harness.chat.oracle.commands import DIRECTORY, TODAYS_RULES, Target, is_reuse, log_of
-from harness.chat.oracle.evidence import Evidence, Place
-from harness.chat.oracle.holes import Hole, schedule_holes
-from harness.chat.oracle.linked_lists import Linked, items_of, rotated, without
-from harness.chat.oracle.requests import NEXT_ID, Request
-from harness.chat.oracle.state import State
-from harness.chat.oracle.step import missing_entry, successors, tells_hidden_length
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import DIRECTORY, TODAYS_RULES, Target, is_reuse, log_of
+from telegraft.harness.chat.oracle.evidence import Evidence, Place
+from telegraft.harness.chat.oracle.holes import Hole, schedule_holes
+from telegraft.harness.chat.oracle.linked_lists import Linked, items_of, rotated, without
+from telegraft.harness.chat.oracle.requests import NEXT_ID, Request
+from telegraft.harness.chat.oracle.state import State
+from telegraft.harness.chat.oracle.step import missing_entry, successors, tells_hidden_length
+from telegraft.spec import chat as spec
 
 NEW_CHATS = -2
 """Stands for the log of a write that creates a chat."""

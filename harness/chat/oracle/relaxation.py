@@ -14,13 +14,20 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import TypeAlias
 
-from harness.chat.oracle.commands import FIRST_RULES, RULES_VERSIONS, first_rules_with, is_ban, is_rejected, log_of
-from harness.chat.oracle.evidence import Evidence
-from harness.chat.oracle.incremental_spec import Service
-from harness.chat.oracle.requests import NEXT_ID, Request
-from harness.chat.oracle.state import State, digest
 from linearizability.limits import ticking
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import (
+    FIRST_RULES,
+    RULES_VERSIONS,
+    first_rules_with,
+    is_ban,
+    is_rejected,
+    log_of,
+)
+from telegraft.harness.chat.oracle.evidence import Evidence
+from telegraft.harness.chat.oracle.incremental_spec import Service
+from telegraft.harness.chat.oracle.requests import NEXT_ID, Request
+from telegraft.harness.chat.oracle.state import State, digest
+from telegraft.spec import chat as spec
 
 Step: TypeAlias = Callable[[State, Request], list[State]]
 

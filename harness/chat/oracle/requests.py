@@ -18,7 +18,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate
 
-from harness.chat.oracle.commands import (
+from linearizability import Operation
+from linearizability.limits import ticking
+from telegraft.harness.chat.oracle.commands import (
     DIRECTORY,
     Scope,
     Target,
@@ -28,12 +30,10 @@ from harness.chat.oracle.commands import (
     is_reuse,
     log_of,
 )
-from harness.chat.oracle.creations import Creations
-from harness.chat.oracle.evidence import Evidence, Sighting, reports_whole_length
-from harness.chat.oracle.history_records import Call
-from linearizability import Operation
-from linearizability.limits import ticking
-from spec import chat as spec
+from telegraft.harness.chat.oracle.creations import Creations
+from telegraft.harness.chat.oracle.evidence import Evidence, Sighting, reports_whole_length
+from telegraft.harness.chat.oracle.history_records import Call
+from telegraft.spec import chat as spec
 
 NEXT_ID = 0
 """The stamp with which a write gets the least unused id."""

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from hashlib import blake2b
 
-from harness.chat.oracle.commands import FIRST_RULES, Position
-from harness.chat.oracle.incremental_spec import Service
+from telegraft.harness.chat.oracle.commands import FIRST_RULES, Position
+from telegraft.harness.chat.oracle.incremental_spec import Service
 
 FINGERPRINT_BYTES = 16
 

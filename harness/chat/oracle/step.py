@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import cast
 
-from harness.chat.oracle.commands import (
+from linearizability.limits import Exhausted
+from telegraft.harness.chat.oracle.commands import (
     CLOSED,
     DIRECTORY,
     FIRST_RULES,
@@ -24,14 +25,13 @@ from harness.chat.oracle.commands import (
     is_reuse,
     log_of,
 )
-from harness.chat.oracle.evidence import NO_POSITION, Place, is_beyond_retention, reports_user_count
-from harness.chat.oracle.incremental_spec import Effect, Service
-from harness.chat.oracle.relaxation import relaxed_successors, right_variants
-from harness.chat.oracle.requests import NEXT_ID, Request
-from harness.chat.oracle.state import State, digest
-from linearizability.limits import Exhausted
-from spec import chat as spec
-from spec.chat import service as spec_service
+from telegraft.harness.chat.oracle.evidence import NO_POSITION, Place, is_beyond_retention, reports_user_count
+from telegraft.harness.chat.oracle.incremental_spec import Effect, Service
+from telegraft.harness.chat.oracle.relaxation import relaxed_successors, right_variants
+from telegraft.harness.chat.oracle.requests import NEXT_ID, Request
+from telegraft.harness.chat.oracle.state import State, digest
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import service as spec_service
 
 
 def successors(state: State, request: Request) -> list[State]:

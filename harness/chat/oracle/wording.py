@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from harness.chat.oracle.commands import DIRECTORY, actor_of, log_name, name_of
-from harness.chat.oracle.history_records import Call, call_order, reply_record
 from linearizability._reasons import marked
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import DIRECTORY, actor_of, log_name, name_of
+from telegraft.harness.chat.oracle.history_records import Call, call_order, reply_record
+from telegraft.spec import chat as spec
 
 ANOMALIES: Mapping[str, str] = {
     "stale-read": "a reply missed a write that was acknowledged before the request was sent",

@@ -15,19 +15,19 @@ from typing import Any, TypeAlias
 import httpx2
 from starlette.routing import compile_path
 
-from harness.chat.replay.specified_log import CommittedWrite, execute
-from impl.api.openapi import OPERATIONS
-from impl.api.routing import Operation
-from impl.chat.secrets import digest_of
-from impl.chat.snowflake import unix_ms
-from impl.chat.text import MAX_FILE_NAME_BYTES
-from impl.http.header_formats import BINARY_MEDIA_TYPE, PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
-from impl.http.limits import JOIN_LINK_DEFAULT_S, PAGE_DEFAULT_ITEMS
-from spec import chat
-from spec.chat import Page, directory, file_types, files, search, service, timeline
-from spec.chat import account_types as account
-from spec.chat import user_views as views
-from spec.chat.account_types import State
+from telegraft.harness.chat.replay.specified_log import CommittedWrite, execute
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.chat.snowflake import unix_ms
+from telegraft.impl.chat.text import MAX_FILE_NAME_BYTES
+from telegraft.impl.http.header_formats import BINARY_MEDIA_TYPE, PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
+from telegraft.impl.http.limits import JOIN_LINK_DEFAULT_S, PAGE_DEFAULT_ITEMS
+from telegraft.spec import chat
+from telegraft.spec.chat import Page, directory, file_types, files, search, service, timeline
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat import user_views as views
+from telegraft.spec.chat.account_types import State
 
 Json: TypeAlias = dict[str, Any]
 

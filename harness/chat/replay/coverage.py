@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, get_args
 
-from spec.chat import account_types, file_types
+from telegraft.spec.chat import account_types, file_types
 
 REQUEST_TYPES: Final[dict[str, Any]] = {kind.__name__: kind for kind in get_args(account_types.Request)}
 """Every command and query, by name."""

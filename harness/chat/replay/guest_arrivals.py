@@ -10,10 +10,10 @@ import math
 import re
 from dataclasses import dataclass, field
 
-from harness.chat.replay.request_file import USER_AGENT
-from harness.chat.replay.run_files import GUESTS_MARK
-from impl.http.header_formats import USER_HEADER
 from linearizability.history import History
+from telegraft.harness.chat.replay.request_file import USER_AGENT
+from telegraft.harness.chat.replay.run_files import GUESTS_MARK
+from telegraft.impl.http.header_formats import USER_HEADER
 
 ANYONE = "anyone"
 """In place of a user's id: a guest's request could not be read, so it may have named any user."""

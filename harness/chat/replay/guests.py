@@ -16,16 +16,16 @@ from typing import Any
 
 import msgspec
 
-from harness.chat.oracle.commands import REUSED
-from harness.chat.oracle.history_records import OPEN_DIRECTORY
-from harness.chat.replay.run_files import INFLUENCE_MARK
-from harness.chat.replay.specified_log import TRANSACTION_ON_CHAT, CommittedWrite, States
 from linearizability import UNKNOWN, Operation
 from linearizability.history import History, by_call
 from linearizability.log.diagnosis import prefix_through
 from linearizability.report.formatting import plural
-from spec import chat
-from spec.chat import account_types as account
+from telegraft.harness.chat.oracle.commands import REUSED
+from telegraft.harness.chat.oracle.history_records import OPEN_DIRECTORY
+from telegraft.harness.chat.replay.run_files import INFLUENCE_MARK
+from telegraft.harness.chat.replay.specified_log import TRANSACTION_ON_CHAT, CommittedWrite, States
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
 
 _ON_SEVERAL_CHATS = account.CloseAccount | account.ForgetTexts | account.RegisterByLink
 

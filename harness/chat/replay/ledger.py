@@ -14,16 +14,16 @@ from functools import partial
 from itertools import chain
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
-from harness.chat.replay import api_model
-from harness.chat.replay.api_model import ANY, Json, Question, ask, matches, problem
-from harness.chat.replay.differences import contrast, shortened
-from harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, indices_before
-from impl.chat.secrets import digest_of
-from impl.http import header_formats, problems
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat.file_types import ExpireUploads
-from spec.chat.sessions import password_of
+from telegraft.harness.chat.replay import api_model
+from telegraft.harness.chat.replay.api_model import ANY, Json, Question, ask, matches, problem
+from telegraft.harness.chat.replay.differences import contrast, shortened
+from telegraft.harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, indices_before
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.http import header_formats, problems
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat.file_types import ExpireUploads
+from telegraft.spec.chat.sessions import password_of
 
 Outcome: TypeAlias = Literal["done", "refused", "not done", "unknown"]
 

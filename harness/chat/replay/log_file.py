@@ -1,7 +1,7 @@
 """Merges the entries that the nodes of a real run applied into one file, and decodes that file.
 
 Nodes compact their logs, so each copies every entry to a file outside its data directory before it applies the entry
-(``harness.chat.node_main``). Whatever a client can have seen is therefore in at least one copy.
+(``telegraft.harness.chat.node_main``). Whatever a client can have seen is therefore in at least one copy.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from harness.chat.replay.coverage import REQUEST_TYPES
-from harness.chat.replay.run_files import (
+from telegraft.harness.chat.replay.coverage import REQUEST_TYPES
+from telegraft.harness.chat.replay.run_files import (
     LOG_FILE,
     PUSH_SECRETS,
     RecordWriter,
@@ -25,8 +25,8 @@ from harness.chat.replay.run_files import (
     packed,
     unpacked,
 )
-from harness.chat.replay.specified_log import LoggedCommand, commands_in
-from impl.raft.messages import Entry
+from telegraft.harness.chat.replay.specified_log import LoggedCommand, commands_in
+from telegraft.impl.raft.messages import Entry
 
 MAX_TEXT_BYTES = 12_000
 """In a chat that no recorded client reads, a longer text is stored as its digest. A bulk writer sends many."""

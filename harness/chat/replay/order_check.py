@@ -3,7 +3,8 @@
 Theory of operation
 -------------------
 The log is not trusted. It supplies an order, and the values that a server may choose: ids, times, salts and secrets.
-Every reply comes from ``spec.chat``. An order that passes proves the requests linearizable, whatever its source.
+Every reply comes from ``telegraft.spec.chat``. An order that passes proves the requests linearizable, whatever its
+source.
 
 The answered requests are placed in the log in the order in which they ended. A request's *floor* is the highest index
 given to any request that had ended when it began.
@@ -32,23 +33,23 @@ from typing import NamedTuple
 import httpx2
 import msgspec
 
-from harness.chat.replay import api_model
-from harness.chat.replay.api_model import Json, Question, matches
-from harness.chat.replay.coverage import Coverage
-from harness.chat.replay.differences import name_of, outcome_of
-from harness.chat.replay.guest_arrivals import Arrivals
-from harness.chat.replay.guests import Influence, influence_of
-from harness.chat.replay.ledger import PROPOSED_BY_NODES, Ledger, Outcome, Part, parts_asked_by, set_responses
-from harness.chat.replay.log_file import EntryRecord, commands_of
-from harness.chat.replay.request_file import RequestRecord
-from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, SUMMARY_FIELDS_SINCE, VERSION, UnusableFile
-from harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, execute
-from impl.chat.store.logical_state import NEVER_AN_ID
 from linearizability import Operation
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat.file_types import ExpireUploads, PutChunk
-from spec.chat.sessions import USE_STEP_MS
+from telegraft.harness.chat.replay import api_model
+from telegraft.harness.chat.replay.api_model import Json, Question, matches
+from telegraft.harness.chat.replay.coverage import Coverage
+from telegraft.harness.chat.replay.differences import name_of, outcome_of
+from telegraft.harness.chat.replay.guest_arrivals import Arrivals
+from telegraft.harness.chat.replay.guests import Influence, influence_of
+from telegraft.harness.chat.replay.ledger import PROPOSED_BY_NODES, Ledger, Outcome, Part, parts_asked_by, set_responses
+from telegraft.harness.chat.replay.log_file import EntryRecord, commands_of
+from telegraft.harness.chat.replay.request_file import RequestRecord
+from telegraft.harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, SUMMARY_FIELDS_SINCE, VERSION, UnusableFile
+from telegraft.harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, execute
+from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat.file_types import ExpireUploads, PutChunk
+from telegraft.spec.chat.sessions import USE_STEP_MS
 
 FIRST_LINE = 2
 """The line of the first request in its file."""

@@ -9,13 +9,13 @@ from uuid import uuid4
 import httpx2
 import msgspec
 
-from harness.chat.cluster import ENTRIES_SUFFIX
-from harness.chat.replay.guest_arrivals import ANYONE, Arrivals, guest_writers
-from harness.chat.replay.guests import Influence
-from harness.chat.replay.log_file import merge_copies
-from harness.chat.replay.request_file import RecordingTransport
-from harness.chat.replay.run_check import find_influence
-from harness.chat.replay.run_files import (
+from telegraft.harness.chat.cluster import ENTRIES_SUFFIX
+from telegraft.harness.chat.replay.guest_arrivals import ANYONE, Arrivals, guest_writers
+from telegraft.harness.chat.replay.guests import Influence
+from telegraft.harness.chat.replay.log_file import merge_copies
+from telegraft.harness.chat.replay.request_file import RecordingTransport
+from telegraft.harness.chat.replay.run_check import find_influence
+from telegraft.harness.chat.replay.run_files import (
     GUESTS_MARK,
     INFLUENCE_MARK,
     LOG_FILE,
@@ -23,7 +23,7 @@ from harness.chat.replay.run_files import (
     REQUESTS_FILE,
     RecordWriter,
 )
-from harness.run.recorder import Recorder
+from telegraft.harness.run.recorder import Recorder
 
 MAX_NAMED_USERS = 200
 """If guests name more users, the history says that they may have named anyone."""

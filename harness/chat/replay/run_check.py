@@ -10,14 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import linearizability
-from harness.chat.oracle.excuses import ExcuseWarning, unless_excused
-from harness.chat.replay.coverage import accepted_counts
-from harness.chat.replay.guest_arrivals import Arrivals
-from harness.chat.replay.guests import Influence, before, recorded_influence, uninfluenced, with_chats_of_closed_users
-from harness.chat.replay.log_file import EntryRecord
-from harness.chat.replay.order_check import OrderCheck, Violation
-from harness.chat.replay.request_file import RequestRecord
-from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, UnusableFile, read_records
 from linearizability import Model, Operation, Result, Verdict
 from linearizability._reasons import marked, sentences, suffixed
 from linearizability.history import History
@@ -26,6 +18,20 @@ from linearizability.report.formatting import plural
 from linearizability.report.history_view import HistoryView
 from linearizability.report.violation_counts import count_by_class
 from linearizability.verdict import no_verdict_reason, reason_of
+from telegraft.harness.chat.oracle.excuses import ExcuseWarning, unless_excused
+from telegraft.harness.chat.replay.coverage import accepted_counts
+from telegraft.harness.chat.replay.guest_arrivals import Arrivals
+from telegraft.harness.chat.replay.guests import (
+    Influence,
+    before,
+    recorded_influence,
+    uninfluenced,
+    with_chats_of_closed_users,
+)
+from telegraft.harness.chat.replay.log_file import EntryRecord
+from telegraft.harness.chat.replay.order_check import OrderCheck, Violation
+from telegraft.harness.chat.replay.request_file import RequestRecord
+from telegraft.harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, UnusableFile, read_records
 
 ALONE = (
     f"only this history was checked. To check all commands and queries, keep it beside its run's {REQUESTS_FILE} "

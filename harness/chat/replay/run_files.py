@@ -19,7 +19,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 import msgspec
 
-from impl.chat.secrets import digest_of
+from telegraft.impl.chat.secrets import digest_of
 
 REQUESTS_FILE = "requests.jsonl"
 LOG_FILE = "committed-log.jsonl"

@@ -7,15 +7,15 @@ from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import Any, NamedTuple
 
-from harness.chat.replay.differences import contrast, name_of
-from impl.chat.commands import WriteInSteps, in_session, rules_version_of
-from impl.chat.state_machine import writes_of
-from impl.raft.messages import NORMAL, Entry
-from model_checks.conformance.chat_lockstep import to_spec
-from spec import chat
-from spec.chat import old_rules, service
-from spec.chat.account_types import DoneInPart, InSession, State
-from spec.chat.user_views import PersonalWrite
+from telegraft.harness.chat.replay.differences import contrast, name_of
+from telegraft.impl.chat.commands import WriteInSteps, in_session, rules_version_of
+from telegraft.impl.chat.state_machine import writes_of
+from telegraft.impl.raft.messages import NORMAL, Entry
+from telegraft.model_checks.conformance.chat_lockstep import to_spec
+from telegraft.spec import chat
+from telegraft.spec.chat import old_rules, service
+from telegraft.spec.chat.account_types import DoneInPart, InSession, State
+from telegraft.spec.chat.user_views import PersonalWrite
 
 BLOCK_ENTRIES = 512
 CACHED_BLOCKS = 4

@@ -13,13 +13,13 @@ import pytest
 import trio
 import trio.testing
 
-from harness.chat.cluster import Cluster, Node, is_ready_line, node_command
-from harness.chat.system import prepare
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.links import Links, dedicated_routes
-from harness.cluster.network.ports import ephemeral_start, free_ports
-from harness.cluster.node import CRASH_POLL_S, node_environment
-from impl.runtime.config import load_config
+from telegraft.harness.chat.cluster import Cluster, Node, is_ready_line, node_command
+from telegraft.harness.chat.system import prepare
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.links import Links, dedicated_routes
+from telegraft.harness.cluster.network.ports import ephemeral_start, free_ports
+from telegraft.harness.cluster.node import CRASH_POLL_S, node_environment
+from telegraft.impl.runtime.config import load_config
 
 NOWHERE = ("127.0.0.1", 1)
 
@@ -34,7 +34,7 @@ def node_that(tmp_path: Path) -> Iterator[Callable[[str], Node]]:
 
     def make(manner: str) -> Node:
         number = len(made) + 1
-        command = [sys.executable, "-P", "-m", "harness.cluster.tests.fake_node", manner]
+        command = [sys.executable, "-P", "-m", "telegraft.harness.cluster.tests.fake_node", manner]
         node = Node(number, NOWHERE, NOWHERE, tmp_path / "x", tmp_path / f"{number}.log", tmp_path / "d", command)
         made.append(node)
         return node
@@ -94,7 +94,7 @@ async def test_a_paused_node_resumes_and_stops_gracefully(node_that: Callable[[s
 async def test_a_node_that_ignores_sigterm_is_killed(
     node_that: Callable[[str], Node], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("harness.cluster.node.STOP_TIMEOUT_S", 0.2)
+    monkeypatch.setattr("telegraft.harness.cluster.node.STOP_TIMEOUT_S", 0.2)
     node = node_that("stubborn")
     await node.start()
     assert not await node.stop()
@@ -182,7 +182,7 @@ async def test_failed_start_is_reported_with_the_nodes_output(node_that: Callabl
 async def test_a_node_that_is_never_ready_is_ended(
     node_that: Callable[[str], Node], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("harness.cluster.node.READY_TIMEOUT_S", 0.3)
+    monkeypatch.setattr("telegraft.harness.cluster.node.READY_TIMEOUT_S", 0.3)
     node = node_that("mute")
     with pytest.raises(NodeFailed, match=r"not ready after 0\.3 s"):
         await node.start()
@@ -247,7 +247,7 @@ def test_nodes_do_not_inherit_configuration_variables(monkeypatch: pytest.Monkey
 
 def test_an_injected_bug_changes_the_program_and_nothing_else() -> None:
     plain, with_bug = node_command(Path("/x.toml"), ""), node_command(Path("/x.toml"), "early-ack")
-    assert plain[3:8] == ["harness.chat.node_main", "--config", "/x.toml", "--disk", "/x.disk"]
+    assert plain[3:8] == ["telegraft.harness.chat.node_main", "--config", "/x.toml", "--disk", "/x.disk"]
     assert plain[8:] == ["--end-with-parent", "--parent-id", str(os.getpid())]
     assert with_bug == [*plain, "--bug", "early-ack"]
 

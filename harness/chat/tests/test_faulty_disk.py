@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.chat import faulty_disk
-from harness.chat.faulty_disk import Faults, FaultyDisk
-from harness.cluster.disk_control import HEALTHY_DISK, DiskControl, DiskState
+from telegraft.harness.chat import faulty_disk
+from telegraft.harness.chat.faulty_disk import Faults, FaultyDisk
+from telegraft.harness.cluster.disk_control import HEALTHY_DISK, DiskControl, DiskState
 
 
 class Clock:

@@ -8,14 +8,14 @@ from random import Random
 
 import pytest
 
-from harness.chat.faulty_disk import Faults, FaultyConnection
-from harness.chat.node_main import faulty_environment
-from harness.cluster.disk_control import DiskControl, DiskState
-from impl.chat.commands import CreateUser, ListChats, Rejected, encode_command
-from impl.chat.node.data_directory import is_disk_full
-from impl.chat.state_machine import ChatStateMachine
-from impl.raft.messages import NORMAL, Entry
-from impl.tests.cleanup import closed_after_test
+from telegraft.harness.chat.faulty_disk import Faults, FaultyConnection
+from telegraft.harness.chat.node_main import faulty_environment
+from telegraft.harness.cluster.disk_control import DiskControl, DiskState
+from telegraft.impl.chat.commands import CreateUser, ListChats, Rejected, encode_command
+from telegraft.impl.chat.node.data_directory import is_disk_full
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.raft.messages import NORMAL, Entry
+from telegraft.impl.tests.cleanup import closed_after_test
 
 
 def test_state_machine_on_a_full_disk_serves_reads_and_resumes_later(tmp_path):

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from harness.chat.cluster import Cluster, Node
-from harness.chat.run import Observer
-from harness.cluster.network.links import Links, dedicated_routes
-from harness.run.recorder import Recorder
-from impl.api.tests.fake_service import STATUS
+from telegraft.harness.chat.cluster import Cluster, Node
+from telegraft.harness.chat.run import Observer
+from telegraft.harness.cluster.network.links import Links, dedicated_routes
+from telegraft.harness.run.recorder import Recorder
+from telegraft.impl.api.tests.fake_service import STATUS
 
 NOWHERE = ("127.0.0.1", 1)
 

@@ -11,10 +11,10 @@ import pytest
 import trio
 import trio.testing
 
-from harness.chat.system import prepare
-from harness.faults.family import FaultPlan, Target
-from harness.faults.registry import FAMILIES
-from impl.client.client import Client
+from telegraft.harness.chat.system import prepare
+from telegraft.harness.faults.family import FaultPlan, Target
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.impl.client.client import Client
 
 
 @pytest.fixture

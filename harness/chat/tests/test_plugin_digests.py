@@ -5,15 +5,15 @@ from __future__ import annotations
 import httpx2
 import pytest
 
-from harness.chat.params import PluginParams
-from harness.chat.plugin_run import MAX_DIGESTS, Digests, PluginRun
-from harness.run.display import Display
-from harness.run.runner import run
-from impl.chat.rules.plugin import DIGESTS_KEPT
-from impl.chat.tests.custom import KV
-from impl.cli.doctor.plugin_determinism import Comparison, difference
-from impl.client.connections import open_http
-from impl.client.operator import NodeApi
+from telegraft.harness.chat.params import PluginParams
+from telegraft.harness.chat.plugin_run import MAX_DIGESTS, Digests, PluginRun
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.runner import run
+from telegraft.impl.chat.rules.plugin import DIGESTS_KEPT
+from telegraft.impl.chat.tests.custom import KV
+from telegraft.impl.cli.doctor.plugin_determinism import Comparison, difference
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.operator import NodeApi
 
 NODES = (1, 2, 3)
 
@@ -64,8 +64,8 @@ async def test_nondeterministic_plugin_is_detected_during_the_run(tmp_path, monk
     async def forgotten(api):
         return Comparison(0)
 
-    monkeypatch.setattr("harness.chat.plugin_run.ask", forgotten)  # at the end of the run
-    monkeypatch.setattr("harness.chat.plugin_run.BETWEEN_COMPARISONS_S", 0.5)
+    monkeypatch.setattr("telegraft.harness.chat.plugin_run.ask", forgotten)  # at the end of the run
+    monkeypatch.setattr("telegraft.harness.chat.plugin_run.BETWEEN_COMPARISONS_S", 0.5)
     put = '            state[key] = value\n            return True\n        case {"compare"'
     program = tmp_path / "kv.py"
     assert put in KV.read_text()

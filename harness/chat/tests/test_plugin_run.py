@@ -15,26 +15,26 @@ import httpx2
 import pytest
 import trio
 
-from harness.chat.params import PluginParams
-from harness.chat.plugin_run import KeyValueCaller
-from harness.faults.schedule import draw_schedule
-from harness.run.built_in_workloads import MIXES
-from harness.run.checker_process import HistoryCheck, check_history
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.recorder import Recorder, Tally
-from harness.run.run_folder import create, load_params
-from harness.run.tests.sample_findings import all_tested
-from harness.run.user_code import CodeFinder
-from harness.run.verdict import Findings, decide, sanity_rows, violations_in
-from harness.simulation.core.seed_search import seeds_from
-from harness.systems.run_setup import with_local_code
-from impl.api.app import create_app
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.tests.custom import KV
-from impl.cli.portable_paths import portable
-from impl.client.client import Client
-from impl.plugin.process import PluginProcess
-from impl.runtime.supervisor import children_of
+from telegraft.harness.chat.params import PluginParams
+from telegraft.harness.chat.plugin_run import KeyValueCaller
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.run.built_in_workloads import MIXES
+from telegraft.harness.run.checker_process import HistoryCheck, check_history
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.recorder import Recorder, Tally
+from telegraft.harness.run.run_folder import create, load_params
+from telegraft.harness.run.tests.sample_findings import all_tested
+from telegraft.harness.run.user_code import CodeFinder
+from telegraft.harness.run.verdict import Findings, decide, sanity_rows, violations_in
+from telegraft.harness.simulation.core.seed_search import seeds_from
+from telegraft.harness.systems.run_setup import with_local_code
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat.tests.custom import KV
+from telegraft.impl.cli.portable_paths import portable
+from telegraft.impl.client.client import Client
+from telegraft.impl.plugin.process import PluginProcess
+from telegraft.impl.runtime.supervisor import children_of
 
 PARAMS = PluginParams(seed=1, nodes=2, clients=4, state_machine=str(KV))
 
@@ -91,7 +91,7 @@ async def test_the_history_shows_whether_a_store_is_correct(bug, tmp_path, autoj
 @pytest.mark.nightly
 def test_short_plugin_run_on_real_nodes_has_a_valid_history(tmp_path: Path):
     options = ["--state-machine", str(KV), "--model", "kv", "--duration", "4", "--seed", "1", "--out", str(tmp_path)]
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", *options]
+    command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "harness", "run", "--json", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     record = json.loads(done.stdout)
     # A busy machine may do too little for "valid"; it never makes the history wrong.

@@ -9,9 +9,9 @@ import httpx2
 import pytest
 import trio
 
-from harness.chat import replicas
-from harness.chat.cluster import prepare_direct
-from impl.storage.initialization import STATE_FILE
+from telegraft.harness.chat import replicas
+from telegraft.harness.chat.cluster import prepare_direct
+from telegraft.impl.storage.initialization import STATE_FILE
 
 
 @pytest.mark.parametrize(

@@ -7,17 +7,17 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from harness.chat.oracle.commands import COMMANDS
-from harness.chat.params import ChatParams, PluginParams
-from harness.chat.plugin_run import Digests, PluginRun
-from harness.chat.replay.coverage import ADMINISTRATIVE, Coverage
-from harness.chat.run import MIN_DELIVERED, ChatRun
-from harness.chat.workloads.chat import KINDS
-from harness.chat.workloads.scenarios import ADMIN
-from harness.run.checker_process import HistoryCheck
-from harness.run.tests.conclusion import codes, concluded, idle_run, unmet
-from impl.cli.doctor.plugin_determinism import Comparison
-from impl.client.operator import OperatorError
+from telegraft.harness.chat.oracle.commands import COMMANDS
+from telegraft.harness.chat.params import ChatParams, PluginParams
+from telegraft.harness.chat.plugin_run import Digests, PluginRun
+from telegraft.harness.chat.replay.coverage import ADMINISTRATIVE, Coverage
+from telegraft.harness.chat.run import MIN_DELIVERED, ChatRun
+from telegraft.harness.chat.workloads.chat import KINDS
+from telegraft.harness.chat.workloads.scenarios import ADMIN
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run, unmet
+from telegraft.impl.cli.doctor.plugin_determinism import Comparison
+from telegraft.impl.client.operator import OperatorError
 
 
 def chat_run(tmp_path, changes=None, *, sessions=True, secured=True):
@@ -151,7 +151,7 @@ async def test_the_search_for_deleted_files_reaches_the_verdict(outcome, verdict
             raise outcome
         return outcome
 
-    monkeypatch.setattr("harness.chat.run.wait_until_purged", search)
+    monkeypatch.setattr("telegraft.harness.chat.run.wait_until_purged", search)
     run = chat_run(tmp_path, {"users.scenarios.cast": {ADMIN: SimpleNamespace(token="", user_id=1)}})
     service = SimpleNamespace(client=lambda lane: SimpleNamespace(in_session=lambda token, user_id: None))
     await run._check_purge(SimpleNamespace(nodes={}, serving=set()), service)
@@ -200,8 +200,8 @@ async def test_each_final_check_of_the_chat_reaches_the_verdict(failing, verdict
 
     users.check_recovery = AsyncMock(return_value=outcome("recovery"))
     run._compare_after_damage = AsyncMock(return_value=outcome("comparison"))
-    monkeypatch.setattr("harness.chat.run.wait_until_purged", AsyncMock(return_value=outcome("purge")))
-    monkeypatch.setattr("harness.chat.run.unexplained_divergence", lambda nodes: outcome("divergence"))
+    monkeypatch.setattr("telegraft.harness.chat.run.wait_until_purged", AsyncMock(return_value=outcome("purge")))
+    monkeypatch.setattr("telegraft.harness.chat.run.unexplained_divergence", lambda nodes: outcome("divergence"))
     await run.run_clients(idle_cluster(), run.params)
     run.recording.finish()
 
@@ -223,8 +223,8 @@ async def test_each_final_check_of_a_state_machine_reaches_the_verdict(
     progress, reads, comparison, verdict, doubts, tmp_path, monkeypatch
 ):
     workload = AsyncMock(**{"wait_for_progress.return_value": progress, "read_everything.return_value": reads})
-    monkeypatch.setattr("harness.chat.plugin_run.KeyedWorkload", lambda *arguments: workload)
-    monkeypatch.setattr("harness.chat.plugin_run.ask", AsyncMock(side_effect=[comparison]))
+    monkeypatch.setattr("telegraft.harness.chat.plugin_run.KeyedWorkload", lambda *arguments: workload)
+    monkeypatch.setattr("telegraft.harness.chat.plugin_run.ask", AsyncMock(side_effect=[comparison]))
     params = PluginParams(seed=1, faults=(), state_machine="kv.py")
     run = idle_run(PluginRun, params, tmp_path, params.kinds)
     run.digests = Digests((1, 2))

@@ -9,24 +9,30 @@ import pytest
 import trio
 import trio.testing
 
-from harness.chat.params import ChatParams
-from harness.systems.cluster import prepare
-from harness.systems.params import SYSTEM_FAULTS, params_for
-from harness.systems.registry import load
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.systems.cluster import prepare
+from telegraft.harness.systems.params import SYSTEM_FAULTS, params_for
+from telegraft.harness.systems.registry import load
 
 PATIENCE_S = 240.0
 
 
 def harness_run(arguments: str, out: Path):
-    command = [sys.executable, "-P", "-m", "impl", "harness", "run", "--json", "--seed", "1", "--out", str(out)]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl",
+        "harness",
+        "run",
+        "--json",
+        "--seed",
+        "1",
+        "--out",
+        str(out),
+    ]
     done = subprocess.run([*command, *arguments.split()], capture_output=True, timeout=PATIENCE_S, check=False)
     return json.loads(done.stdout)
-
-
-def test_the_released_import_path_of_the_adapter_works():
-    from harness.systems.adapters.chat import Chat
-
-    assert Chat is load("chat")
 
 
 def test_with_a_generic_workload_disk_faults_run_on_request():

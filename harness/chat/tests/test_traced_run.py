@@ -18,9 +18,16 @@ from typing import Any
 
 import pytest
 
-from harness.tests.local_cluster import Cluster
-from model_checks.conformance.traces.tests.corruption import Recorded, changes, find, loaded, renumber, written
-from model_checks.conformance.traces.validation import Result, validate
+from telegraft.harness.tests.local_cluster import Cluster
+from telegraft.model_checks.conformance.traces.tests.corruption import (
+    Recorded,
+    changes,
+    find,
+    loaded,
+    renumber,
+    written,
+)
+from telegraft.model_checks.conformance.traces.validation import Result, validate
 
 PATIENCE_S = 600.0
 """For one short run on a machine that does other things as well."""
@@ -32,7 +39,7 @@ def traced_run(out: Path, *options: str) -> Path:
         sys.executable,
         "-P",
         "-m",
-        "impl.cli.app",
+        "telegraft.impl.cli.app",
         "harness",
         "run",
         "--json",
@@ -70,7 +77,7 @@ def test_traces_of_real_nodes_under_faults_are_valid(run_dir: Path) -> None:
     assert result.lives > len(result.nodes) == 3
     assert result.leaders > 0
     assert result.committed > 10
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "model", "trace", str(run_dir), "--json"]
+    command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "model", "trace", str(run_dir), "--json"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert (done.returncode, json.loads(done.stdout)["verdict"]) == (0, "valid")
 

@@ -1,4 +1,4 @@
-"""Lists the calls that visitors make (``harness.chat.workloads.visitors``): at least one for each route of the API.
+"""Lists the calls that visitors make (``harness/chat/workloads/visitors.py``): at least one for each route of the API.
 
 Subscriptions, cluster operations and plug-ins have workloads of their own. A new route needs a row in ``ADDED_CALLS``.
 ``scenarios`` then makes the call in every real run, and needs new steps only if it is always rejected there.
@@ -13,14 +13,14 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from harness.chat.workloads import files, push
-from impl.chat import commands
-from impl.client.client import Client
-from impl.client.credentials import session_of
-from impl.client.options import NotificationLevel, Role
-from impl.client.requests import Request, ignore_body, request_of
-from impl.http.header_formats import TXN_HEADER
-from impl.node.service import Consistency
+from telegraft.harness.chat.workloads import files, push
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.client.options import NotificationLevel, Role
+from telegraft.impl.client.requests import Request, ignore_body, request_of
+from telegraft.impl.http.header_formats import TXN_HEADER
+from telegraft.impl.node.service import Consistency
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,8 @@ actions from a weighted mix sequentially, at a given rate:
 * *reuse_txn_id* sends a different text under a used transaction id, and *send_as_non_member* writes as a non-member.
   Other operations use missing chats and taken names. Rejections are checked like any other response.
 
-Pinned writers keep sending through one node each, also while it is cut off, as in ``harness.run.keyed_workload``.
+Pinned writers keep sending through one node each, also while it is cut off, as in
+``telegraft.harness.run.keyed_workload``.
 
 Every text is unique, so a message can be traced to the operation that wrote it. After all faults heal,
 ``wait_for_progress`` and ``read_everything`` run; their operations are recorded too.
@@ -30,11 +31,11 @@ from typing import Any, Final
 
 import trio
 
-from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, MANAGE, TODAYS_RULES
-from harness.chat.oracle.history_records import OPEN_DIRECTORY, REQUESTS
-from harness.chat.params import NodeParams
-from harness.randomness import substream
-from harness.run.recorded_calls import (
+from telegraft.harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, MANAGE, TODAYS_RULES
+from telegraft.harness.chat.oracle.history_records import OPEN_DIRECTORY, REQUESTS
+from telegraft.harness.chat.params import NodeParams
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.recorded_calls import (
     FINAL_READ_TIMEOUT_S,
     PINNED_SHARE,
     PROGRESS_TIMEOUT_S,
@@ -47,8 +48,8 @@ from harness.run.recorded_calls import (
     pinned_nodes,
     repeat_at_rate,
 )
-from harness.run.recorder import Recorder, Value
-from impl.runtime.supervisor import TimeLimit
+from telegraft.harness.run.recorder import Recorder, Value
+from telegraft.impl.runtime.supervisor import TimeLimit
 
 KINDS = tuple(BY_NAME)
 """All operation kinds in the workload; a run in which one never succeeded proves little."""

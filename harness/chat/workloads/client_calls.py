@@ -1,4 +1,4 @@
-"""Executes history operations against the service through ``impl.client``, with its retries and leader discovery.
+"""Executes history operations against the service through ``impl/client``, with its retries and leader discovery.
 
 A response, including a rejection, is recorded as *ok*, ``NotDone`` as *fail* and ``OutcomeUnknown`` as *info*. A
 malformed request, which the workload never sends, is also *fail*.
@@ -18,19 +18,19 @@ from typing import Any, Self
 import httpx2
 import trio
 
-from harness.chat.oracle import history_records
-from harness.randomness import substream
-from harness.run.recorded_calls import BATCH, Completion
-from harness.run.recorder import EndType, Value
-from impl.chat import commands
-from impl.chat.commands import ChatCommand
-from impl.chat.commands.replies import masks_stored_response
-from impl.client.client import CALL_TIMEOUT_S, Answer, Client
-from impl.client.connections import open_http
-from impl.client.credentials import Credentials, user_header
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.messages import as_logged
-from impl.client.retry_loop import ATTEMPT_MIN_S, SendOutcome
+from telegraft.harness.chat.oracle import history_records
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.recorded_calls import BATCH, Completion
+from telegraft.harness.run.recorder import EndType, Value
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import ChatCommand
+from telegraft.impl.chat.commands.replies import masks_stored_response
+from telegraft.impl.client.client import CALL_TIMEOUT_S, Answer, Client
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.credentials import Credentials, user_header
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.messages import as_logged
+from telegraft.impl.client.retry_loop import ATTEMPT_MIN_S, SendOutcome
 
 COMMANDS = {kind.__name__: kind for kind in commands.DECLARATIONS}
 """The implementation's commands, which have the same names and fields as the specification's."""

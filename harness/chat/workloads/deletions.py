@@ -1,7 +1,7 @@
 """Deletes chats and closes accounts, and at once asks random nodes for them.
 
-``harness.chat.replay`` checks the responses, except those of subscriptions: ``DeletionLog`` keeps the first that
-delivers a message of a deleted chat.
+``telegraft.harness.chat.replay`` checks the responses, except those of subscriptions: ``DeletionLog`` keeps the first
+that delivers a message of a deleted chat.
 
 Deletions do not affect the history. Deleted chats belong to otherwise idle users, and accounts are closed only after
 the history ends, because many responses include the user count. A node is paused while an account is closed, and is
@@ -18,9 +18,9 @@ from typing import Protocol, TypeAlias
 
 import trio
 
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller
-from impl.chat.commands import CatchUp, Missed
-from impl.client.client import Client
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller
+from telegraft.impl.chat.commands import CatchUp, Missed
+from telegraft.impl.client.client import Client
 
 PROBES = 4
 """Probes per deletion."""

@@ -11,12 +11,12 @@ from urllib.parse import quote
 
 import msgspec
 
-from impl.chat.commands import CHUNK_BYTES, ReadChunk
-from impl.client.client import Client
-from impl.client.errors import RequestRejected
-from impl.client.requests import Request, ignore_body, request_of
-from impl.http.header_formats import TXN_HEADER
-from impl.http.limits import PAGE_MAX_ITEMS
+from telegraft.impl.chat.commands import CHUNK_BYTES, ReadChunk
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import RequestRejected
+from telegraft.impl.client.requests import Request, ignore_body, request_of
+from telegraft.impl.http.header_formats import TXN_HEADER
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 
 SMALL: Final = 300
 TWO_CHUNKS: Final = CHUNK_BYTES + 1

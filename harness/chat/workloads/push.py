@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final, cast
 
-from impl.chat.push.settings import PushSettings
+from telegraft.impl.chat.push.settings import PushSettings
 
 HOST: Final = "push.invalid"
 

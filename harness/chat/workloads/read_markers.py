@@ -1,6 +1,6 @@
 """Moves read markers during a run, and reads them on every node at its end.
 
-These requests are not in the history. ``harness.chat.replay`` checks their responses.
+These requests are not in the history. ``telegraft.harness.chat.replay`` checks their responses.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from itertools import product
 
 import trio
 
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
-from harness.run.recorded_calls import Caller, Completion
-from harness.run.recorder import Value
-from impl.client.client import Client
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
+from telegraft.harness.run.recorded_calls import Caller, Completion
+from telegraft.harness.run.recorder import Value
+from telegraft.impl.client.client import Client
 
 MOVED_ONE_IN = 4
 """The marker moves after one in this many non-empty reads."""

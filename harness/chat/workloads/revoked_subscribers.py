@@ -2,7 +2,8 @@
 
 A node that has not yet learned of the revocation may still deliver earlier messages. So after the acknowledgment, the
 subscriber fetches the newest message id and keeps using the revoked session for a while; any greater id is a violation.
-It then resumes from its position in a new session, and ``harness.chat.workloads.subscribers`` detects lost messages.
+It then resumes from its position in a new session, and ``telegraft.harness.chat.workloads.subscribers`` detects lost
+messages.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from typing import Final, Literal
 import msgspec
 import trio
 
-from harness.chat.workloads.chat import ClientState
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
-from harness.chat.workloads.subscribers import (
+from telegraft.harness.chat.workloads.chat import ClientState
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
+from telegraft.harness.chat.workloads.subscribers import (
     CONNECTION_ERRORS,
     POLL_PAUSE_S,
     Behavior,
@@ -27,13 +28,13 @@ from harness.chat.workloads.subscribers import (
     connect_to,
     describe_delivery,
 )
-from harness.chat.workloads.subscription import Observer, SubscriptionEnded
-from harness.chat.workloads.visitors import Visitor
-from harness.randomness import substream
-from impl.client.client import Client
-from impl.client.credentials import session_of
-from impl.client.errors import OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.runtime.supervisor import TimeLimit
+from telegraft.harness.chat.workloads.subscription import Observer, SubscriptionEnded
+from telegraft.harness.chat.workloads.visitors import Visitor
+from telegraft.harness.randomness import substream
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.client.errors import OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.runtime.supervisor import TimeLimit
 
 ENDED_ONE_IN: Final = 2
 """The session is revoked in one of this many connections. A login costs as much as 50 messages."""

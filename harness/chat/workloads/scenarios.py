@@ -1,8 +1,9 @@
 """Runs scenarios: sequences of calls that together use every command and query of the chat within seconds.
 
 A random call seldom finds the state in which it matters, such as a join just after a ban. A scenario builds that state,
-and then makes the calls that show the effect. It expects nothing: ``harness.chat.replay`` checks every response. The
-scenarios run concurrently and repeatedly, with the same three users, and insert random calls after their first round.
+and then makes the calls that show the effect. It expects nothing: ``telegraft.harness.chat.replay`` checks every
+response. The scenarios run concurrently and repeatedly, with the same three users, and insert random calls after their
+first round.
 """
 
 from __future__ import annotations
@@ -16,20 +17,20 @@ from typing import Any, Final, NamedTuple
 import httpx2
 import trio
 
-from harness.chat.workloads.api_calls import ALL_CALLS, Arguments
-from harness.chat.workloads.chat import NO_SUCH_CHAT, NO_SUCH_USER
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
-from harness.chat.workloads.files import LARGEST, THREE_CHUNKS, TWO_CHUNKS, Uploaded, download_all
-from harness.chat.workloads.sessions import ADMINISTRATOR
-from harness.chat.workloads.websocket_client import credential_headers
-from harness.randomness import substream
-from harness.run.recorded_calls import RETRY_PAUSE_S, SetUpFailed
-from impl.chat import commands
-from impl.chat.commands import CHUNK_BYTES
-from impl.client.client import Client
-from impl.client.credentials import session_of
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.join_links import NewJoinLink
+from telegraft.harness.chat.workloads.api_calls import ALL_CALLS, Arguments
+from telegraft.harness.chat.workloads.chat import NO_SUCH_CHAT, NO_SUCH_USER
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
+from telegraft.harness.chat.workloads.files import LARGEST, THREE_CHUNKS, TWO_CHUNKS, Uploaded, download_all
+from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
+from telegraft.harness.chat.workloads.websocket_client import credential_headers
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.recorded_calls import RETRY_PAUSE_S, SetUpFailed
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import CHUNK_BYTES
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.join_links import NewJoinLink
 
 CAST: Final = ("actor-1", "actor-2", "actor-3")
 OWNER, MEMBER, OTHER = CAST

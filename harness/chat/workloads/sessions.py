@@ -2,7 +2,7 @@
 
 Each user sets a password and logs in before its first request. Occasionally it logs in again, ends the old session, and
 then tries to query and subscribe with it on random nodes. It does the same with API tokens, and also deletes chats
-(``harness.chat.workloads.deletions``). None of this affects the history.
+(``telegraft.harness.chat.workloads.deletions``). None of this affects the history.
 
 Once every node requires a login (``require_login``, before any fault), clients occasionally send only the
 ``Telegraft-User`` header, which no node may trust.
@@ -22,13 +22,13 @@ from typing import Final, Literal
 import msgspec
 import trio
 
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller, failed
-from harness.chat.workloads.deletions import DeletionLog, Deletions
-from harness.run.recorded_calls import Completion, RecordedCaller, SetUpFailed
-from harness.run.recorder import Value
-from impl.client.client import Client
-from impl.client.credentials import session_of, user_header
-from impl.client.errors import RequestInvalid, RequestRejected
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller, failed
+from telegraft.harness.chat.workloads.deletions import DeletionLog, Deletions
+from telegraft.harness.run.recorded_calls import Completion, RecordedCaller, SetUpFailed
+from telegraft.harness.run.recorder import Value
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.credentials import session_of, user_header
+from telegraft.impl.client.errors import RequestInvalid, RequestRejected
 
 LOGGED_IN_ONE_IN = 120
 """A client logs in again before one in this many operations. A login costs as much as 50 messages and is rate limited
@@ -153,7 +153,7 @@ class SessionLog:
 
 
 class SessionCaller:
-    """A ``harness.run.recorded_calls.Caller`` that runs one workload client's operations in login sessions."""
+    """A ``Caller`` that runs one workload client's operations in login sessions."""
 
     def __init__(
         self,

@@ -4,7 +4,8 @@ A ``Subscriber`` follows the chats of one user. It keeps reconnecting to any nod
 long polling and a WebSocket with few credits. Its ``Behavior`` says where it resumes and how slowly it reads.
 
 After all faults heal, ``delivery_error`` checks that no message was lost, duplicated, reordered, altered or delivered
-to a non-member. A user who left a chat while disconnected receives only the departure (``spec.chat.subscriptions``).
+to a non-member. A user who left a chat while disconnected receives only the departure
+(``telegraft.spec.chat.subscriptions``).
 """
 
 from __future__ import annotations
@@ -24,19 +25,19 @@ from typing import Final, Literal, NamedTuple
 import msgspec
 import trio
 
-from harness.chat.workloads.client_calls import CLIENT_ERRORS
-from harness.chat.workloads.subscription import Notice, Observer, Page, Subscription, ignore
-from harness.chat.workloads.websocket_client import SocketClosed
-from impl.chat.commands import Event, Message
-from impl.client.client import Client
-from impl.client.errors import NotDone, RequestInvalid, RequestRejected
-from impl.client.messages import as_logged
-from impl.http.limits import PAGE_MAX_ITEMS
-from impl.http.server import parse_bind
-from impl.runtime.supervisor import TimeLimit
-from spec.chat import Message as SpecMessage
-from spec.chat import affected_members, without_text
-from spec.chat.bots import DEFAULT_LABEL
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS
+from telegraft.harness.chat.workloads.subscription import Notice, Observer, Page, Subscription, ignore
+from telegraft.harness.chat.workloads.websocket_client import SocketClosed
+from telegraft.impl.chat.commands import Event, Message
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejected
+from telegraft.impl.client.messages import as_logged
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS
+from telegraft.impl.http.server import parse_bind
+from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.spec.chat import Message as SpecMessage
+from telegraft.spec.chat import affected_members, without_text
+from telegraft.spec.chat.bots import DEFAULT_LABEL
 
 TRANSPORTS: Final = ("events", "sync", "socket")
 """The subscription transports, named after their paths under /v1."""

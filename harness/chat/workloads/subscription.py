@@ -16,15 +16,15 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias
 import msgspec
 import trio
 
-from harness.chat.workloads.websocket_client import READ_BYTES, Socket, SocketClosed, credential_headers
-from harness.http1 import skip_interim
-from impl.chat.commands import Event
-from impl.chat.subscriptions.subscriber import ChatPresence, Gap
-from impl.client.client import Client
-from impl.client.errors import RequestRejected
-from impl.client.messages import as_logged
-from impl.client.requests import event_of, missed_of
-from impl.http.parser import Body, ChunkedBody
+from telegraft.harness.chat.workloads.websocket_client import READ_BYTES, Socket, SocketClosed, credential_headers
+from telegraft.harness.http1 import skip_interim
+from telegraft.impl.chat.commands import Event
+from telegraft.impl.chat.subscriptions.subscriber import ChatPresence, Gap
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import RequestRejected
+from telegraft.impl.client.messages import as_logged
+from telegraft.impl.client.requests import event_of, missed_of
+from telegraft.impl.http.parser import Body, ChunkedBody
 
 CREDITS: Final = 8
 """The maximum credits granted at once: few, so that messages have to wait for more."""

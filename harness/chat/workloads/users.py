@@ -1,9 +1,9 @@
 """Assembles the client side of a chat run, real or simulated: the workload, sessions, read markers, subscribers and
 visitors or scenarios.
 
-The oracle checks the history, and ``harness.chat.replay`` every command and query. Side checks cover the rest:
-subscriptions, which must deliver each message once and nothing after a revocation or deletion, stale reads without a
-token, and the headers of plain HTTP requests.
+The oracle checks the history, and ``telegraft.harness.chat.replay`` every command and query. Side checks cover the
+rest: subscriptions, which must deliver each message once and nothing after a revocation or deletion, stale reads
+without a token, and the headers of plain HTTP requests.
 """
 
 from __future__ import annotations
@@ -14,23 +14,23 @@ from functools import partial
 
 import trio
 
-from harness.chat.params import NodeParams
-from harness.chat.workloads.chat import SET_UP_TIMEOUT_S, ChatWorkload
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
-from harness.chat.workloads.deletions import DeletionLog, Deletions, Pausable
-from harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
-from harness.chat.workloads.revoked_subscribers import subscribers_of
-from harness.chat.workloads.scenarios import SCENARIOS, STEP_PAUSE_S, Scenarios
-from harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
-from harness.chat.workloads.subscribers import Behavior, Subscribers
-from harness.chat.workloads.subscription import Observer, ignore
-from harness.chat.workloads.visitors import Visitors
-from harness.randomness import substream
-from harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, Caller, SetUpFailed
-from harness.run.recorder import Recorder
-from impl.client.credentials import user_header
-from impl.client.errors import NotDone, RequestInvalid, RequestRejected
-from impl.runtime.supervisor import TimeLimit
+from telegraft.harness.chat.params import NodeParams
+from telegraft.harness.chat.workloads.chat import SET_UP_TIMEOUT_S, ChatWorkload
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
+from telegraft.harness.chat.workloads.deletions import DeletionLog, Deletions, Pausable
+from telegraft.harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
+from telegraft.harness.chat.workloads.revoked_subscribers import subscribers_of
+from telegraft.harness.chat.workloads.scenarios import SCENARIOS, STEP_PAUSE_S, Scenarios
+from telegraft.harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
+from telegraft.harness.chat.workloads.subscribers import Behavior, Subscribers
+from telegraft.harness.chat.workloads.subscription import Observer, ignore
+from telegraft.harness.chat.workloads.visitors import Visitors
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, Caller, SetUpFailed
+from telegraft.harness.run.recorder import Recorder
+from telegraft.impl.client.credentials import user_header
+from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejected
+from telegraft.impl.runtime.supervisor import TimeLimit
 
 
 class ChatUsers:

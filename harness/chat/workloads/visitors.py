@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple, get_args
 import httpx2
 import trio
 
-from harness.chat.workloads.api_calls import (
+from telegraft.harness.chat.workloads.api_calls import (
     ADMINISTRATIVE,
     CALLS,
     CLOSING,
@@ -28,22 +28,22 @@ from harness.chat.workloads.api_calls import (
     UNRECORDABLE,
     Arguments,
 )
-from harness.chat.workloads.chat import NO_SUCH_USER
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
-from harness.chat.workloads.files import SIZES, Uploaded
-from harness.chat.workloads.sessions import ADMINISTRATOR
-from harness.chat.workloads.websocket_client import credential_headers
-from harness.run.recorded_calls import SetUpFailed
-from harness.run.recorder import Recorder
-from impl.api.parameters import CONSISTENCIES
-from impl.chat import commands
-from impl.client.client import Client
-from impl.client.credentials import session_of
-from impl.client.errors import NotDone, RequestInvalid, RequestRejected
-from impl.client.join_links import NewJoinLink
-from impl.client.options import NotificationLevel, Role, Scope
-from impl.http import problems
-from impl.node import reasons
+from telegraft.harness.chat.workloads.chat import NO_SUCH_USER
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
+from telegraft.harness.chat.workloads.files import SIZES, Uploaded
+from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
+from telegraft.harness.chat.workloads.websocket_client import credential_headers
+from telegraft.harness.run.recorded_calls import SetUpFailed
+from telegraft.harness.run.recorder import Recorder
+from telegraft.impl.api.parameters import CONSISTENCIES
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejected
+from telegraft.impl.client.join_links import NewJoinLink
+from telegraft.impl.client.options import NotificationLevel, Role, Scope
+from telegraft.impl.http import problems
+from telegraft.impl.node import reasons
 
 NAMES: Final = ("ann", "bob", "eve")
 """The first owns the first chat and, if the cluster requires a login, is an administrator."""

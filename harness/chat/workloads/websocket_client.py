@@ -18,8 +18,8 @@ from wsproto.events import CloseConnection, Event, Ping, TextMessage
 from wsproto.frame_protocol import CloseReason, XorMaskerSimple
 from wsproto.utilities import RemoteProtocolError
 
-from harness.http1 import skip_interim
-from impl.client.credentials import user_header
+from telegraft.harness.http1 import skip_interim
+from telegraft.impl.client.credentials import user_header
 
 READ_BYTES: Final = 64 * 1024
 

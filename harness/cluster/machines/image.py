@@ -15,7 +15,7 @@ from typing import IO, NamedTuple
 
 import msgspec
 
-from harness.cluster.machines.image_archive import (
+from telegraft.harness.cluster.machines.image_archive import (
     DIGEST,
     Budget,
     ImageArchive,
@@ -24,9 +24,9 @@ from harness.cluster.machines.image_archive import (
     digest_in_name,
     has_digest,
 )
-from harness.cluster.machines.image_compression import UnsupportedCompression, damage_errors, decompressed
-from harness.cluster.machines.image_layers import Layer
-from harness.cluster.stop_signal import StopSignal, parse_stop_signal
+from telegraft.harness.cluster.machines.image_compression import UnsupportedCompression, damage_errors, decompressed
+from telegraft.harness.cluster.machines.image_layers import Layer
+from telegraft.harness.cluster.stop_signal import StopSignal, parse_stop_signal
 
 __all__ = ["Image", "ImageConfig", "ImageError", "host_architecture", "read_config", "unpack"]
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, cast
 
-from harness.cluster.machines.confined_paths import MAX_LINKS, locate
-from harness.cluster.machines.image_compression import decompressed
+from telegraft.harness.cluster.machines.confined_paths import MAX_LINKS, locate
+from telegraft.harness.cluster.machines.image_compression import decompressed
 
 MAX_BYTES = 8 * 2**30
 MAX_ENTRIES = 200_000

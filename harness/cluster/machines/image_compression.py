@@ -10,7 +10,7 @@ import zlib
 from importlib import import_module
 from typing import IO, cast
 
-from impl.runtime.extras import import_problem, missing_extra
+from telegraft.impl.runtime.extras import import_problem, missing_extra
 
 GZIP = b"\x1f\x8b"
 ZSTD = re.compile(rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18")  # a frame with data, or one to be skipped

@@ -12,8 +12,8 @@ import tarfile
 from pathlib import Path
 from typing import IO
 
-from harness.cluster.machines.confined_paths import is_real_folder, locate, remove_tree
-from harness.cluster.machines.image_archive import Budget, ImageError, TarReader
+from telegraft.harness.cluster.machines.confined_paths import is_real_folder, locate, remove_tree
+from telegraft.harness.cluster.machines.image_archive import Budget, ImageError, TarReader
 
 WHITEOUT = ".wh."
 OPAQUE = ".wh..wh..opq"

@@ -7,12 +7,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.machines import namespaces
-from harness.cluster.machines.image import ImageError
-from harness.cluster.machines.namespaces import Namespace
-from harness.cluster.machines.node_network import NodeNetwork
-from harness.cluster.machines.node_root import NodeRoot
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.machines import namespaces
+from telegraft.harness.cluster.machines.image import ImageError
+from telegraft.harness.cluster.machines.namespaces import Namespace
+from telegraft.harness.cluster.machines.node_network import NodeNetwork
+from telegraft.harness.cluster.machines.node_root import NodeRoot
 
 
 @dataclass

@@ -13,9 +13,9 @@ from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 
-from harness.cluster.machines import namespaces
-from harness.cluster.machines.confined_paths import below, locate
-from harness.cluster.machines.namespaces import Namespace
+from telegraft.harness.cluster.machines import namespaces
+from telegraft.harness.cluster.machines.confined_paths import below, locate
+from telegraft.harness.cluster.machines.namespaces import Namespace
 
 DEVICES = ("null", "zero", "full", "random", "urandom", "tty")
 DEVICE_LINKS = {"fd": "/proc/self/fd", "stdin": "fd/0", "stdout": "fd/1", "stderr": "fd/2", "ptmx": "pts/ptmx"}

@@ -11,10 +11,10 @@ from contextlib import ExitStack
 
 import trio
 
-from harness.cluster.machines import namespaces
-from harness.cluster.machines.private_network import create_interface, new_network
-from harness.cluster.network.forwarder import Forwarder
-from harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
+from telegraft.harness.cluster.machines import namespaces
+from telegraft.harness.cluster.machines.private_network import create_interface, new_network
+from telegraft.harness.cluster.network.forwarder import Forwarder
+from telegraft.harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
 
 
 class NodeNetwork:

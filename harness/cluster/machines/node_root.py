@@ -12,12 +12,12 @@ import socket
 from collections.abc import Sequence
 from pathlib import Path
 
-from harness.cluster.machines import mounts, namespaces, users
-from harness.cluster.machines.confined_paths import ROOT, below, locate, remove_tree, resolve
-from harness.cluster.machines.image import Image, ImageError
-from harness.cluster.machines.namespaces import Namespace
-from harness.cluster.stop_signal import StopSignal
-from impl.runtime.output import ERROR_PREFIX
+from telegraft.harness.cluster.machines import mounts, namespaces, users
+from telegraft.harness.cluster.machines.confined_paths import ROOT, below, locate, remove_tree, resolve
+from telegraft.harness.cluster.machines.image import Image, ImageError
+from telegraft.harness.cluster.machines.namespaces import Namespace
+from telegraft.harness.cluster.stop_signal import StopSignal
+from telegraft.impl.runtime.output import ERROR_PREFIX
 
 __all__ = ["NodeRoot", "remove_tree"]
 

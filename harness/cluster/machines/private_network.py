@@ -17,8 +17,8 @@ from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 
-from harness.cluster.machines import namespaces
-from harness.cluster.machines.namespaces import Namespace
+from telegraft.harness.cluster.machines import namespaces
+from telegraft.harness.cluster.machines.namespaces import Namespace
 
 TUN = "/dev/net/tun"
 INTERFACE = "eth0"

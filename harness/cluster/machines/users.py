@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.cluster.machines.confined_paths import locate
-from harness.cluster.machines.image_archive import MAX_METADATA_BYTES, ImageError
+from telegraft.harness.cluster.machines.confined_paths import locate
+from telegraft.harness.cluster.machines.image_archive import MAX_METADATA_BYTES, ImageError
 
 MAX_ID = 2**32 - 2
 

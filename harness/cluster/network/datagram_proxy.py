@@ -21,8 +21,8 @@ from dataclasses import dataclass, field
 
 import trio
 
-from harness.cluster.network.links import Route
-from harness.cluster.network.proxy import Address, Direction, Link, Stream
+from telegraft.harness.cluster.network.links import Route
+from telegraft.harness.cluster.network.proxy import Address, Direction, Link, Stream
 
 MAX_DATAGRAM_BYTES = 65535
 

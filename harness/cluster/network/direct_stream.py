@@ -1,4 +1,4 @@
-"""A TCP stream for the proxies and the clients, which waits in the inner event loop (``impl.runtime.event_loop``).
+"""A TCP stream for the proxies and the clients, which waits in the inner event loop (``impl/runtime/event_loop.py``).
 
 Each call of a ``trio.SocketStream`` takes at least one turn of trio's scheduler, which costs more than the system call.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import trio
 
-from impl.runtime.direct_socket import direct_socket
+from telegraft.impl.runtime.direct_socket import direct_socket
 
 CHUNK_BYTES = 64 * 1024
 """The default size of a read."""

@@ -34,11 +34,11 @@ from typing import NamedTuple
 
 import trio
 
-from harness.cluster.network import packets
-from harness.cluster.network.links import CLIENTS, Links, Route
-from harness.cluster.network.packets import ACK, ENDPOINTS, FIN, RST, SYN, TCP_FLAGS, address_of
-from harness.cluster.network.proxy import Direction, Link, Stream, Tap, Valve
-from impl.runtime.event_loop import Readable
+from telegraft.harness.cluster.network import packets
+from telegraft.harness.cluster.network.links import CLIENTS, Links, Route
+from telegraft.harness.cluster.network.packets import ACK, ENDPOINTS, FIN, RST, SYN, TCP_FLAGS, address_of
+from telegraft.harness.cluster.network.proxy import Direction, Link, Stream, Tap, Valve
+from telegraft.impl.runtime.event_loop import Readable
 
 OTHER_PORTS = "other"
 """The name of all ports that a system does not declare."""

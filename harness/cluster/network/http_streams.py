@@ -9,8 +9,8 @@ from enum import StrEnum
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
-from harness.cluster.network.proxy import Stream
-from impl.http.parser import TLS_HANDSHAKE, Body, Head, Malformed, check_head_prefix
+from telegraft.harness.cluster.network.proxy import Stream
+from telegraft.impl.http.parser import TLS_HANDSHAKE, Body, Head, Malformed, check_head_prefix
 
 MAX_HEAD_BYTES = 64 * 1024
 

@@ -16,8 +16,8 @@ from typing import TypeAlias
 
 import trio
 
-from harness.cluster.network.proxy import BOTH, Address, Direction, Interceptor, Link, tapped
-from harness.cluster.network.wire import Distance, Wire
+from telegraft.harness.cluster.network.proxy import BOTH, Address, Direction, Interceptor, Link, tapped
+from telegraft.harness.cluster.network.wire import Distance, Wire
 
 CLIENTS = 0
 """The source of a route that clients use; other sources are node ids."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import struct
 
-from harness.cluster.network.links import CLIENTS
+from telegraft.harness.cluster.network.links import CLIENTS
 
 NETWORK = bytes((10, 77))
 NETMASK = "255.255.254.0"

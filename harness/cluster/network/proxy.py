@@ -7,8 +7,9 @@ sender blocks. New connections are accepted, but the target is dialed only when 
 A valve opens when the last fault releases it. Held connections then either resume, delivering old bytes late, or are
 reset, as after a TCP timeout. A half-close is passed on, and a broken connection becomes a reset on the other side.
 
-A link between distant nodes has a wire behind each valve (``harness.cluster.network.wire``), and connecting takes a
-round trip. Unlike a wire, a fault's ``delay_s`` stalls the pump for each chunk, so it also limits the throughput.
+A link between distant nodes has a wire behind each valve (``telegraft.harness.cluster.network.wire``), and connecting
+takes a round trip. Unlike a wire, a fault's ``delay_s`` stalls the pump for each chunk, so it also limits the
+throughput.
 
 A link can answer some requests in place of its target (``interceptor``), even while the target is unreachable. The
 callback sees each chunk; clients wait for a response before their next request, so every request begins a chunk.
@@ -29,8 +30,8 @@ from typing import TypeAlias
 
 import trio
 
-from harness.cluster.network.direct_stream import CHUNK_BYTES, DirectStream, connect
-from harness.cluster.network.wire import Transit, Wire
+from telegraft.harness.cluster.network.direct_stream import CHUNK_BYTES, DirectStream, connect
+from telegraft.harness.cluster.network.wire import Transit, Wire
 
 Interceptor: TypeAlias = Callable[[bytes], bytes | None]
 """Returns the response to an intercepted request, or None to forward the request."""

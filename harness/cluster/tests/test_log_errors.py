@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.cluster.log_errors import buried_error, error_line, exception_line, is_same_error, uncaught_error
-from harness.cluster.node import SupervisedNode
+from telegraft.harness.cluster.log_errors import buried_error, error_line, exception_line, is_same_error, uncaught_error
+from telegraft.harness.cluster.node import SupervisedNode
 
 AT = "    at open (/app/errors.js:2:7)\n    at node:internal/main/run_main_module:28:49"
 JAVA_AT = "\tat app.FatalErrorHandler.panic(FatalErrorHandler.java:2)\n"

@@ -7,8 +7,8 @@ import tracemalloc
 import pytest
 import trio
 
-from harness.cluster import log_reading, reaper
-from harness.cluster.log_reading import (
+from telegraft.harness.cluster import log_reading, reaper
+from telegraft.harness.cluster.log_reading import (
     CHUNK_BYTES,
     MAX_LINE_COLUMNS,
     LineSearch,
@@ -17,10 +17,10 @@ from harness.cluster.log_reading import (
     read_from,
     written_bytes,
 )
-from harness.cluster.log_timestamps import Growth
-from harness.cluster.node import SupervisedNode
-from harness.report.node_logs import read_lines
-from harness.run.client_log import logging_to
+from telegraft.harness.cluster.log_timestamps import Growth
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.report.node_logs import read_lines
+from telegraft.harness.run.client_log import logging_to
 
 LARGE_BYTES = 32 * CHUNK_BYTES
 

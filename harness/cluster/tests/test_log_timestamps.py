@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import trio
 
-from harness.cluster import log_timestamps
+from telegraft.harness.cluster import log_timestamps
 
 
 async def test_log_growth_is_timestamped(tmp_path, autojump_clock):

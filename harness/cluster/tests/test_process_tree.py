@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.node import SupervisedNode
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.node import SupervisedNode
 
 pytestmark = pytest.mark.long
 
@@ -25,7 +25,7 @@ SCRIPT = f"{' '.join(LAUNCHES)} wait"
 
 HARNESS = """
 import pathlib, sys, trio
-from harness.cluster.node import SupervisedNode
+from telegraft.harness.cluster.node import SupervisedNode
 node = SupervisedNode(1, pathlib.Path(sys.argv[1]), lambda: [["sh", "-c", sys.argv[2]]])
 trio.run(node.start)
 input()
@@ -156,9 +156,9 @@ async def test_error_says_if_the_command_has_daemonized(tmp_path, script, is_exp
 
 CARELESS_CALLER = """
 import pathlib, signal, sys, trio
-from harness.cluster.node import SupervisedNode
-from harness.cluster.tracer.messages import TracerSettings
-from harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.cluster.tracer.messages import TracerSettings
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 
 for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
     signal.signal(number, signal.SIG_IGN)

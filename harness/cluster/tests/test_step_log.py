@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.cluster.step_log import Gap, StepLog
+from telegraft.harness.cluster.step_log import Gap, StepLog
 
 BLOCK = (3500, 16)
 LINE = (20, 1)
@@ -38,7 +38,7 @@ def test_log_seems_buffered_if_more_than_half_of_its_growths_are_blocks(tmp_path
 
 @pytest.mark.parametrize(("lines", "is_cut"), [(5, False), (50, True)])
 def test_log_beyond_its_bound_keeps_its_first_whole_lines(tmp_path, monkeypatch, lines, is_cut):
-    monkeypatch.setattr("harness.cluster.step_log.MAX_BYTES", 110)
+    monkeypatch.setattr("telegraft.harness.cluster.step_log.MAX_BYTES", 110)
     with closing(StepLog(tmp_path / "steps.jsonl", {}, int)) as log:
         for _ in range(lines):
             grow(log, *LINE)

@@ -13,15 +13,15 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.ld_preload import SteppedClock, merge_environments
-from harness.cluster.node import SupervisedCluster
-from harness.cluster.vdso import GO_MARK
-from harness.faults.clock_step import STEPS_S
-from harness.faults.family import FaultPlan, Target
-from harness.faults.registry import FAMILIES
-from harness.systems import System
-from harness.systems.cluster import prepare
+from telegraft.harness.cluster.fault_interface import FaultUnsupported
+from telegraft.harness.cluster.ld_preload import SteppedClock, merge_environments
+from telegraft.harness.cluster.node import SupervisedCluster
+from telegraft.harness.cluster.vdso import GO_MARK
+from telegraft.harness.faults.clock_step import STEPS_S
+from telegraft.harness.faults.family import FaultPlan, Target
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.systems import System
+from telegraft.harness.systems.cluster import prepare
 
 NEAR_S = 20
 """Far less than the steps below, far more than a question takes."""
@@ -174,7 +174,7 @@ def test_a_wrapper_calls_the_default_version_in_the_next_preloaded_library(name,
     versions = f"-Wl,--version-script={tmp_path}/versions"
     later = build(tmp_path / "later.so", TWO_VERSIONS.replace("NAME", name), *shared, versions)
 
-    source = (files("harness.cluster") / "stepped_clock.c").read_text()
+    source = (files("telegraft.harness.cluster") / "stepped_clock.c").read_text()
     with_old_dlsym = f"{OLD_DLSYM.replace('NAME', name)}#define dlsym old_dlsym\n{source}"
     clock = SteppedClock(tmp_path / "1.clock", Path(build(tmp_path / "clock.so", with_old_dlsym, *shared)))
 

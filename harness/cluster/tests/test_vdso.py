@@ -12,16 +12,16 @@ from functools import partial
 import pytest
 import trio
 
-from harness.cluster import vdso
-from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.ld_preload import SteppedClock
-from harness.cluster.machines.image import unpack
-from harness.cluster.machines.tests.local_images import programs, save_image
-from harness.cluster.machines.tests.test_node_root import Node, as_ordinary_user
-from harness.cluster.tests.test_stepped_clock import Clocks
-from harness.cluster.tracer.messages import TracerSettings
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.systems.cluster import prepare
+from telegraft.harness.cluster import vdso
+from telegraft.harness.cluster.fault_interface import FaultUnsupported
+from telegraft.harness.cluster.ld_preload import SteppedClock
+from telegraft.harness.cluster.machines.image import unpack
+from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
+from telegraft.harness.cluster.machines.tests.test_node_root import Node, as_ordinary_user
+from telegraft.harness.cluster.tests.test_stepped_clock import Clocks
+from telegraft.harness.cluster.tracer.messages import TracerSettings
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.systems.cluster import prepare
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(platform.machine() != "x86_64", reason="needs x86-64")]
 

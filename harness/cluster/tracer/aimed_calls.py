@@ -7,12 +7,12 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
-from harness.cluster.tracer import sync_calls
-from harness.cluster.tracer.crash_points import DiskCall
-from harness.cluster.tracer.open_file import OpenFile
-from harness.cluster.tracer.ptrace import Call
-from harness.cluster.tracer.seccomp import ALLOW, FOREIGN_CALL, TRACE, Rules
-from harness.cluster.tracer.sync_calls import RENAMES
+from telegraft.harness.cluster.tracer import sync_calls
+from telegraft.harness.cluster.tracer.crash_points import DiskCall
+from telegraft.harness.cluster.tracer.open_file import OpenFile
+from telegraft.harness.cluster.tracer.ptrace import Call
+from telegraft.harness.cluster.tracer.seccomp import ALLOW, FOREIGN_CALL, TRACE, Rules
+from telegraft.harness.cluster.tracer.sync_calls import RENAMES
 
 SYNCS = ("fsync", "fdatasync", "msync", "sync", "syncfs")
 

@@ -18,12 +18,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
-from harness.cluster.tracer import lost_files, places
-from harness.cluster.tracer.cuts import Cuts
-from harness.cluster.tracer.file_tree import EVENTS_DROPPED, Inotify
-from harness.cluster.tracer.live_files import LiveFiles, write_copy
-from harness.cluster.tracer.lost_files import Image
-from harness.cluster.tracer.messages import (
+from telegraft.harness.cluster.tracer import lost_files, places
+from telegraft.harness.cluster.tracer.cuts import Cuts
+from telegraft.harness.cluster.tracer.file_tree import EVENTS_DROPPED, Inotify
+from telegraft.harness.cluster.tracer.live_files import LiveFiles, write_copy
+from telegraft.harness.cluster.tracer.lost_files import Image
+from telegraft.harness.cluster.tracer.messages import (
     CrashState,
     Effect,
     LostFile,
@@ -34,11 +34,11 @@ from harness.cluster.tracer.messages import (
     TracerSettings,
     TracerStatus,
 )
-from harness.cluster.tracer.outside_files import OutsideFiles
-from harness.cluster.tracer.power_loss import PowerLoss
-from harness.cluster.tracer.ptrace import Call
-from harness.cluster.tracer.thread_steps import Step, ThreadSteps, without_accidents
-from harness.cluster.tracer.tree_watcher import TreeWatcher
+from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
+from telegraft.harness.cluster.tracer.power_loss import PowerLoss
+from telegraft.harness.cluster.tracer.ptrace import Call
+from telegraft.harness.cluster.tracer.thread_steps import Step, ThreadSteps, without_accidents
+from telegraft.harness.cluster.tracer.tree_watcher import TreeWatcher
 
 GENTLE_ATTEMPTS = 2
 """These stop no thread, since a stop also holds up replies, and can cut a blocking call short."""

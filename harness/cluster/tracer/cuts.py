@@ -19,7 +19,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from enum import IntEnum
 from typing import Generic, NamedTuple, TypeVar
 
-from harness.cluster.tracer.messages import Peers
+from telegraft.harness.cluster.tracer.messages import Peers
 
 T = TypeVar("T")
 

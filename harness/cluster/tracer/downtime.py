@@ -5,8 +5,8 @@ from __future__ import annotations
 import stat
 import time
 
-from harness.cluster.tracer.open_file import OpenFile
-from harness.cluster.tracer.power_loss import PowerLoss, wait_for_tick
+from telegraft.harness.cluster.tracer.open_file import OpenFile
+from telegraft.harness.cluster.tracer.power_loss import PowerLoss, wait_for_tick
 
 
 class Downtime:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from harness.cluster.tracer.file_tree import PAGE_BYTES, Content
+from telegraft.harness.cluster.tracer.file_tree import PAGE_BYTES, Content
 
 
 class DroppedPages:

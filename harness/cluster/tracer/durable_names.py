@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 
-from harness.cluster.tracer.file_tree import Entry, FileId, Tree
-from harness.cluster.tracer.tree_watcher import ITSELF, Difference, Names, Slot
+from telegraft.harness.cluster.tracer.file_tree import Entry, FileId, Tree
+from telegraft.harness.cluster.tracer.tree_watcher import ITSELF, Difference, Names, Slot
 
 
 @dataclass(eq=False, repr=False)

@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from harness.cluster.tracer.file_tree import EVENTS_DROPPED, FileId, Inotify
-from harness.cluster.tracer.open_file import OpenFile
+from telegraft.harness.cluster.tracer.file_tree import EVENTS_DROPPED, FileId, Inotify
+from telegraft.harness.cluster.tracer.open_file import OpenFile
 
 IN_CLOSE_WRITE = 0x08
 IN_CLOSE_NOWRITE = 0x10

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from harness.cluster.tracer.file_tree import Content, FileId
+from telegraft.harness.cluster.tracer.file_tree import Content, FileId
 
 
 class Extra(NamedTuple):

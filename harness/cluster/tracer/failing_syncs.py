@@ -8,9 +8,9 @@ from pathlib import Path
 from random import Random
 from statistics import mean
 
-from harness.cluster.disk_control import DiskState
-from harness.cluster.tracer.crash_points import MAX_GROUPS, DiskCall
-from harness.cluster.tracer.file_tree import PAGE_BYTES
+from telegraft.harness.cluster.disk_control import DiskState
+from telegraft.harness.cluster.tracer.crash_points import MAX_GROUPS, DiskCall
+from telegraft.harness.cluster.tracer.file_tree import PAGE_BYTES
 
 MAX_WEIGHT = 64
 """In pages. Larger groups of files are equally likely to fail."""

@@ -9,11 +9,19 @@ from contextlib import nullcontext
 from functools import partial
 from typing import NamedTuple
 
-from harness.cluster.tracer import file_tree, sync_calls
-from harness.cluster.tracer.open_file import OpenFile
-from harness.cluster.tracer.power_loss import PowerLoss, Sync
-from harness.cluster.tracer.ptrace import Call
-from harness.cluster.tracer.sync_calls import NAME_CALLS, O_CREAT, O_DSYNC, O_TRUNC, WRITTEN_DESCRIPTOR, Name, Position
+from telegraft.harness.cluster.tracer import file_tree, sync_calls
+from telegraft.harness.cluster.tracer.open_file import OpenFile
+from telegraft.harness.cluster.tracer.power_loss import PowerLoss, Sync
+from telegraft.harness.cluster.tracer.ptrace import Call
+from telegraft.harness.cluster.tracer.sync_calls import (
+    NAME_CALLS,
+    O_CREAT,
+    O_DSYNC,
+    O_TRUNC,
+    WRITTEN_DESCRIPTOR,
+    Name,
+    Position,
+)
 
 MAX_MAPPED = 256
 """At this number of mapped files, and whenever it has doubled, those that have been removed are forgotten."""

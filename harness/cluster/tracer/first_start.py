@@ -11,8 +11,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import NamedTuple
 
-from harness.cluster.tracer.file_tree import Content, Entry, FileId, Tree
-from harness.cluster.tracer.tree_watcher import Difference
+from telegraft.harness.cluster.tracer.file_tree import Content, Entry, FileId, Tree
+from telegraft.harness.cluster.tracer.tree_watcher import Difference
 
 
 class Spared(NamedTuple):

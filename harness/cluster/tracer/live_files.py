@@ -9,11 +9,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from harness.cluster.tracer import file_tree
-from harness.cluster.tracer.file_tree import ZERO_BLOCK, Content, FileId, Rewrite, Tree
-from harness.cluster.tracer.lost_files import Image
-from harness.cluster.tracer.open_file import MEMORY_FILE_SYSTEMS
-from harness.cluster.tracer.power_loss import regular_files
+from telegraft.harness.cluster.tracer import file_tree
+from telegraft.harness.cluster.tracer.file_tree import ZERO_BLOCK, Content, FileId, Rewrite, Tree
+from telegraft.harness.cluster.tracer.lost_files import Image
+from telegraft.harness.cluster.tracer.open_file import MEMORY_FILE_SYSTEMS
+from telegraft.harness.cluster.tracer.power_loss import regular_files
 
 QUIET_NS = 50_000_000
 """File times are coarse, and are set before the data. So they show only the changes of a file that had been quiet."""

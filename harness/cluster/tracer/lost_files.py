@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.cluster.tracer.file_tree import Content, FileId, Tree
-from harness.cluster.tracer.messages import LostFile
+from telegraft.harness.cluster.tracer.file_tree import Content, FileId, Tree
+from telegraft.harness.cluster.tracer.messages import LostFile
 
 NAME_LOST = "was gone, because its directory was not synced"
 NAME_BACK = "was back, because its directory was not synced"

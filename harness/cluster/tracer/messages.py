@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
-from harness.cluster.tracer.crash_points import CrashPoint, DiskCall
+from telegraft.harness.cluster.tracer.crash_points import CrashPoint, DiskCall
 
 SyncFault: TypeAlias = Literal["slow", "hung", "failed"]
 
@@ -18,7 +18,7 @@ and only what was synced."""
 
 FirstStart: TypeAlias = Literal["spared", "taken", "ordinary"]
 """What a power loss does to the names and contents that the node's first start has left unsynced: it keeps all, takes
-all, or treats them like later ones. See ``harness.cluster.tracer.first_start``."""
+all, or treats them like later ones. See ``telegraft.harness.cluster.tracer.first_start``."""
 
 
 class UnjudgedFile(NamedTuple):
@@ -57,7 +57,7 @@ class Loss(NamedTuple):
 
 
 class Place(NamedTuple):
-    """What a thread has just done. ``harness.cluster.tracer.places`` defines this and the following terms."""
+    """What a thread has just done. ``telegraft.harness.cluster.tracer.places`` defines this and the following terms."""
 
     call: str  # its kind
     after: str = ""  # the kind of a recent change of names, or of the same call if this repeats it
@@ -105,7 +105,7 @@ class Takes(NamedTuple):
 
 
 class Peers(NamedTuple):
-    """The pipes that a tracer shares with those of the other members; see ``harness.cluster.tracer.cuts``."""
+    """The pipes that a tracer shares with those of the other members; see ``telegraft.harness.cluster.tracer.cuts``."""
 
     own: int  # its index in ``outboxes``
     inbox: int
@@ -154,7 +154,7 @@ class TracerSettings:
     """The first message to a tracer."""
 
     directory: Path
-    control_file: Path  # has the disk's faults; see ``harness.cluster.disk_control``
+    control_file: Path  # has the disk's faults; see ``telegraft.harness.cluster.disk_control``
     loses_unsynced: bool = True
     delays_syncs: bool = True  # False if the node simulates slow and hung syncs itself
     scratch_patterns: tuple[str, ...] = ()  # see ``System.scratch_files``
@@ -163,7 +163,7 @@ class TracerSettings:
     only_aims: bool = False  # no fault needs the tracer, so the node runs without it after any problem
     follows_ext4: bool = False  # a power loss keeps what ext4 would, beyond the promises of fsync(2)
     keeps_startup_names: bool = False  # names and content from before the workload count as written back
-    clock_file: Path | None = None  # has the offset for Go programs; see ``harness.cluster.vdso``
+    clock_file: Path | None = None  # has the offset for Go programs; see ``telegraft.harness.cluster.vdso``
     stops_at_syncs: bool = True  # False if the node is traced only for its clock or its files
     watches_files: bool = False  # the paths that the node writes are noted; see ``TakeWritten``
     crash_states: tuple[CrashState, ...] = ()  # those of which the workload takes images

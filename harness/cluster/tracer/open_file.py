@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 
-from harness.cluster.tracer.file_tree import Entry, attributes_of, file_system_type, identify
+from telegraft.harness.cluster.tracer.file_tree import Entry, attributes_of, file_system_type, identify
 
 FS_IOC_GETFLAGS = 0x80086601
 FS_SYNC_FL = 0x8

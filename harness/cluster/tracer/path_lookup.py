@@ -10,8 +10,8 @@ import errno
 import os
 import stat
 
-from harness.cluster.tracer.file_tree import file_system_type
-from harness.cluster.tracer.open_file import PROC_FILE_SYSTEM, OpenFile
+from telegraft.harness.cluster.tracer.file_tree import file_system_type
+from telegraft.harness.cluster.tracer.open_file import PROC_FILE_SYSTEM, OpenFile
 
 MAX_LINKS = 40  # as in Linux
 

@@ -21,10 +21,10 @@ from collections import defaultdict
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.cluster.tracer import aimed_calls, sync_calls
-from harness.cluster.tracer.open_file import OpenFile
-from harness.cluster.tracer.ptrace import Call
-from harness.cluster.tracer.sync_calls import NAME_CALLS, O_CREAT, O_TRUNC, OPENS, WRITTEN_DESCRIPTOR, Name
+from telegraft.harness.cluster.tracer import aimed_calls, sync_calls
+from telegraft.harness.cluster.tracer.open_file import OpenFile
+from telegraft.harness.cluster.tracer.ptrace import Call
+from telegraft.harness.cluster.tracer.sync_calls import NAME_CALLS, O_CREAT, O_TRUNC, OPENS, WRITTEN_DESCRIPTOR, Name
 
 VARYING = re.compile(
     r"""

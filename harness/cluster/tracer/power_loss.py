@@ -26,21 +26,36 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from harness.cluster.tracer import file_tree, lost_files
-from harness.cluster.tracer.dropped_pages import DroppedPages, touches
-from harness.cluster.tracer.durable_names import Change, DurableNames
-from harness.cluster.tracer.emptied_files import EmptiedFiles
-from harness.cluster.tracer.ext4_journal import Commit, Ext4Journal
-from harness.cluster.tracer.file_tree import BLOCK_BYTES, PAGE_BYTES, ZERO_BLOCK, Content, FileId, Rewrite, Tree
-from harness.cluster.tracer.first_start import Spared
-from harness.cluster.tracer.lost_files import Image
-from harness.cluster.tracer.messages import CrashState, FirstStart, Loss, TracerSettings, TracerStatus, UnjudgedFile
-from harness.cluster.tracer.open_file import MEMORY_FILE_SYSTEMS, OpenFile
-from harness.cluster.tracer.outside_files import OutsideFiles
-from harness.cluster.tracer.sync_calls import Name
-from harness.cluster.tracer.synced_pages import SyncedPages
-from harness.cluster.tracer.tree_watcher import ITSELF, Difference, Slot, TreeWatcher
-from harness.cluster.tracer.write_order import WriteOrder
+from telegraft.harness.cluster.tracer import file_tree, lost_files
+from telegraft.harness.cluster.tracer.dropped_pages import DroppedPages, touches
+from telegraft.harness.cluster.tracer.durable_names import Change, DurableNames
+from telegraft.harness.cluster.tracer.emptied_files import EmptiedFiles
+from telegraft.harness.cluster.tracer.ext4_journal import Commit, Ext4Journal
+from telegraft.harness.cluster.tracer.file_tree import (
+    BLOCK_BYTES,
+    PAGE_BYTES,
+    ZERO_BLOCK,
+    Content,
+    FileId,
+    Rewrite,
+    Tree,
+)
+from telegraft.harness.cluster.tracer.first_start import Spared
+from telegraft.harness.cluster.tracer.lost_files import Image
+from telegraft.harness.cluster.tracer.messages import (
+    CrashState,
+    FirstStart,
+    Loss,
+    TracerSettings,
+    TracerStatus,
+    UnjudgedFile,
+)
+from telegraft.harness.cluster.tracer.open_file import MEMORY_FILE_SYSTEMS, OpenFile
+from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
+from telegraft.harness.cluster.tracer.sync_calls import Name
+from telegraft.harness.cluster.tracer.synced_pages import SyncedPages
+from telegraft.harness.cluster.tracer.tree_watcher import ITSELF, Difference, Slot, TreeWatcher
+from telegraft.harness.cluster.tracer.write_order import WriteOrder
 
 MAX_UNSYNCED_NAMES = 50_000
 MAX_REMOVED_BYTES = 32 * 2**20

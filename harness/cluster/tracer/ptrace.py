@@ -19,7 +19,7 @@ from contextlib import suppress
 from functools import cache
 from typing import NamedTuple
 
-from harness.cluster.tracer.seccomp import ALL_NUMBERS, ARCHITECTURES, FOREIGN_CALL, X32_BIT
+from telegraft.harness.cluster.tracer.seccomp import ALL_NUMBERS, ARCHITECTURES, FOREIGN_CALL, X32_BIT
 
 # Requests
 TRACEME = 0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from harness.cluster.tracer.ptrace import ATTACH, SEIZE, TRACEME, Call
+from telegraft.harness.cluster.tracer.ptrace import ATTACH, SEIZE, TRACEME, Call
 
 NOT_IMPLEMENTED = ("io_setup", "io_uring_setup")
 """Syncs through kernel AIO or a ring cannot be seen. So these calls fail as on a kernel that lacks them."""

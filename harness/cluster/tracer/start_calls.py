@@ -12,11 +12,18 @@ from errno import EIO, EMFILE, ENOMEM, ENOSPC
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.cluster.tracer import places, sync_calls
-from harness.cluster.tracer.messages import KILL, CallSeries, StartFault, StartTrace
-from harness.cluster.tracer.ptrace import Call
-from harness.cluster.tracer.seccomp import READING_NUMBERS, TRACE, Rules
-from harness.cluster.tracer.sync_calls import NAME_CALLS, O_CREAT, OPENS, RENAMES, WRITTEN_DESCRIPTOR, PathArgument
+from telegraft.harness.cluster.tracer import places, sync_calls
+from telegraft.harness.cluster.tracer.messages import KILL, CallSeries, StartFault, StartTrace
+from telegraft.harness.cluster.tracer.ptrace import Call
+from telegraft.harness.cluster.tracer.seccomp import READING_NUMBERS, TRACE, Rules
+from telegraft.harness.cluster.tracer.sync_calls import (
+    NAME_CALLS,
+    O_CREAT,
+    OPENS,
+    RENAMES,
+    WRITTEN_DESCRIPTOR,
+    PathArgument,
+)
 
 LOOKUPS = {
     **dict.fromkeys(("stat", "lstat", "access"), PathArgument(0)),

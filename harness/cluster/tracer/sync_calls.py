@@ -10,10 +10,10 @@ import sys
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from harness.cluster.tracer.open_file import KERNEL_FILE_SYSTEMS, OpenFile
-from harness.cluster.tracer.path_lookup import open_as
-from harness.cluster.tracer.ptrace import Call
-from harness.cluster.tracer.seccomp import ALLOW, NUMBERS, TRACE, ByFlags, Rules
+from telegraft.harness.cluster.tracer.open_file import KERNEL_FILE_SYSTEMS, OpenFile
+from telegraft.harness.cluster.tracer.path_lookup import open_as
+from telegraft.harness.cluster.tracer.ptrace import Call
+from telegraft.harness.cluster.tracer.seccomp import ALLOW, NUMBERS, TRACE, ByFlags, Rules
 
 # Linux's values on x86-64 and aarch64; some builds of Python do not define them.
 O_CREAT = 0o100

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from harness.cluster.tracer import file_tree
-from harness.cluster.tracer.file_tree import PAGE_BYTES, ZERO_BLOCK, Content
-from harness.cluster.tracer.open_file import OpenFile
+from telegraft.harness.cluster.tracer import file_tree
+from telegraft.harness.cluster.tracer.file_tree import PAGE_BYTES, ZERO_BLOCK, Content
+from telegraft.harness.cluster.tracer.open_file import OpenFile
 
 
 class SyncedPages(NamedTuple):

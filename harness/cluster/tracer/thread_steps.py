@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 
-from harness.cluster.tracer.messages import Effect, Place
-from harness.cluster.tracer.places import FileCall, Kinds
-from harness.cluster.tracer.sync_calls import RENAMES
+from telegraft.harness.cluster.tracer.messages import Effect, Place
+from telegraft.harness.cluster.tracer.places import FileCall, Kinds
+from telegraft.harness.cluster.tracer.sync_calls import RENAMES
 
 MAX_DISTANCE = 4
 """For this many calls after a change of names, the place includes that change."""

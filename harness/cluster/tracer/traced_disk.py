@@ -1,6 +1,7 @@
 """Gives any program a disk that loses unsynced writes, has slow, hung or failing syncs, and stops at crash points.
 
-This is the harness's side. The work is done by a process for each node (``harness.cluster.tracer.tracer_main``).
+This is the harness's side. The work is done by a process for each node
+(``telegraft.harness.cluster.tracer.tracer_main``).
 """
 
 from __future__ import annotations
@@ -16,10 +17,10 @@ from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
 from typing import TypeVar
 
-from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.tracer import aimed_calls, ptrace, seccomp, start_calls, sync_calls
-from harness.cluster.tracer.crash_points import CrashPoint
-from harness.cluster.tracer.messages import (
+from telegraft.harness.cluster.fault_interface import FaultUnsupported
+from telegraft.harness.cluster.tracer import aimed_calls, ptrace, seccomp, start_calls, sync_calls
+from telegraft.harness.cluster.tracer.crash_points import CrashPoint
+from telegraft.harness.cluster.tracer.messages import (
     Aim,
     Attach,
     Begin,

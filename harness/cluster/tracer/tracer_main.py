@@ -22,15 +22,15 @@ from pathlib import Path
 
 import msgspec
 
-from harness.cluster import vdso
-from harness.cluster.disk_control import DiskState, read_state
-from harness.cluster.tracer import aimed_calls, refused_calls
-from harness.cluster.tracer.crash_images import CrashImages
-from harness.cluster.tracer.crash_points import CallCounts, CrashPoint, DiskCall, Trigger
-from harness.cluster.tracer.downtime import Downtime
-from harness.cluster.tracer.failing_syncs import FailingSyncs
-from harness.cluster.tracer.file_calls import FileCalls, Watched
-from harness.cluster.tracer.messages import (
+from telegraft.harness.cluster import vdso
+from telegraft.harness.cluster.disk_control import DiskState, read_state
+from telegraft.harness.cluster.tracer import aimed_calls, refused_calls
+from telegraft.harness.cluster.tracer.crash_images import CrashImages
+from telegraft.harness.cluster.tracer.crash_points import CallCounts, CrashPoint, DiskCall, Trigger
+from telegraft.harness.cluster.tracer.downtime import Downtime
+from telegraft.harness.cluster.tracer.failing_syncs import FailingSyncs
+from telegraft.harness.cluster.tracer.file_calls import FileCalls, Watched
+from telegraft.harness.cluster.tracer.messages import (
     KILL,
     Aim,
     Attach,
@@ -51,12 +51,12 @@ from harness.cluster.tracer.messages import (
     UnjudgedFile,
     WatchStart,
 )
-from harness.cluster.tracer.outside_files import OutsideFiles
-from harness.cluster.tracer.power_loss import PowerLoss, Sync
-from harness.cluster.tracer.ptrace import Call, Event, Exec, Exit, Return, Tracer
-from harness.cluster.tracer.seccomp import FOREIGN_CALL
-from harness.cluster.tracer.start_calls import StartCalls
-from harness.cluster.tracer.sync_calls import FOREIGN_PROGRAM, RENAMES, written_path
+from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
+from telegraft.harness.cluster.tracer.power_loss import PowerLoss, Sync
+from telegraft.harness.cluster.tracer.ptrace import Call, Event, Exec, Exit, Return, Tracer
+from telegraft.harness.cluster.tracer.seccomp import FOREIGN_CALL
+from telegraft.harness.cluster.tracer.start_calls import StartCalls
+from telegraft.harness.cluster.tracer.sync_calls import FOREIGN_PROGRAM, RENAMES, written_path
 
 POLL_S = 0.005
 """How often the disk's faults are read while a sync is held."""

@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.cluster.tracer import file_tree
-from harness.cluster.tracer.file_tree import EVENTS_DROPPED, Entry, FileId, Inotify, Tree
-from harness.cluster.tracer.open_file import OpenFile
+from telegraft.harness.cluster.tracer import file_tree
+from telegraft.harness.cluster.tracer.file_tree import EVENTS_DROPPED, Entry, FileId, Inotify, Tree
+from telegraft.harness.cluster.tracer.open_file import OpenFile
 
 NAME_EVENTS = 0x3C4  # IN_ATTRIB, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE
 

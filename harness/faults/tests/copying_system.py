@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from harness.systems.tests import small_system
+from telegraft.harness.systems.tests import small_system
 
 OPTIONS = {"bug": "trust an interrupted copy"}
 

@@ -7,19 +7,19 @@ from typing import Any
 import trio
 import trio.testing
 
-from harness.chat.cluster import Cluster, Node
-from harness.chat.params import ChatParams
-from harness.cluster.disk_control import HEALTHY_DISK, DiskControl
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.links import Links, dedicated_routes
-from harness.cluster.network.proxy import Direction
-from harness.faults.family import FaultPlan, Target
-from harness.faults.nemesis import Nemesis
-from harness.faults.registry import FAMILIES
-from harness.faults.schedule import Schedule
-from harness.run.recorder import Recorder
-from harness.systems.params import SystemParams, params_for
-from harness.systems.tests.scripted_system import SMALL
+from telegraft.harness.chat.cluster import Cluster, Node
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.cluster.disk_control import HEALTHY_DISK, DiskControl
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.links import Links, dedicated_routes
+from telegraft.harness.cluster.network.proxy import Direction
+from telegraft.harness.faults.family import FaultPlan, Target
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.faults.schedule import Schedule
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.systems.params import SystemParams, params_for
+from telegraft.harness.systems.tests.scripted_system import SMALL
 
 NOWHERE = ("127.0.0.1", 1)
 

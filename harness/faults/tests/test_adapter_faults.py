@@ -11,17 +11,17 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
-from harness.cli import harness_app
-from harness.faults.adapter_fault import AdapterFault
-from harness.faults.family import FaultMissed, Target
-from harness.faults.nemesis import RETRIES, Nemesis
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.tests.support import plan, system, target
-from harness.run.recorder import Recorder
-from harness.run.run_folder import load_params
-from harness.run.runner import Run
-from harness.systems.system_run import SystemRun
-from harness.systems.tests.table_system import VALID
+from telegraft.harness.cli import harness_app
+from telegraft.harness.faults.adapter_fault import AdapterFault
+from telegraft.harness.faults.family import FaultMissed, Target
+from telegraft.harness.faults.nemesis import RETRIES, Nemesis
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.faults.tests.support import plan, system, target
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import load_params
+from telegraft.harness.run.runner import Run
+from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.systems.tests.table_system import VALID
 
 MEMBER = AdapterFault("member", "remove", heal="add", recovered="has_joined", restarts_node=True)
 COMPACT = AdapterFault("compact", "compact", by_default=True)
@@ -141,8 +141,8 @@ async def test_polling_outlasts_only_an_expected_exit_of_the_node(may_exit, atte
 
 
 ADAPTER = """
-from harness.systems import AdapterFault
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems import AdapterFault
+from telegraft.harness.systems.tests.table_system import Table
 
 class Maintained(Table):
     faults = (AdapterFault("flush", "flush", heal="rest", retries=True), *(AdapterFault(n, n) for n in ("jam", "idle")))

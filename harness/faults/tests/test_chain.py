@@ -11,17 +11,17 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.campaign.real.suspects import read_timeline
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.proxy import Direction
-from harness.faults.family import Chain
-from harness.faults.nemesis import Nemesis
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.schedule_file import InvalidSchedule, read_schedule
-from harness.faults.tests.support import cut_pairs, plan, state, system, target
-from harness.report.result import Result
-from harness.run.recorder import Recorder
-from harness.run.run_folder import load_params
+from telegraft.harness.campaign.real.suspects import read_timeline
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.proxy import Direction
+from telegraft.harness.faults.family import Chain
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
+from telegraft.harness.faults.tests.support import cut_pairs, plan, state, system, target
+from telegraft.harness.report.result import Result
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import load_params
 
 HEALED = (["up"] * 3, set())
 
@@ -159,7 +159,18 @@ def test_an_impossible_chain_is_rejected(entry, tmp_path):
 def test_only_a_chain_exposes_a_store_that_trusts_half_a_copy(chain, options, verdict, tmp_path):
     kill = {"family": "kill", "nodes": [2], "start_s": 0.5, "duration_s": 1, "chain": chain}
     (tmp_path / "s.json").write_text(json.dumps([kill]))
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--no-report", "--seed", "1"]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl.cli.app",
+        "harness",
+        "run",
+        "--json",
+        "--no-report",
+        "--seed",
+        "1",
+    ]
     command += ["--system", Path(__file__).with_name("copying_system.py"), "--schedule", tmp_path / "s.json"]
     command += ["--duration", "4", "--out", tmp_path, *options]
     record = json.loads(subprocess.run(command, capture_output=True, timeout=300, check=False).stdout)

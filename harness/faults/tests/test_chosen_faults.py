@@ -7,18 +7,18 @@ import re
 
 import pytest
 
-from harness.chat.params import ChatParams
-from harness.cluster.network.proxy import Direction
-from harness.faults.family import Target
-from harness.faults.nemesis import Nemesis
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.schedule_file import MAX_FILE_BYTES, InvalidSchedule, read_schedule
-from harness.faults.tests.support import cut_pairs, observed, plan, state, system, target
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorder import Recorder
-from harness.run.run_folder import create, load_params
-from harness.run.tests.sample_findings import findings, verdict
-from harness.run.verdict import sanity_rows
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.cluster.network.proxy import Direction
+from telegraft.harness.faults.family import Target
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.faults.schedule_file import MAX_FILE_BYTES, InvalidSchedule, read_schedule
+from telegraft.harness.faults.tests.support import cut_pairs, observed, plan, state, system, target
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import create, load_params
+from telegraft.harness.run.tests.sample_findings import findings, verdict
+from telegraft.harness.run.verdict import sanity_rows
 
 SEEDS = range(40)
 

@@ -7,15 +7,15 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.node import SupervisedNode
-from harness.faults.corrupt_file import BLOCK_BYTES, CorruptFile, damage_one
-from harness.faults.nemesis import Nemesis
-from harness.faults.rollback import restore_files, save_files
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.schedule_file import read_schedule
-from harness.faults.tests.support import plan, system, target
-from harness.run.recorder import Recorder
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.faults.corrupt_file import BLOCK_BYTES, CorruptFile, damage_one
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.rollback import restore_files, save_files
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.faults.schedule_file import read_schedule
+from telegraft.harness.faults.tests.support import plan, system, target
+from telegraft.harness.run.recorder import Recorder
 
 DATA = b"record" * 10
 

@@ -10,22 +10,22 @@ import pytest
 import trio
 import typer
 
-from harness.chat.params import ChatParams
-from harness.cluster.network.http_streams import HTTP2_PREFACE, MAX_REQUEST_BYTES
-from harness.cluster.network.links import CLIENTS
-from harness.cluster.network.proxy import Direction, Link, Stream
-from harness.cluster.topology import Topology
-from harness.faults.double_request import DoubleRequest
-from harness.faults.nemesis import Nemesis
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.schedule_file import InvalidSchedule, read_schedule
-from harness.faults.tests.support import plan, system, target
-from harness.run.options import check_faults, parse_faults
-from harness.run.recorder import Recorder
-from harness.systems import request_copier
-from harness.systems.http_response import ResponseReader
-from harness.systems.reply_limits import MAX_REPLY_BYTES
-from harness.systems.request_copier import (
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.cluster.network.http_streams import HTTP2_PREFACE, MAX_REQUEST_BYTES
+from telegraft.harness.cluster.network.links import CLIENTS
+from telegraft.harness.cluster.network.proxy import Direction, Link, Stream
+from telegraft.harness.cluster.topology import Topology
+from telegraft.harness.faults.double_request import DoubleRequest
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
+from telegraft.harness.faults.tests.support import plan, system, target
+from telegraft.harness.run.options import check_faults, parse_faults
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.systems import request_copier
+from telegraft.harness.systems.http_response import ResponseReader
+from telegraft.harness.systems.reply_limits import MAX_REPLY_BYTES
+from telegraft.harness.systems.request_copier import (
     DELAY_S,
     ENOUGH,
     EXTENSION_CALLS,

@@ -9,14 +9,14 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.faults import episodes
-from harness.faults.episodes import BRIEF_UPDATES, LONGEST_DURATIONS, UPDATES_PER_S
-from harness.faults.nemesis import Nemesis
-from harness.faults.schedule import draw_schedule
-from harness.faults.schedule_file import read_schedule
-from harness.faults.tests.support import system, target
-from harness.run.recorder import Recorder
-from harness.run.workload import Request
+from telegraft.harness.faults import episodes
+from telegraft.harness.faults.episodes import BRIEF_UPDATES, LONGEST_DURATIONS, UPDATES_PER_S
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.faults.schedule_file import read_schedule
+from telegraft.harness.faults.tests.support import system, target
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.workload import Request
 
 DURATION_S = 10
 TICK_S = 0.1

@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.faults.schedule import draw_schedule
-from harness.faults.tests.support import system
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.faults.tests.support import system
 
 
 def aimed_timers(faults):

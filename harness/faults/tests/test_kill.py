@@ -6,25 +6,25 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from harness.cli import harness_app
-from harness.cluster.node import SupervisedCluster
-from harness.cluster.tracer.crash_points import CrashPoint
-from harness.cluster.tracer.tests.test_tracer import node_of
-from harness.cluster.tracer.tests.traced_programs import Machine
-from harness.faults.adapter_fault import AdapterFault
-from harness.faults.family import Target
-from harness.faults.nemesis import Nemesis
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.schedule_file import InvalidSchedule, read_schedule
-from harness.faults.tests.support import observed, plan, system, target
-from harness.run.params import RUNS
-from harness.run.recorder import Recorder
+from telegraft.harness.cli import harness_app
+from telegraft.harness.cluster.node import SupervisedCluster
+from telegraft.harness.cluster.tracer.crash_points import CrashPoint
+from telegraft.harness.cluster.tracer.tests.test_tracer import node_of
+from telegraft.harness.cluster.tracer.tests.traced_programs import Machine
+from telegraft.harness.faults.adapter_fault import AdapterFault
+from telegraft.harness.faults.family import Target
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
+from telegraft.harness.faults.tests.support import observed, plan, system, target
+from telegraft.harness.run.params import RUNS
+from telegraft.harness.run.recorder import Recorder
 
 BOTH = ("kill", "power-loss")
 
 USES_PTRACE = """
 import sys
-from harness.systems.tests.engine_system import Engine
+from telegraft.harness.systems.tests.engine_system import Engine
 
 WRAPPER = "import ctypes, os, sys; ctypes.CDLL(None).ptrace(-1, 0, 0, 0); os.execv(sys.argv[1], sys.argv[1:])"
 

@@ -10,17 +10,17 @@ from itertools import combinations
 import pytest
 import trio
 
-from harness.faults.nemesis import Nemesis
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.tests.support import SCHEDULED, cut_pairs, observed, params, plan, state, target
-from harness.run.params import OPTIONAL_FAULTS
-from harness.run.recorder import Recorder
-from harness.run.tests.sample_findings import findings
-from harness.run.verdict import sanity_rows
-from harness.systems.cluster import prepare
-from harness.systems.params import SYSTEM_FAULTS
-from harness.systems.registry import load
-from harness.systems.tests.scripted_system import PATIENCE_S, SMALL
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.faults.tests.support import SCHEDULED, cut_pairs, observed, params, plan, state, target
+from telegraft.harness.run.params import OPTIONAL_FAULTS
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.tests.sample_findings import findings
+from telegraft.harness.run.verdict import sanity_rows
+from telegraft.harness.systems.cluster import prepare
+from telegraft.harness.systems.params import SYSTEM_FAULTS
+from telegraft.harness.systems.registry import load
+from telegraft.harness.systems.tests.scripted_system import PATIENCE_S, SMALL
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,17 @@ def test_a_leader_has_to_change_in_a_short_run_too():
 def test_a_run_whose_traffic_bypasses_the_proxies_is_unknown(right, wrong, faults, output, tmp_path):
     adapter = tmp_path / "past.py"
     adapter.write_text(SMALL.read_text().replace(right, wrong).replace("Path(__file__)", f"Path({str(SMALL)!r})"))
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", str(adapter)]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl.cli.app",
+        "harness",
+        "run",
+        "--json",
+        "--system",
+        str(adapter),
+    ]
     command += ["--faults", faults, "--duration", "3", "--seed", "1", "--no-report", "--out", str(tmp_path)]
     record = json.loads(subprocess.run(command, capture_output=True, timeout=PATIENCE_S, check=False).stdout)
     assert (record["verdict"], record["history_verdict"]) == ("unknown", "valid")

@@ -8,20 +8,20 @@ import msgspec
 import pytest
 import trio
 
-from harness.faults.activity import ACTIVITY_S
-from harness.faults.kill import Kill
-from harness.faults.nemesis import Nemesis
-from harness.faults.outage import OUTAGE_S, is_outage, with_victims
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.schedule_file import read_schedule
-from harness.faults.tests.support import plan
-from harness.faults.tests.test_tiers import running, tiered
-from harness.faults.workers import CYCLE_S
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorder import Recorder
-from harness.run.tests.test_job_flow import Queue
-from harness.run.verdict import Findings, decide, sanity_rows
-from harness.run.workload import Request
+from telegraft.harness.faults.activity import ACTIVITY_S
+from telegraft.harness.faults.kill import Kill
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.outage import OUTAGE_S, is_outage, with_victims
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.faults.schedule_file import read_schedule
+from telegraft.harness.faults.tests.support import plan
+from telegraft.harness.faults.tests.test_tiers import running, tiered
+from telegraft.harness.faults.workers import CYCLE_S
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.tests.test_job_flow import Queue
+from telegraft.harness.run.verdict import Findings, decide, sanity_rows
+from telegraft.harness.run.workload import Request
 
 DB = (3, 4, 5)
 WORKERS = (7, 8)

@@ -6,20 +6,20 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
-from harness.chat.params import ChatParams
-from harness.cli import harness_app
-from harness.faults.family import NodeFamily, Track
-from harness.faults.registry import FAMILIES
-from harness.faults.schedule import draw_schedule
-from harness.faults.tests.support import SCHEDULED
-from harness.run.run_folder import load_params
-from harness.run.runner import Run
-from harness.systems.tests.table_system import VALID
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.cli import harness_app
+from telegraft.harness.faults.family import NodeFamily, Track
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.faults.tests.support import SCHEDULED
+from telegraft.harness.run.run_folder import load_params
+from telegraft.harness.run.runner import Run
+from telegraft.harness.systems.tests.table_system import VALID
 
 pytestmark = pytest.mark.long
 
 ADAPTER = """
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems.tests.table_system import Table
 class InMemory(Table): ...
 """
 

@@ -10,26 +10,26 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
-from harness import cli
-from harness.chat.params import ChatParams
-from harness.chat.run import ChatRun
-from harness.cluster.tracer.messages import TracerSettings
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.faults.nemesis import RETRIES, Nemesis
-from harness.faults.registry import FAMILIES
-from harness.faults.schedule import GAP_S, Schedule, draw_schedule
-from harness.faults.tests.support import params as system_params
-from harness.faults.tests.support import plan, target
-from harness.faults.timeline import fault_interval
-from harness.run.display import Display
-from harness.run.params import DEFAULT_FAULTS
-from harness.run.recorder import Recorder
-from harness.run.run_folder import create, load_params, load_schedule
-from harness.run.tests.records import verdict_record
-from harness.run.tests.sample_findings import findings
-from harness.run.verdict import decide
-from harness.systems.params import SYSTEM_FAULTS
-from harness.systems.tests.scripted_system import SMALL
+from telegraft.harness import cli
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.cluster.tracer.messages import TracerSettings
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.nemesis import RETRIES, Nemesis
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.faults.schedule import GAP_S, Schedule, draw_schedule
+from telegraft.harness.faults.tests.support import params as system_params
+from telegraft.harness.faults.tests.support import plan, target
+from telegraft.harness.faults.timeline import fault_interval
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.params import DEFAULT_FAULTS
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import create, load_params, load_schedule
+from telegraft.harness.run.tests.records import verdict_record
+from telegraft.harness.run.tests.sample_findings import findings
+from telegraft.harness.run.verdict import decide
+from telegraft.harness.systems.params import SYSTEM_FAULTS
+from telegraft.harness.systems.tests.scripted_system import SMALL
 
 QUORUM = ("kill", "pause", "partition")
 

@@ -8,11 +8,11 @@ import sys
 
 import pytest
 
-from harness.chat.params import ChatParams
-from harness.faults.registry import FAMILIES
-from harness.faults.schedule import draw_schedule
-from harness.faults.timeline import fault_interval
-from harness.run.params import DEFAULT_FAULTS
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.faults.timeline import fault_interval
+from telegraft.harness.run.params import DEFAULT_FAULTS
 
 SEEDS = range(150)
 
@@ -20,7 +20,8 @@ SEEDS = range(150)
 @pytest.mark.long
 def test_the_same_seed_gives_the_same_bytes_in_any_process() -> None:
     program = (
-        "import sys; from harness.chat.params import ChatParams; from harness.faults.schedule import draw_schedule; "
+        "import sys; from telegraft.harness.chat.params import ChatParams; "
+        "from telegraft.harness.faults.schedule import draw_schedule; "
         "sys.stdout.buffer.write(b''.join(draw_schedule(ChatParams(seed=s)).encode() for s in range(5)))"
     )
     here = b"".join(draw_schedule(ChatParams(seed=seed)).encode() for seed in range(5))

@@ -2,9 +2,9 @@
 
 import pytest
 
-from harness.mutation.chat_check import check_mutants
-from harness.mutation.mutants import mutants_of
-from harness.mutation.runner import BaselineFailed
+from telegraft.harness.mutation.chat_check import check_mutants
+from telegraft.harness.mutation.mutants import mutants_of
+from telegraft.harness.mutation.runner import BaselineFailed
 
 pytestmark = pytest.mark.nightly
 
@@ -21,7 +21,7 @@ def unused(a):
 
 COMMAND = """
 import json
-from impl.code import *
+from telegraft.impl.code import *
 crashing(3)
 print(json.dumps(dict(verdict="valid" if compared(3) == {expected} else "invalid", reason="compared")))
 """
@@ -30,6 +30,9 @@ print(json.dumps(dict(verdict="valid" if compared(3) == {expected} else "invalid
 async def trials_in(root, expected):
     (root / "impl").mkdir()
     (root / "impl/__init__.py").touch()
+    (root / "src/telegraft").mkdir(parents=True)
+    (root / "src/telegraft/__init__.py").touch()
+    (root / "src/telegraft/impl").symlink_to("../../impl")
     (root / "impl/code.py").write_bytes(SOURCE)
     (root / "impl/__main__.py").write_text(COMMAND.format(expected=expected))
     drawn = [("impl", mutant) for mutant in mutants_of("impl/code.py", SOURCE) if mutant.new == "-"]

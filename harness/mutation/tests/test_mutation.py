@@ -8,12 +8,13 @@ import sys
 import pytest
 import trio
 
-from harness.code_blocks import block_at, blocks_of
-from harness.mutation import __main__ as command
-from harness.mutation import coverage, runner
-from harness.mutation.coverage import instrumented
-from harness.mutation.mutants import mutants_of
-from harness.mutation.project_copy import ProjectCopy
+from telegraft.harness.code_blocks import block_at, blocks_of
+from telegraft.harness.mutation import __main__ as command
+from telegraft.harness.mutation import coverage, runner
+from telegraft.harness.mutation.coverage import instrumented
+from telegraft.harness.mutation.mutants import mutants_of
+from telegraft.harness.mutation.project_copy import ProjectCopy
+from telegraft.harness.tests.installation import ROOT
 
 
 def changed(source):
@@ -138,11 +139,26 @@ def test_fails_anyway():
 """
 
 
+PROBE = """
+import subprocess, sys
+from telegraft.spec import language
+
+def test_mutant():
+    assert language.IS_MUTANT
+    subprocess.run([sys.executable, "-P", "-c", "from telegraft.spec.language import IS_MUTANT"], check=True)
+
+def test_original():
+    assert not language.IS_MUTANT
+"""
+
+
 @pytest.fixture
 def shop(tmp_path, monkeypatch):
     (tmp_path / "shop" / "tests").mkdir(parents=True)
     (tmp_path / "shop" / "prices.py").write_text(PRICES)
     (tmp_path / "shop" / "tests" / "test_prices.py").write_text(TESTS)
+    (tmp_path / "src").mkdir()
+    (tmp_path / "src" / "shop").symlink_to("../shop")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # the shop needs none, and each mutant would load them
     monkeypatch.setattr(coverage, "CACHE", tmp_path / ".cache")
@@ -188,7 +204,7 @@ def test_a_mutant_that_hangs_a_test_is_killed(shop):
 def test_the_same_seed_draws_the_same_mutants(shop):
     drawn = [[change.id for _, change in runner.draw(shop, ["shop"], seed, 5)] for seed in (1, 2)]
     assert drawn[0] != drawn[1]
-    program = "import pathlib; from harness.mutation.runner import draw\n"
+    program = "import pathlib; from telegraft.harness.mutation.runner import draw\n"
     program += "print(*(change.id for _, change in draw(pathlib.Path(), ['shop'], 1, 5)))"
     environment = os.environ | {"PYTHONHASHSEED": "77"}
     there = subprocess.run([sys.executable, "-P", "-c", program], env=environment, capture_output=True, check=True)
@@ -209,3 +225,15 @@ def test_a_kill_rate_fails_only_if_significantly_below_the_floor(killed, tried, 
     trials = [runner.Trial("impl", change, "a test" if number < killed else None) for number in range(tried)]
     assert command.print_rate("impl", trials, 70) is below
     assert f"{killed} of {tried}" in capsys.readouterr().out
+
+
+@pytest.mark.long
+async def test_a_copy_of_this_checkout_runs_its_own_code_in_tests_and_in_their_children(tmp_path):
+    copy = ProjectCopy(ROOT, tmp_path)
+    copy.write("spec/language.py", (ROOT / "spec/language.py").read_bytes() + b"IS_MUTANT = True\n")
+    copy.write("spec/raft/tests/test_probe.py", PROBE.encode())
+    try:
+        answer = await copy.run_tests({"files": ["spec/raft/tests/test_probe.py"], "limit_s": 60})
+    finally:
+        await copy.close()
+    assert answer == {"status": 1, "failed": "spec/raft/tests/test_probe.py::test_original"}

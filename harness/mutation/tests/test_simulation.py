@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.mutation.mutants import mutants_of
-from harness.mutation.simulation import BaselineFailed, simulate_mutants
+from telegraft.harness.mutation.mutants import mutants_of
+from telegraft.harness.mutation.simulation import BaselineFailed, simulate_mutants
 
 pytestmark = pytest.mark.nightly
 
@@ -23,7 +23,7 @@ def unused(a):
 
 COMMAND = """
 import json, sys
-from impl.node.code import *
+from telegraft.impl.node.code import *
 for seed in map(int, sys.argv[2:5]):
     problem = "" if checked(3) == {expected} else f"seed {{seed}} is wrong"
     blocks = (0, 1, 2) if seed == 8 else (1, 2)
@@ -38,6 +38,10 @@ async def trials_in(root, expected):
     for package in ("impl", "impl/node", "harness", "harness/mutation"):
         (root / package).mkdir()
         (root / package / "__init__.py").touch()
+    (root / "src/telegraft").mkdir(parents=True)
+    (root / "src/telegraft/__init__.py").touch()
+    for package in ("impl", "harness"):
+        (root / "src/telegraft" / package).symlink_to(f"../../{package}")
     (root / "impl/node/code.py").write_bytes(SOURCE)
     (root / "harness/mutation/simulated_seeds.py").write_text(COMMAND.format(expected=expected))
     drawn = [("impl", mutant) for mutant in mutants_of("impl/node/code.py", SOURCE) if mutant.new == "-"]

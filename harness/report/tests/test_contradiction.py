@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from harness.report import contradiction_text, write_report
-from harness.report.recorded_run import RecordedRun, read_run
-from harness.report.tests.fixtures import History
+from telegraft.harness.report import contradiction_text, write_report
+from telegraft.harness.report.recorded_run import RecordedRun, read_run
+from telegraft.harness.report.tests.fixtures import History
 
 REASON = "Message 2 was acknowledged before the read was asked for, yet the read ends at 1."
 

@@ -6,16 +6,16 @@ import re
 import pytest
 from rich.console import Console
 
-from harness.campaign import report as campaign_report
-from harness.campaign.real.campaign import Summary
-from harness.campaign.real.report import detail_lines
-from harness.report import write_report
-from harness.report.counts import totals_sentence
-from harness.report.result import Result
-from harness.report.tests.fixtures import History
-from harness.run.recorder import Tally
-from harness.run.tests.records import show, verdict_record
-from harness.run.tests.sample_findings import PARAMS, findings
+from telegraft.harness.campaign import report as campaign_report
+from telegraft.harness.campaign.real.campaign import Summary
+from telegraft.harness.campaign.real.report import detail_lines
+from telegraft.harness.report import write_report
+from telegraft.harness.report.counts import totals_sentence
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.tests.fixtures import History
+from telegraft.harness.run.recorder import Tally
+from telegraft.harness.run.tests.records import show, verdict_record
+from telegraft.harness.run.tests.sample_findings import PARAMS, findings
 
 OUTCOMES = {"tested": 1, "untested": 1, "missed": 1}
 SPLIT = "(1 tested, 1 untested, 1 missed)"
@@ -32,7 +32,7 @@ def report_text(folder, **record):
 
 
 def test_the_terminal_the_report_and_ci_reports_agree_with_the_verdict(tmp_path, monkeypatch):
-    monkeypatch.setattr("harness.run.verdict.MIN_SUCCEEDED", 2)
+    monkeypatch.setattr("telegraft.harness.run.verdict.MIN_SUCCEEDED", 2)
     operations = {"send": Tally(ok=2, rejected=1)}
     found = findings(operations=operations, kinds=(), faults={"kill": 3}, fault_outcomes={"kill": OUTCOMES})
     record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from harness.chat.params import ChatParams
-from harness.report import contradiction_text, write_report
-from harness.report.next_steps import search_text
-from harness.report.recorded_run import WallClock
-from harness.report.tests.fixtures import ALICE, GENERAL, History
 from linearizability.report.tests.fixtures import data_of
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.report import contradiction_text, write_report
+from telegraft.harness.report.next_steps import search_text
+from telegraft.harness.report.recorded_run import WallClock
+from telegraft.harness.report.tests.fixtures import ALICE, GENERAL, History
 
 RUN_DIR = "runs/demo/20260101T120000Z-7"
 

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import log_timestamps
-from harness.cluster.log_errors import MAX_COLUMNS
-from harness.cluster.log_timestamps import Growth
-from harness.report import ReportError, write_report
-from harness.report.node_logs import MAX_LINES, read_lines
-from harness.report.tests.fixtures import MS, History
 from linearizability.report.tests.fixtures import HOSTILE, checked
+from telegraft.harness.cluster import log_timestamps
+from telegraft.harness.cluster.log_errors import MAX_COLUMNS
+from telegraft.harness.cluster.log_timestamps import Growth
+from telegraft.harness.report import ReportError, write_report
+from telegraft.harness.report.node_logs import MAX_LINES, read_lines
+from telegraft.harness.report.tests.fixtures import MS, History
 
 
 def run_with(folder: Path, logs: dict[int, list[tuple[int, str]]], **verdict: str) -> str:

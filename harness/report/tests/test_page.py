@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 import quickjs
 
-from harness.report import ReportError, write_report
-from harness.report.recorded_run import read_run
-from harness.report.tests.fixtures import ALICE, GENERAL, MS, History, everything
 from linearizability.report.html_document import asset
 from linearizability.report.sections import QUANTILE_LINES, quantile, script
 from linearizability.report.tests.fixtures import HOSTILE, Document, checked, data_of
+from telegraft.harness.report import ReportError, write_report
+from telegraft.harness.report.recorded_run import read_run
+from telegraft.harness.report.tests.fixtures import ALICE, GENERAL, MS, History, everything
 
 
 @pytest.mark.parametrize("verdict", ["valid", "invalid", "unknown"])

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.report import write_report
-from harness.report.recorded_run import RecordedRun, ReportError, read_run
-from harness.report.tests.fixtures import MS, History
 from linearizability.report.outcome_symbols import DisplayOutcome
+from telegraft.harness.report import write_report
+from telegraft.harness.report.recorded_run import RecordedRun, ReportError, read_run
+from telegraft.harness.report.tests.fixtures import MS, History
 
 
 def test_outcomes_and_latencies_are_read_from_the_history(tmp_path: Path) -> None:

@@ -7,11 +7,11 @@ from typing import get_args, get_origin
 import pytest
 import typer.main
 
-from harness.report.hints import FaultsNotTried, TryAgain
-from harness.report.remarks import HARNESS_RUN, KINDS, Command, Doubt, Hint, Remark, Suspicion
-from harness.report.result import Result
-from harness.report.violations import Violation
-from impl.cli.app import build
+from telegraft.harness.report.hints import FaultsNotTried, TryAgain
+from telegraft.harness.report.remarks import HARNESS_RUN, KINDS, Command, Doubt, Hint, Remark, Suspicion
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.violations import Violation
+from telegraft.impl.cli.app import build
 
 BESIDE_VERDICT = [code for code, kind in KINDS.items() if not issubclass(kind, Violation)]
 

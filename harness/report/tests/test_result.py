@@ -2,9 +2,9 @@
 
 import pytest
 
-from harness.report.doubts import FaultsMissed, NoProgress
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result import Result
+from telegraft.harness.report.doubts import FaultsMissed, NoProgress
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result import Result
 
 STUCK = NoProgress(detail="no write")
 MISSED = FaultsMissed(

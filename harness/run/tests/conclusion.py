@@ -3,14 +3,14 @@
 import io
 import json
 
-from harness.faults.schedule import draw_schedule
-from harness.report.remarks import HARNESS_RUN
-from harness.run.checker_process import HistoryCheck
-from harness.run.display import Display
-from harness.run.recorder import Recorder, Tally
-from harness.run.run_folder import create
-from harness.run.runner import _conclude
-from harness.run.verdict import MIN_SUCCEEDED
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.recorder import Recorder, Tally
+from telegraft.harness.run.run_folder import create
+from telegraft.harness.run.runner import _conclude
+from telegraft.harness.run.verdict import MIN_SUCCEEDED
 
 VALID = HistoryCheck("valid", "all is explained")
 

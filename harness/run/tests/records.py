@@ -1,9 +1,9 @@
 """Writes and renders the content of a verdict.json, which tests vary key by key."""
 
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result import Result
-from harness.run import summary
-from harness.run.verdict import result_of
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result import Result
+from telegraft.harness.run import summary
+from telegraft.harness.run.verdict import result_of
 
 
 def verdict_record(params, findings, **keys):

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from harness.chat.params import ChatParams
-from harness.chat.run import chat_sanity_rows
-from harness.chat.workloads.chat import KINDS
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorder import Tally
-from harness.run.verdict import Findings, decide, sanity_rows
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.run import chat_sanity_rows
+from telegraft.harness.chat.workloads.chat import KINDS
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorder import Tally
+from telegraft.harness.run.verdict import Findings, decide, sanity_rows
 
 PARAMS = ChatParams(seed=1)
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.run.backlog import Backlog
-from harness.run.workload import Request
+from telegraft.harness.run.backlog import Backlog
+from telegraft.harness.run.workload import Request
 
 
 def counter_with(initial=None):

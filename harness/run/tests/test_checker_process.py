@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from harness.report.recorded_run import ReportError, read_verdict
-from harness.run.checker_process import check_history, load_model
-from harness.run.recorder import Recorder
 from linearizability import Verdict
 from linearizability.models.keyed import Keyed
+from telegraft.harness.report.recorded_run import ReportError, read_verdict
+from telegraft.harness.run.checker_process import check_history, load_model
+from telegraft.harness.run.recorder import Recorder
 
 
 def checked(tmp_path, calls, model="register", key="a", **options):

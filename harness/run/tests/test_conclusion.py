@@ -7,21 +7,21 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.chat.params import PluginParams
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.node import Failure
-from harness.cluster.tracer.messages import TracerSettings, UnjudgedFile
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.faults.ledger import Unreached
-from harness.message import as_message
-from harness.report.remarks import HARNESS_RUN
-from harness.run import disk_findings
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorder import Recorder
-from harness.run.runner import Run, _conclude
-from harness.run.tests.conclusion import codes, concluded, idle_run, unmet
-from harness.run.verdict import MIN_UPDATES
-from harness.systems.params import SystemParams
+from telegraft.harness.chat.params import PluginParams
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.node import Failure
+from telegraft.harness.cluster.tracer.messages import TracerSettings, UnjudgedFile
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.ledger import Unreached
+from telegraft.harness.message import as_message
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.run import disk_findings
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.runner import Run, _conclude
+from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run, unmet
+from telegraft.harness.run.verdict import MIN_UPDATES
+from telegraft.harness.systems.params import SystemParams
 
 PARAMS = PluginParams(seed=1, duration_s=5, faults=("pause",), state_machine="kv.py")
 
@@ -211,7 +211,7 @@ def test_the_verdict_is_stored_before_the_report_and_again_with_its_outcome(run,
             raise OSError("disk full") if report == "failed" else KeyboardInterrupt
         return "report.html"
 
-    monkeypatch.setattr("harness.report.write_report", write_report)
+    monkeypatch.setattr("telegraft.harness.report.write_report", write_report)
     give_disk(run, disk())
     run.verdict_extras = lambda: {"own": 7, "headline": 7}
     done = _conclude(run, HistoryCheck("invalid", "a write was lost"), HARNESS_RUN, report=report != "none")

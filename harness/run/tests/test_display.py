@@ -13,12 +13,12 @@ import trio
 import trio.testing
 from rich.console import Console
 
-from harness.chat.params import ChatParams
-from harness.faults.tests.support import target
-from harness.run.display import FAULT_COLOR, LiveDisplay, PlainLines, View
-from harness.run.recorder import Recorder
-from harness.run.tests.records import show
-from harness.systems.params import SystemParams
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.faults.tests.support import target
+from telegraft.harness.run.display import FAULT_COLOR, LiveDisplay, PlainLines, View
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.tests.records import show
+from telegraft.harness.systems.params import SystemParams
 
 RECORD: dict[str, Any] = {
     "verdict": "invalid",

@@ -2,11 +2,11 @@
 
 import pytest
 
-from harness.chat.params import ChatParams
-from harness.chat.run import ChatRun
-from harness.run.display import Display
-from harness.run.runner import run
-from harness.shape import Shape
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.runner import run
+from telegraft.harness.shape import Shape
 
 
 @pytest.mark.nightly

@@ -11,20 +11,20 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from harness.cluster.node import SupervisedCluster, SupervisedNode
-from harness.cluster.tracer.messages import Loss, LostFile, TracerSettings
-from harness.cluster.tracer.tests.traced_programs import PRELUDE
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.faults.tests.support import target
-from harness.report import write_report
-from harness.report.tests.fixtures import History
-from harness.report.violations import FailedRestart, ViolationText
-from harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_record
-from harness.run.failed_restarts import RestartCheck, exit_error
-from harness.run.runner import Run
-from harness.run.tests.records import headline_text, verdict_record
-from harness.run.tests.sample_findings import PARAMS, findings, verdict
-from harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.cluster.node import SupervisedCluster, SupervisedNode
+from telegraft.harness.cluster.tracer.messages import Loss, LostFile, TracerSettings
+from telegraft.harness.cluster.tracer.tests.traced_programs import PRELUDE
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.tests.support import target
+from telegraft.harness.report import write_report
+from telegraft.harness.report.tests.fixtures import History
+from telegraft.harness.report.violations import FailedRestart, ViolationText
+from telegraft.harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_record
+from telegraft.harness.run.failed_restarts import RestartCheck, exit_error
+from telegraft.harness.run.runner import Run
+from telegraft.harness.run.tests.records import headline_text, verdict_record
+from telegraft.harness.run.tests.sample_findings import PARAMS, findings, verdict
+from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 
 EMPTIED = LostFile("manifest", 8, 0, "lost unsynced data", ext4_keeps=False)
 NAMED = "manifest lost unsynced data (8 bytes before, 0 bytes after)"

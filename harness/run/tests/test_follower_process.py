@@ -4,11 +4,11 @@ import os
 
 import pytest
 
-from harness.run import follower_process
-from harness.run.checker_process import HistoryCheck
-from harness.run.follower_process import follow_history, follow_in_subprocess
-from harness.run.recorder import Recorder
-from harness.run.workload import Request
+from telegraft.harness.run import follower_process
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.follower_process import follow_history, follow_in_subprocess
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.workload import Request
 
 STALE = [(Request("write", "k", 1), None), (Request("write", "k", 2), None), (Request("read", "k"), 1)]
 

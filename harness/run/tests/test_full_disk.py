@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.machines.private_network import describe_obstacle
-from harness.run.history_file import HistoryFile
-from harness.run.run_folder import RunFolder
+from telegraft.harness.cluster.machines.private_network import describe_obstacle
+from telegraft.harness.run.history_file import HistoryFile
+from telegraft.harness.run.run_folder import RunFolder
 
 
 @contextmanager

@@ -7,13 +7,13 @@ from collections import Counter
 import pytest
 import trio
 
-from harness.faults.tests.support import system
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.recorder import Recorder
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.checks.tests.support import MemoryStore
-from harness.systems.tests.scripted_system import SITES
+from telegraft.harness.faults.tests.support import system
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.checks.tests.support import MemoryStore
+from telegraft.harness.systems.tests.scripted_system import SITES
 
 PHASE_S = 2
 

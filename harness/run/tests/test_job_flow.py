@@ -6,11 +6,11 @@ from itertools import count
 import pytest
 import trio
 
-from harness.chat.params import ChatParams
-from harness.run.job_flow import JobFlow
-from harness.run.params import RUNS
-from harness.run.workload import Request
-from harness.systems.params import params_for
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.run.job_flow import JobFlow
+from telegraft.harness.run.params import RUNS
+from telegraft.harness.run.workload import Request
+from telegraft.harness.systems.params import params_for
 
 
 class Queue:

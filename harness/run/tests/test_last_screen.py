@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from harness.cli import recorded_result
-from harness.report.earlier import first_sentence
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result import Result
-from harness.report.scope import scope_of
-from harness.run.summary import details_text, headline_text, show
-from harness.systems.adapter_calls import describe_error
-from harness.systems.system import NotConnected, NotDone, UnknownOutcome
 from linearizability.checker import _valid_reason
+from telegraft.harness.cli import recorded_result
+from telegraft.harness.report.earlier import first_sentence
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.scope import scope_of
+from telegraft.harness.run.summary import details_text, headline_text, show
+from telegraft.harness.systems.adapter_calls import describe_error
+from telegraft.harness.systems.system import NotConnected, NotDone, UnknownOutcome
 
 RECORDINGS = Path(__file__).with_name("recordings")
 

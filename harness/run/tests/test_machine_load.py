@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from harness.run.machine_load import LoadMonitor
+from telegraft.harness.run.machine_load import LoadMonitor
 
 
 class Kernel:

@@ -7,16 +7,16 @@ import pytest
 from msgspec.structs import replace
 from rich.console import Console
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.node import Failure
-from harness.message import as_message, joined, prefixed, suffixed, with_log
-from harness.report import doubts, hints
-from harness.report.remarks import HARNESS_RUN, KINDS, Doubt, DoubtText
-from harness.report.result import Result
-from harness.run.checker_process import HistoryCheck
-from harness.run.summary import details_text, headline_text, show
-from harness.run.tests.conclusion import concluded, idle_run
-from harness.run.tests.test_conclusion import PARAMS, BareRun, inject_pause
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.node import Failure
+from telegraft.harness.message import as_message, joined, prefixed, suffixed, with_log
+from telegraft.harness.report import doubts, hints
+from telegraft.harness.report.remarks import HARNESS_RUN, KINDS, Doubt, DoubtText
+from telegraft.harness.report.result import Result
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.summary import details_text, headline_text, show
+from telegraft.harness.run.tests.conclusion import concluded, idle_run
+from telegraft.harness.run.tests.test_conclusion import PARAMS, BareRun, inject_pause
 
 ROW = "invoice of Dr. A. Weber; see No. 7"
 CRASH = with_log("node 2 is gone. Exit status 9", "here; is its log", "  one\n  two")

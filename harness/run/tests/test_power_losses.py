@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from harness.cluster.tracer.messages import TracerSettings
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.faults.family import FaultPlan
-from harness.faults.schedule import Schedule, draw_schedule
-from harness.run.power_losses import set_up_power_losses
-from harness.run.run_folder import create, load_params, replay_command
-from harness.systems.params import SystemParams
+from telegraft.harness.cluster.tracer.messages import TracerSettings
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.family import FaultPlan
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.run.power_losses import set_up_power_losses
+from telegraft.harness.run.run_folder import create, load_params, replay_command
+from telegraft.harness.systems.params import SystemParams
 
 
 def params_of(seed, **fields):

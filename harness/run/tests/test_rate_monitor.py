@@ -5,7 +5,7 @@ import time
 import pytest
 import trio
 
-from harness.run.rate_monitor import Interval, RateMonitor
+from telegraft.harness.run.rate_monitor import Interval, RateMonitor
 
 SATURATED = Interval(seconds=1, operations=600, cpu_s=0.95, waited_s=0.02, nodes_cpu_s=0.5)
 WAITING = Interval(seconds=1, operations=100, cpu_s=0.2, waited_s=0.02, nodes_cpu_s=0.1)

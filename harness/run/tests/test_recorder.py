@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from harness.run.recorder import MalformedHistory, Recorder
 from linearizability.formats import jsonl
+from telegraft.harness.run.recorder import MalformedHistory, Recorder
 
 
 class Clock:

@@ -14,14 +14,14 @@ import pytest
 from msgspec.structs import replace
 from rich.console import Console
 
-from harness.faults.outage import is_outage
-from harness.faults.schedule import draw_schedule
-from harness.report.counts import totals_sentence
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result import Result
-from harness.run.params import RUNS
-from harness.run.run_folder import RunFolder, load_params, load_schedule, replay_command
-from harness.run.summary import headline_text, show
+from telegraft.harness.faults.outage import is_outage
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.report.counts import totals_sentence
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result import Result
+from telegraft.harness.run.params import RUNS
+from telegraft.harness.run.run_folder import RunFolder, load_params, load_schedule, replay_command
+from telegraft.harness.run.summary import headline_text, show
 
 FOLDERS = sorted(Path(__file__).with_name("recordings").iterdir())
 

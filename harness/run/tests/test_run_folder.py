@@ -9,10 +9,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from harness.chat.day.params import DayParams
-from harness.chat.params import ChatParams
-from harness.faults.schedule import draw_schedule
-from harness.run.run_folder import NotARunFolder, create, load_params, load_schedule
+from telegraft.harness.chat.day.params import DayParams
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.run.run_folder import NotARunFolder, create, load_params, load_schedule
 
 NOON = datetime(2026, 8, 1, 12, tzinfo=UTC)
 

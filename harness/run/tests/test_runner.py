@@ -11,29 +11,29 @@ from typing import Any
 
 import pytest
 
-from harness.chat.cluster import Cluster, Node
-from harness.chat.params import ChatParams
-from harness.chat.run import ChatRun
-from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
-from harness.cluster.network.links import Links, dedicated_routes
-from harness.cluster.network.ports import free_ports
-from harness.faults.schedule import draw_schedule
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result import Result
-from harness.run.adapter_error import AdapterError
-from harness.run.checker_process import HistoryCheck
-from harness.run.display import Display
-from harness.run.node_status import StatusObserver
-from harness.run.recorded_calls import SetUpFailed
-from harness.run.recorder import Recorder
-from harness.run.run_folder import create
-from harness.run.runner import write_report
-from harness.run.verdict import decide, doubts_about
-from harness.systems import cluster as system_cluster
-from harness.systems.params import params_for
-from harness.systems.system_run import SystemRun
-from harness.systems.tests import small_system
-from harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.chat.cluster import Cluster, Node
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFailed
+from telegraft.harness.cluster.network.links import Links, dedicated_routes
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result import Result
+from telegraft.harness.run.adapter_error import AdapterError
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.node_status import StatusObserver
+from telegraft.harness.run.recorded_calls import SetUpFailed
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import create
+from telegraft.harness.run.runner import write_report
+from telegraft.harness.run.verdict import decide, doubts_about
+from telegraft.harness.systems import cluster as system_cluster
+from telegraft.harness.systems.params import params_for
+from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.systems.tests import small_system
+from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 
 NOWHERE = ("127.0.0.1", 1)
 
@@ -44,7 +44,7 @@ async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch, ht
     schedule = draw_schedule(params)
 
     async def prepare(directory: Path, **options: Any) -> Cluster:
-        command = [sys.executable, "-P", "-m", "harness.cluster.tests.fake_node", manner]
+        command = [sys.executable, "-P", "-m", "telegraft.harness.cluster.tests.fake_node", manner]
         ids = (1, 2)
         nodes = {i: Node(i, http, http, directory / "x", directory / f"{i}.log", directory / "d", command) for i in ids}
         links = Links(dedicated_routes(dict.fromkeys(ids, NOWHERE), dict.fromkeys(ids, NOWHERE)))
@@ -54,7 +54,7 @@ async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch, ht
     async def nothing(self: ChatRun, cluster: Cluster) -> None:
         pass
 
-    monkeypatch.setattr("harness.chat.run.prepare", prepare)
+    monkeypatch.setattr("telegraft.harness.chat.run.prepare", prepare)
     monkeypatch.setattr(ChatRun, "_with_nodes", nothing)
     run = ChatRun(params, schedule, create(folder, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
     await run.run_phases()
@@ -74,7 +74,7 @@ def test_an_interrupted_report_costs_the_report_and_not_the_verdict(
             raise KeyboardInterrupt
         return run_dir / "report.html"
 
-    monkeypatch.setattr("harness.report.write_report", write)
+    monkeypatch.setattr("telegraft.harness.report.write_report", write)
     params = ChatParams(seed=1)
     folder = create(tmp_path, params, draw_schedule(params))
     result = Result(verdict="valid")

@@ -11,18 +11,18 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from harness.chat.oracle import chat_model
-from harness.chat.oracle.tests.chat_histories import WIDE, perturbed, simulate
-from harness.chat.oracle.tests.chat_script import ANN, BOB, CHAT, Script, item, items, judged, request
-from harness.chat.params import ChatParams
-from harness.report import write_report
-from harness.report.tests.fixtures import ALICE, GENERAL, History
-from harness.run.checker_process import HistoryCheck, check_history
-from harness.run.recorder import Tally
-from harness.run.tests.records import headline, headline_text, show, verdict_record
-from harness.run.verdict import Findings
 from linearizability import HistoryError, Verdict
 from linearizability.report.violation_counts import count_by_class
+from telegraft.harness.chat.oracle import chat_model
+from telegraft.harness.chat.oracle.tests.chat_histories import WIDE, perturbed, simulate
+from telegraft.harness.chat.oracle.tests.chat_script import ANN, BOB, CHAT, Script, item, items, judged, request
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.report import write_report
+from telegraft.harness.report.tests.fixtures import ALICE, GENERAL, History
+from telegraft.harness.run.checker_process import HistoryCheck, check_history
+from telegraft.harness.run.recorder import Tally
+from telegraft.harness.run.tests.records import headline, headline_text, show, verdict_record
+from telegraft.harness.run.verdict import Findings
 
 
 def counts(script: Script) -> dict[str, int]:

@@ -6,18 +6,18 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.faults.ledger import FaultLedger
-from harness.faults.tests.support import plan, target
-from harness.run.built_in_workloads import WORKLOADS, Mix
-from harness.run.operation_effects import OperationEffects
-from harness.run.recorder import Recorder
-from harness.run.runner import WARM_UP_S
-from harness.run.tests.records import verdict_record
-from harness.run.workload import Request, Workload
-from harness.systems import NotDone
-from harness.systems.checks.control import FIRST_UPDATES_S
-from harness.systems.tests.scripted_system import SITES
-from harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.faults.ledger import FaultLedger
+from telegraft.harness.faults.tests.support import plan, target
+from telegraft.harness.run.built_in_workloads import WORKLOADS, Mix
+from telegraft.harness.run.operation_effects import OperationEffects
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.runner import WARM_UP_S
+from telegraft.harness.run.tests.records import verdict_record
+from telegraft.harness.run.workload import Request, Workload
+from telegraft.harness.systems import NotDone
+from telegraft.harness.systems.checks.control import FIRST_UPDATES_S
+from telegraft.harness.systems.tests.scripted_system import SITES
+from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 
 
 class Lock(Workload):

@@ -10,20 +10,20 @@ from typing import Any
 
 import pytest
 
-from harness.chat.params import ChatParams
-from harness.chat.workloads.chat import KINDS
-from harness.faults.family import FaultPlan
-from harness.faults.ledger import Unreached
-from harness.faults.tests.support import plan
-from harness.report.hints import CoverMore
-from harness.report.remarks import HARNESS_RUN
-from harness.run.checker_process import HistoryCheck, parse_checker_output
-from harness.run.recorder import Tally
-from harness.run.tests.records import headline, verdict_record
-from harness.run.tests.sample_findings import PARAMS, all_tested, findings, verdict
-from harness.run.verdict import SanityRow, missed_faults, sanity_rows
-from harness.systems.params import SystemParams
-from harness.verify.checks import fault_run
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.workloads.chat import KINDS
+from telegraft.harness.faults.family import FaultPlan
+from telegraft.harness.faults.ledger import Unreached
+from telegraft.harness.faults.tests.support import plan
+from telegraft.harness.report.hints import CoverMore
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.run.checker_process import HistoryCheck, parse_checker_output
+from telegraft.harness.run.recorder import Tally
+from telegraft.harness.run.tests.records import headline, verdict_record
+from telegraft.harness.run.tests.sample_findings import PARAMS, all_tested, findings, verdict
+from telegraft.harness.run.verdict import SanityRow, missed_faults, sanity_rows
+from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.verify.checks import fault_run
 
 
 def class_of(found) -> str:

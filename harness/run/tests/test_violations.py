@@ -10,22 +10,22 @@ import trio
 from msgspec.structs import replace
 from rich.console import Console
 
-from harness.campaign.real.campaign import _violation
-from harness.chat.run import ChatRun
-from harness.report import violation_headline, violations
-from harness.report.doubts import KeyIgnored
-from harness.report.hints import JobsNotArrived, ProcessingStopped
-from harness.report.remarks import HARNESS_RUN, KINDS
-from harness.report.result import Result
-from harness.report.result_keys import CrashFinding
-from harness.report.violations import Violation, ViolationText
-from harness.run.checker_process import HistoryCheck
-from harness.run.run_folder import RunFolder
-from harness.run.summary import headline_text, show
-from harness.run.tests.conclusion import idle_run
-from harness.run.tests.sample_findings import PARAMS, findings
-from harness.run.verdict import PowerLoss, result_of
-from harness.systems.checks.merge import Excuse, merge
+from telegraft.harness.campaign.real.campaign import _violation
+from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.report import violation_headline, violations
+from telegraft.harness.report.doubts import KeyIgnored
+from telegraft.harness.report.hints import JobsNotArrived, ProcessingStopped
+from telegraft.harness.report.remarks import HARNESS_RUN, KINDS
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.result_keys import CrashFinding
+from telegraft.harness.report.violations import Violation, ViolationText
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.run_folder import RunFolder
+from telegraft.harness.run.summary import headline_text, show
+from telegraft.harness.run.tests.conclusion import idle_run
+from telegraft.harness.run.tests.sample_findings import PARAMS, findings
+from telegraft.harness.run.verdict import PowerLoss, result_of
+from telegraft.harness.systems.checks.merge import Excuse, merge
 
 ROW = "order of J. Smith has no items (not checked: x); its log ends: The End"
 """A user's text, with all that a parser could trip over."""

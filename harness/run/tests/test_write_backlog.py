@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.run.workload import Request
-from harness.run.write_backlog import WriteBacklog
+from telegraft.harness.run.workload import Request
+from telegraft.harness.run.write_backlog import WriteBacklog
 
 
 def backlog_after(events):

@@ -11,9 +11,9 @@ from typing import Any
 
 import httpx2
 
-from impl.api import openapi
-from impl.api.routing import Operation
-from impl.http.header_formats import REQUEST_ID_HEADER
+from telegraft.impl.api import openapi
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.http.header_formats import REQUEST_ID_HEADER
 
 CHECKED_BYTES = 1000
 """Longer bodies are not compared with their schemas, because they take time and repeat the shapes of short ones."""

@@ -23,27 +23,27 @@ from typing import Any, NamedTuple
 
 import httpx2
 
-from harness.chat.replay import api_model
-from harness.chat.replay.api_model import Json, Question, is_specified, matches
-from harness.chat.replay.differences import contrast, name_of, outcome_of, shortened
-from harness.chat.replay.ledger import PROPOSED_BY_NODES, Ledger, Part, parts_asked_by, set_responses
-from harness.chat.replay.specified_log import CommittedWrite
-from harness.simulation.checks.api_contract import contract_errors
-from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.checks.http_layer import HttpLayerCheck
-from harness.simulation.checks.node.probes import is_probe
-from harness.simulation.cluster.http_transport import INTERCEPTOR, Send, uses_socket
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Event, Journal
-from harness.simulation.runtime.network import Socket
-from harness.simulation.runtime.scheduler import CURRENT_PROCESS
-from impl.api.routing import Operation
-from impl.client import outcomes
-from impl.http import header_formats, problems
-from impl.raft import Core
-from impl.runtime.limits import DEFAULT_LIMITS
-from spec.chat import account_types as account
-from spec.chat.sessions import open_session
+from telegraft.harness.chat.replay import api_model
+from telegraft.harness.chat.replay.api_model import Json, Question, is_specified, matches
+from telegraft.harness.chat.replay.differences import contrast, name_of, outcome_of, shortened
+from telegraft.harness.chat.replay.ledger import PROPOSED_BY_NODES, Ledger, Part, parts_asked_by, set_responses
+from telegraft.harness.chat.replay.specified_log import CommittedWrite
+from telegraft.harness.simulation.checks.api_contract import contract_errors
+from telegraft.harness.simulation.checks.committed_log import CommittedLog
+from telegraft.harness.simulation.checks.http_layer import HttpLayerCheck
+from telegraft.harness.simulation.checks.node.probes import is_probe
+from telegraft.harness.simulation.cluster.http_transport import INTERCEPTOR, Send, uses_socket
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Event, Journal
+from telegraft.harness.simulation.runtime.network import Socket
+from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.client import outcomes
+from telegraft.impl.http import header_formats, problems
+from telegraft.impl.raft import Core
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat.sessions import open_session
 
 COVERAGE = (
     *(f"attempt: {outcome}" for outcome in ("done", "refused", "not done", "unknown")),

@@ -11,16 +11,16 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
-from harness.chat.replay.differences import contrast, shortened
-from harness.chat.replay.specified_log import CommittedWrite, execute
-from harness.randomness import substream
-from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from model_checks.conformance.chat_lockstep import same, to_impl, to_spec
-from spec.chat import ReadMessages
-from spec.chat.account_types import FindSession, InSession, SessionOpened, State
-from spec.chat.user_views import FindOwnChat
+from telegraft.harness.chat.replay.differences import contrast, shortened
+from telegraft.harness.chat.replay.specified_log import CommittedWrite, execute
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.checks.committed_log import CommittedLog
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.model_checks.conformance.chat_lockstep import same, to_impl, to_spec
+from telegraft.spec.chat import ReadMessages
+from telegraft.spec.chat.account_types import FindSession, InSession, SessionOpened, State
+from telegraft.spec.chat.user_views import FindOwnChat
 
 PAGE_MESSAGES = 6
 

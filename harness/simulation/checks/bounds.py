@@ -10,12 +10,12 @@ from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.runtime.network import Socket
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Loaded
-from impl.raft.messages import AppendEntries, Entry
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.runtime.network import Socket
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Loaded
+from telegraft.impl.raft.messages import AppendEntries, Entry
 
 QUOTA_PROBLEM = re.compile(rb"too-many-(writes|requests)")
 

@@ -8,15 +8,15 @@ from functools import partial
 from inspect import getmembers, iscoroutinefunction
 from typing import Any
 
-from harness.chat.replay import api_model
-from harness.chat.replay.differences import shortened
-from harness.simulation.checks.attempts import ON_ATTEMPT, AttemptPart
-from harness.simulation.cluster.outcome import Journal
-from impl.chat import commands
-from impl.client.client import Client
-from impl.client.errors import NotDone, RequestInvalid, RequestRejected
-from impl.client.retry_loop import SendOutcome
-from spec.chat import SendFiles
+from telegraft.harness.chat.replay import api_model
+from telegraft.harness.chat.replay.differences import shortened
+from telegraft.harness.simulation.checks.attempts import ON_ATTEMPT, AttemptPart
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejected
+from telegraft.impl.client.retry_loop import SendOutcome
+from telegraft.spec.chat import SendFiles
 
 COALESCED = "sends coalesced by the client"
 COVERAGE = (COALESCED,)

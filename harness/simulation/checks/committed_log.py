@@ -9,20 +9,20 @@ from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import Any
 
-from harness.chat.replay.differences import contrast, shortened
-from harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, commands_in, execute
-from harness.chat.replicas import PURGE_TIMEOUT_S, files_with_bytes, kept_bytes_error
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Event, Journal
-from harness.simulation.runtime.scheduler import wait_out
-from impl.raft import Core
-from impl.raft.events import Effects
-from impl.raft.messages import Entry
-from model_checks.conformance.chat_lockstep import LogicalState, implemented_state, specified_state, to_spec
-from spec import chat
-from spec.chat.account_types import State
-from spec.chat.file_types import File
-from spec.chat.files import files_of
+from telegraft.harness.chat.replay.differences import contrast, shortened
+from telegraft.harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, commands_in, execute
+from telegraft.harness.chat.replicas import PURGE_TIMEOUT_S, files_with_bytes, kept_bytes_error
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Event, Journal
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects
+from telegraft.impl.raft.messages import Entry
+from telegraft.model_checks.conformance.chat_lockstep import LogicalState, implemented_state, specified_state, to_spec
+from telegraft.spec import chat
+from telegraft.spec.chat.account_types import State
+from telegraft.spec.chat.file_types import File
+from telegraft.spec.chat.files import files_of
 
 
 def entries_between(process: NodeProcess, first: int, last: int) -> list[Entry]:

@@ -5,7 +5,7 @@ A module counts an event in ``Journal.coverage`` under a short phrase, and names
 
 from __future__ import annotations
 
-from harness.simulation.checks import (
+from telegraft.harness.simulation.checks import (
     attempts,
     audits,
     bounds,
@@ -24,11 +24,11 @@ from harness.simulation.checks import (
     timestamps,
     traces,
 )
-from harness.simulation.cluster import clients, dense_actions, nemesis, plugin_clients
-from harness.simulation.cluster.client_mix import route_events
-from harness.simulation.cluster.faults import ADDED_KINDS, FAULT_KINDS, PLUGIN_KINDS
-from harness.simulation.workloads.api import catalog
-from harness.simulation.workloads.snapshots import contents
+from telegraft.harness.simulation.cluster import clients, dense_actions, nemesis, plugin_clients
+from telegraft.harness.simulation.cluster.client_mix import route_events
+from telegraft.harness.simulation.cluster.faults import ADDED_KINDS, FAULT_KINDS, PLUGIN_KINDS
+from telegraft.harness.simulation.workloads.api import catalog
+from telegraft.harness.simulation.workloads.snapshots import contents
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:

@@ -16,17 +16,17 @@ from typing import NamedTuple
 import httpx2
 import trio
 
-from harness.chat.replay.differences import shortened
-from harness.chat.workloads.client_calls import CLIENT_ERRORS
-from harness.simulation.cluster.http_transport import INTERCEPTOR, Interceptor, Send, intercepted_by
-from harness.simulation.cluster.machines import SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.runtime.links import Link
-from harness.simulation.runtime.scheduler import wait_out
-from impl.api.routing import Operation
-from impl.http.limits import DOWNLOAD_BYTES_PER_S
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.harness.chat.replay.differences import shortened
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS
+from telegraft.harness.simulation.cluster.http_transport import INTERCEPTOR, Interceptor, Send, intercepted_by
+from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.runtime.links import Link
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.http.limits import DOWNLOAD_BYTES_PER_S
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 
 class Promise(NamedTuple):

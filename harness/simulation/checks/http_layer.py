@@ -16,24 +16,24 @@ from typing import Any
 
 import httpx2
 
-from harness.chat.replay.api_model import CHECKED_PASSWORDS, NEW_PASSWORDS, WRITES, Json, Question
-from harness.simulation.checks.api_contract import parameter_names
-from harness.simulation.checks.request_work import Call, RequestWork
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.faults.service_errors import InjectedBug
-from harness.simulation.runtime.network import Socket
-from impl.api.auth.passwords import MAX_WAITING
-from impl.api.quotas import LONG_WAIT_S
-from impl.chat import commands
-from impl.chat.search_index import SearchQuery
-from impl.cli.node_process import NodeServer
-from impl.http import problems
-from impl.http.header_formats import REQUEST_ID_HEADER, USER_HEADER
-from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT
-from impl.node import reasons
-from impl.node.service import NotDone, OutcomeUnknown
-from spec.chat.sessions import USE_STEP_MS
+from telegraft.harness.chat.replay.api_model import CHECKED_PASSWORDS, NEW_PASSWORDS, WRITES, Json, Question
+from telegraft.harness.simulation.checks.api_contract import parameter_names
+from telegraft.harness.simulation.checks.request_work import Call, RequestWork
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.faults.service_errors import InjectedBug
+from telegraft.harness.simulation.runtime.network import Socket
+from telegraft.impl.api.auth.passwords import MAX_WAITING
+from telegraft.impl.api.quotas import LONG_WAIT_S
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.search_index import SearchQuery
+from telegraft.impl.cli.node_process import NodeServer
+from telegraft.impl.http import problems
+from telegraft.impl.http.header_formats import REQUEST_ID_HEADER, USER_HEADER
+from telegraft.impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.spec.chat.sessions import USE_STEP_MS
 
 COVERAGE = ("quota: read was refused", "quota: write was refused")
 

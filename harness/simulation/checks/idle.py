@@ -8,15 +8,15 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.simulation.cluster.machines import DATA_DIR, HTTP_PORT, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.faults.file_damage import segments_of, snapshots_of
-from harness.simulation.runtime.scheduler import wait_out
-from impl.raft.messages import NORMAL, Entry
-from impl.storage.codec import decode_segment_header
-from impl.storage.disk import Disk, RealDisk
-from impl.storage.safety_copies import COPIES_FOLDER, KEEP_FILE
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, HTTP_PORT, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.faults.file_damage import segments_of, snapshots_of
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.raft.messages import NORMAL, Entry
+from telegraft.impl.storage.codec import decode_segment_header
+from telegraft.impl.storage.disk import Disk, RealDisk
+from telegraft.impl.storage.safety_copies import COPIES_FOLDER, KEEP_FILE
 
 IDLE_TIMEOUT_S = 15.0
 """The time in which an idle cluster must release everything: longer than any request that was abandoned can last."""

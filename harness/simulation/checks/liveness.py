@@ -12,17 +12,17 @@ from typing import Any
 import msgspec
 import trio
 
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.runtime.scheduler import POLL_S, wait_out
-from impl.chat.commands import ListMembers, UseSession
-from impl.chat.node.node import ChatNode
-from impl.chat.store.logical_state import NEVER_AN_ID
-from impl.node.alarms import FENCED
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Receive
-from impl.raft.messages import TimeoutNow
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.runtime.scheduler import POLL_S, wait_out
+from telegraft.impl.chat.commands import ListMembers, UseSession
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
+from telegraft.impl.node.alarms import FENCED
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Receive
+from telegraft.impl.raft.messages import TimeoutNow
 
 RECONNECT_S = 3.0
 """The time for the transport to notice a dead connection and dial again, and for a full disk to be retried."""

@@ -11,13 +11,13 @@ from random import Random
 
 import trio
 
-from harness.simulation.checks.liveness import Liveness
-from harness.simulation.cluster.machines import Machine, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.faults.file_damage import DirectoryCopy
-from harness.simulation.runtime.scheduler import wait_out
-from impl.node.alarms import LOG_DIVERGED
-from impl.node.integrity.log_guard import MARK_PERIOD_S
+from telegraft.harness.simulation.checks.liveness import Liveness
+from telegraft.harness.simulation.cluster.machines import Machine, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.faults.file_damage import DirectoryCopy
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.node.alarms import LOG_DIVERGED
+from telegraft.impl.node.integrity.log_guard import MARK_PERIOD_S
 
 CONTAINED = "lost history contained"
 COVERAGE = (CONTAINED,)

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from impl.node.membership.changes import Change
-from impl.node.membership.member_health import answer_timeout_s
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Receive, Reconfigure, Token, Transfer
-from impl.raft.leader import Leader
-from impl.raft.messages import AppendEntriesResponse, InstallSnapshotResponse
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.impl.node.membership.changes import Change
+from telegraft.impl.node.membership.member_health import answer_timeout_s
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Receive, Reconfigure, Token, Transfer
+from telegraft.impl.raft.leader import Leader
+from telegraft.impl.raft.messages import AppendEntriesResponse, InstallSnapshotResponse
 
 _REQUIRED_OUTCOMES = (
     *("done", "lost-leadership", "configuration-changed", "bad-change"),

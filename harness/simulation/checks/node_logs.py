@@ -12,22 +12,22 @@ from typing import NoReturn
 
 import structlog
 
-from harness.simulation.checks import timestamps
-from harness.simulation.cluster.internal_events import UnloggedSteps, note_log_line
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.faults import call_errors, file_damage, second_bootstrap, sockets, storage_outages
-from harness.simulation.faults.service_errors import InjectedBug
-from harness.simulation.faults.state_damage import explains_alarm
-from harness.simulation.runtime.scheduler import CURRENT_PROCESS
-from impl.node.alarms import LINK_STALLED
-from impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
-from impl.node.membership.peer_verification import member_at
-from impl.raft import Core
-from impl.raft.messages import Configuration
-from impl.runtime import log_events
-from impl.runtime.output import leaf_exceptions
-from impl.storage.incarnation_file import is_same_directory
+from telegraft.harness.simulation.checks import timestamps
+from telegraft.harness.simulation.cluster.internal_events import UnloggedSteps, note_log_line
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.faults import call_errors, file_damage, second_bootstrap, sockets, storage_outages
+from telegraft.harness.simulation.faults.service_errors import InjectedBug
+from telegraft.harness.simulation.faults.state_damage import explains_alarm
+from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS
+from telegraft.impl.node.alarms import LINK_STALLED
+from telegraft.impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
+from telegraft.impl.node.membership.peer_verification import member_at
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.messages import Configuration
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.output import leaf_exceptions
+from telegraft.impl.storage.incarnation_file import is_same_directory
 
 UNEXPECTED_WARNINGS = (log_events.PEER_STREAM_REFUSED,)
 """Unless a fault has corrupted it, a malformed frame is the sender's bug."""

@@ -16,23 +16,23 @@ import httpx2
 import msgspec
 import trio
 
-from harness.simulation.checks.committed_log import entries_between
-from harness.simulation.checks.repairs import Repairs
-from harness.simulation.cluster.machines import CLUSTER_NAME, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import IN_MEMORY, Origin
-from impl.chat.store.snapshots import prepare_state
-from impl.client.operator import Json, OperatorError
-from impl.node import reasons
-from impl.node.membership.member_health import answer_timeout_s
-from impl.raft import Core
-from impl.raft.configuration import configuration_of, final, initial_configuration
-from impl.raft.messages import Base, Configuration, Entry, Member
-from impl.raft.progress import Progress
-from impl.runtime.config import NodeConfig
-from impl.storage.disk import RealDisk
-from impl.storage.snapshot_file import payload, read_header
+from telegraft.harness.simulation.checks.committed_log import entries_between
+from telegraft.harness.simulation.checks.repairs import Repairs
+from telegraft.harness.simulation.cluster.machines import CLUSTER_NAME, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import IN_MEMORY, Origin
+from telegraft.impl.chat.store.snapshots import prepare_state
+from telegraft.impl.client.operator import Json, OperatorError
+from telegraft.impl.node import reasons
+from telegraft.impl.node.membership.member_health import answer_timeout_s
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.configuration import configuration_of, final, initial_configuration
+from telegraft.impl.raft.messages import Base, Configuration, Entry, Member
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.snapshot_file import payload, read_header
 
 _ROLES = {(True, True): "voter", (True, False): "joining", (False, True): "leaving", (False, False): "learner"}
 """A member's role, by whether it votes after and before the current change."""

@@ -11,13 +11,13 @@ from functools import partial
 
 import msgspec
 
-from harness.simulation.cluster.machines import PEER_PORT, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.runtime.network import Socket
-from harness.simulation.runtime.scheduler import wait_out
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Receive
-from impl.transport.framing import WireMessage
+from telegraft.harness.simulation.cluster.machines import PEER_PORT, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.runtime.network import Socket
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Receive
+from telegraft.impl.transport.framing import WireMessage
 
 CONNECT_S = 8.0
 """Enough to notice a dead stream, give up an attempt to connect, learn an address and connect again."""

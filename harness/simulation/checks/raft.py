@@ -1,7 +1,7 @@
 """Checks Raft's invariants across whole nodes, with their real storage and transport.
 
-``harness.simulation.core.invariants`` checks many more on bare cores, whose disks it models. Here the disk is the
-production log, so durability is checked by what a node recovers after a restart.
+``telegraft.harness.simulation.core.invariants`` checks many more on bare cores, whose disks it models. Here the disk is
+the production log, so durability is checked by what a node recovers after a restart.
 """
 
 from __future__ import annotations
@@ -10,14 +10,21 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from functools import partial
 
-from harness.simulation.checks.liveness import unsettled
-from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.runtime.scheduler import wait_out
-from impl.node.alarms import LOG_END_LOST
-from impl.raft import Core
-from impl.raft.events import Effects, Event
-from impl.raft.messages import AppendEntriesResponse, Entry, HardState, Message, RequestVote, RequestVoteResponse
+from telegraft.harness.simulation.checks.liveness import unsettled
+from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.node.alarms import LOG_END_LOST
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event
+from telegraft.impl.raft.messages import (
+    AppendEntriesResponse,
+    Entry,
+    HardState,
+    Message,
+    RequestVote,
+    RequestVoteResponse,
+)
 
 CONVERGENCE_S = 10.0
 """The time in which all members must apply the whole log once nothing disturbs the cluster."""

@@ -16,25 +16,25 @@ from functools import partial
 from io import BytesIO
 from typing import Any, NamedTuple
 
-from harness.randomness import substream
-from harness.simulation.checks.raft import RaftInvariants
-from harness.simulation.checks.stored_log import LogState
-from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.supervisor import Supervisor
-from harness.simulation.disk import SimulatedDisk
-from harness.simulation.faults.file_damage import damage_file, segments_of
-from harness.simulation.faults.injection import RARE_OPERATIONS
-from impl.chat.recovery import verify
-from impl.node.disk.data_directory import OpenDirectory, last_index, open_directory
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Persisted
-from impl.raft.messages import Base, Entry, HardState
-from impl.storage.codec import first_sequence_of
-from impl.storage.errors import LogDamaged, SnapshotDamaged, SnapshotNeeded
-from impl.storage.identity import IDENTITY_FILE, Identity
-from impl.storage.peer_pins import PINS_FILE
-from impl.storage.quarantine import set_aside
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.checks.raft import RaftInvariants
+from telegraft.harness.simulation.checks.stored_log import LogState
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.supervisor import Supervisor
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.harness.simulation.faults.file_damage import damage_file, segments_of
+from telegraft.harness.simulation.faults.injection import RARE_OPERATIONS
+from telegraft.impl.chat.recovery import verify
+from telegraft.impl.node.disk.data_directory import OpenDirectory, last_index, open_directory
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Persisted
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.storage.codec import first_sequence_of
+from telegraft.impl.storage.errors import LogDamaged, SnapshotDamaged, SnapshotNeeded
+from telegraft.impl.storage.identity import IDENTITY_FILE, Identity
+from telegraft.impl.storage.peer_pins import PINS_FILE
+from telegraft.impl.storage.quarantine import set_aside
 
 TRIAL_RATE = 1 / 25
 """The share of the log's syncs and of the rare disk operations at which a copy is recovered."""

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from harness.simulation.cluster.machines import Machine, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from impl.raft.messages import Configuration
-from impl.storage.incarnation_file import is_same_directory
+from telegraft.harness.simulation.cluster.machines import Machine, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.impl.raft.messages import Configuration
+from telegraft.impl.storage.incarnation_file import is_same_directory
 
 VOTE_RETURNED = "repair: vote returned"
 OVERLAPPED = "repair: two nodes at once"

@@ -14,16 +14,16 @@ from typing import Any
 
 from trio.lowlevel import Task, current_task
 
-from harness.chat.workloads import push
-from harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.faults.service_errors import disturbed
-from harness.simulation.runtime.network import Socket
-from impl.api.endpoints.files import FileEndpoints
-from impl.chat import commands
-from impl.chat.node.node import ChatNode
-from impl.node import reasons
-from impl.node.service import NotDone
+from telegraft.harness.chat.workloads import push
+from telegraft.harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.faults.service_errors import disturbed
+from telegraft.harness.simulation.runtime.network import Socket
+from telegraft.impl.api.endpoints.files import FileEndpoints
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone
 
 
 @dataclass(eq=False, kw_only=True)

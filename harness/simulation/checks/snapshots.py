@@ -12,12 +12,12 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from impl.raft import Core
-from impl.raft.configuration import configuration_of
-from impl.raft.events import ChunkStored, Compact, Effects, Event, Receive, SendChunk
-from impl.raft.messages import NORMAL, Base, Configuration, InstallSnapshot
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.configuration import configuration_of
+from telegraft.impl.raft.events import ChunkStored, Compact, Effects, Event, Receive, SendChunk
+from telegraft.impl.raft.messages import NORMAL, Base, Configuration, InstallSnapshot
 
 MANY_CHUNKS = "snapshot received in many chunks"
 RESUMED = "snapshot transfer resumed"

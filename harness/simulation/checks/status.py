@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from itertools import count
 
-from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from impl.raft import Core
-from impl.raft.events import Effects, Event
-from impl.runtime.version import version
-from impl.storage.incarnation_file import is_same_directory
+from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event
+from telegraft.impl.runtime.version import version
+from telegraft.impl.storage.incarnation_file import is_same_directory
 
 SAMPLE_STEPS = 40
 """The steps of a core between two samples. Each change of the configuration is sampled too."""

@@ -8,19 +8,19 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from harness.simulation.checks.node.watch import Watch
-from harness.simulation.checks.stored_log import LogState, Record, read_segments, state_of
-from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.supervisor import Supervisor
-from impl.node.alarms import DISK_HUNG
-from impl.node.disk.disk_watchdog import HANG_CHECKS, check_interval_s
-from impl.raft import Core
-from impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Persisted, Tick
-from impl.raft.leader import STALLED_ELECTION_TIMEOUTS
-from impl.raft.messages import Base, HardState
-from impl.storage.initialization import SNAPSHOTS_FOLDER
-from impl.storage.snapshots import snapshot_name
+from telegraft.harness.simulation.checks.node.watch import Watch
+from telegraft.harness.simulation.checks.stored_log import LogState, Record, read_segments, state_of
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.supervisor import Supervisor
+from telegraft.impl.node.alarms import DISK_HUNG
+from telegraft.impl.node.disk.disk_watchdog import HANG_CHECKS, check_interval_s
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Persisted, Tick
+from telegraft.impl.raft.leader import STALLED_ELECTION_TIMEOUTS
+from telegraft.impl.raft.messages import Base, HardState
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.impl.storage.snapshots import snapshot_name
 
 SYNCS_PER_COMPARISON = 16
 """The whole log is read after this many plain appends, and after every other kind of write."""

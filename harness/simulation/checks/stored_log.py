@@ -1,4 +1,4 @@
-"""Models a log, and reads its files as their documented format says. It shares no code with ``impl.storage``."""
+"""Models a log, and reads its files as their documented format says. It shares no code with ``impl/storage``."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from impl.raft.messages import Base, Entry, HardState
-from impl.runtime.checksum import crc32c
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.runtime.checksum import crc32c
 
 SEGMENT_PREAMBLE = struct.Struct("<8sIIII")  # magic, format, length, CRC, zero
 FRAME_HEADER = struct.Struct("<3sBIQII")  # magic, kind, length, sequence, previous CRC, CRC

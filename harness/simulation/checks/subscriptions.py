@@ -1,7 +1,7 @@
 """Checks every subscription against the committed log while it runs.
 
-*Safety.* Whatever a node sends must be what ``spec.chat.subscriptions`` gives in some committed state in which the
-subscriber has access. These states begin with the last one before the request, and never go back.
+*Safety.* Whatever a node sends must be what ``telegraft.spec.chat.subscriptions`` gives in some committed state in
+which the subscriber has access. These states begin with the last one before the request, and never go back.
 
 *Timeliness.* A node *owes* a subscriber the messages that it has applied, the end of a stream that may not continue,
 and keep-alives. It must send something within ``PATIENCE_TICKS`` and a few latencies, unless it is paused, waits for a
@@ -20,36 +20,36 @@ from typing import Final
 import msgspec
 import trio
 
-from harness.chat.replay.differences import shortened
-from harness.chat.workloads.client_calls import CLIENT_ERRORS
-from harness.chat.workloads.subscribers import CONNECTION_ERRORS, TRANSPORTS, connect_to
-from harness.chat.workloads.subscription import End, Notice, Page, Subscription
-from harness.chat.workloads.users import ChatUsers
-from harness.randomness import substream
-from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.checks.idle import RELEASE_S
-from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
-from harness.simulation.cluster.outcome import Event, Journal
-from harness.simulation.faults.service_errors import is_delaying
-from harness.simulation.runtime.network import Socket
-from harness.simulation.runtime.scheduler import wait_out
-from impl.api.error_mapping import REJECTIONS
-from impl.api.quotas import quota_key
-from impl.chat.commands import Message
-from impl.chat.subscriptions import presence
-from impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
-from impl.chat.subscriptions.subscriber import ChatPresence, Gap
-from impl.client.client import Client
-from impl.client.credentials import session_of
-from impl.raft import Core
-from impl.storage.incarnation_file import is_same_directory
-from model_checks.conformance.chat_lockstep import to_spec
-from spec.chat import State as ChatState
-from spec.chat import affected_members, chat_of, id_ahead_ms, is_deleted, user_exists
-from spec.chat import subscriptions as spec
-from spec.chat.account_types import State
-from spec.chat.bots import DEFAULT_LABEL
-from spec.chat.sessions import open_session
+from telegraft.harness.chat.replay.differences import shortened
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS
+from telegraft.harness.chat.workloads.subscribers import CONNECTION_ERRORS, TRANSPORTS, connect_to
+from telegraft.harness.chat.workloads.subscription import End, Notice, Page, Subscription
+from telegraft.harness.chat.workloads.users import ChatUsers
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.checks.committed_log import CommittedLog
+from telegraft.harness.simulation.checks.idle import RELEASE_S
+from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
+from telegraft.harness.simulation.cluster.outcome import Event, Journal
+from telegraft.harness.simulation.faults.service_errors import is_delaying
+from telegraft.harness.simulation.runtime.network import Socket
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.api.error_mapping import REJECTIONS
+from telegraft.impl.api.quotas import quota_key
+from telegraft.impl.chat.commands import Message
+from telegraft.impl.chat.subscriptions import presence
+from telegraft.impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
+from telegraft.impl.chat.subscriptions.subscriber import ChatPresence, Gap
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.raft import Core
+from telegraft.impl.storage.incarnation_file import is_same_directory
+from telegraft.model_checks.conformance.chat_lockstep import to_spec
+from telegraft.spec.chat import State as ChatState
+from telegraft.spec.chat import affected_members, chat_of, id_ahead_ms, is_deleted, user_exists
+from telegraft.spec.chat import subscriptions as spec
+from telegraft.spec.chat.account_types import State
+from telegraft.spec.chat.bots import DEFAULT_LABEL
+from telegraft.spec.chat.sessions import open_session
 
 TICK_S: Final = 0.04
 """The interval at which the timeliness of open subscriptions is checked, unless the nodes tick more slowly."""

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import trio
 
-from harness.chat.replay.specified_log import CommittedWrite
-from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from impl.chat.commands import UseSession
-from impl.chat.snowflake import EPOCH_MS
-from impl.chat.store.logical_state import NEVER_AN_ID
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.raft import Core
-from spec import chat
-from spec.chat.account_types import CorrectClock
+from telegraft.harness.chat.replay.specified_log import CommittedWrite
+from telegraft.harness.simulation.checks.committed_log import CommittedLog
+from telegraft.harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.impl.chat.commands import UseSession
+from telegraft.impl.chat.snowflake import EPOCH_MS
+from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.raft import Core
+from telegraft.spec import chat
+from telegraft.spec.chat.account_types import CorrectClock
 
 MAX_ERROR_MS = 4000
 """Below the smallest clock error that must be corrected, and above what the nodes tolerate."""

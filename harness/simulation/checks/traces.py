@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 from itertools import groupby
 
-from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from impl.raft.step_record import RecordedEnd
-from model_checks.conformance.traces.reader import TraceFile
+from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.impl.raft.step_record import RecordedEnd
+from telegraft.model_checks.conformance.traces.reader import TraceFile
 
 END_MARKER_BYTES = 200
 """More than the size of the line that ends a trace, which each process may write past the limit."""

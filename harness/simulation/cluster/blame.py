@@ -37,7 +37,7 @@ def is_simulator_error(error: BaseException) -> bool:
 
 
 def _package_of(module: str) -> str:
-    return module.removeprefix("telegraft.").partition(".")[0]  # a wheel installs the packages there
+    return module.removeprefix("telegraft.").partition(".")[0]
 
 
 def _is_under_test(module: str) -> bool:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD
-from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.cluster.machines import DATA_DIR, Machine
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.runtime.scheduler import wait_out
-from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
-from impl.client.client import Client
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD
+from telegraft.harness.simulation.checks.committed_log import CommittedLog
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, Machine
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
+from telegraft.impl.client.client import Client
 
 TIMEOUT_S = 10.0
 

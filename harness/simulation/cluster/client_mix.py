@@ -5,11 +5,11 @@ from __future__ import annotations
 from random import Random
 from typing import Any, Final
 
-from harness.chat.workloads.api_calls import ADDED_CALLS, DRAWN_CALLS, REVOKED, UNRECORDABLE
-from harness.chat.workloads.chat import MIX
-from harness.chat.workloads.subscribers import Behavior
-from harness.randomness import substream
-from impl.api.openapi import OPERATIONS, template
+from telegraft.harness.chat.workloads.api_calls import ADDED_CALLS, DRAWN_CALLS, REVOKED, UNRECORDABLE
+from telegraft.harness.chat.workloads.chat import MIX
+from telegraft.harness.chat.workloads.subscribers import Behavior
+from telegraft.harness.randomness import substream
+from telegraft.impl.api.openapi import OPERATIONS, template
 
 ACTIONS: Final[tuple[int, ...]] = (50, 24, 16, 16, 12, 12, 8, 8)
 """Choices for the number of recorded actions in a run. Requests are most of what a seed costs."""

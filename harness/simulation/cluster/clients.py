@@ -11,32 +11,32 @@ from typing import NamedTuple
 
 import trio
 
-from harness.chat.params import ChatParams
-from harness.chat.replay.differences import shortened
-from harness.chat.workloads.chat import ChatWorkload
-from harness.chat.workloads.client_calls import Service
-from harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
-from harness.chat.workloads.subscription import Subscription
-from harness.chat.workloads.users import ChatUsers
-from harness.message import joined
-from harness.randomness import substream
-from harness.run.checker_process import check_history
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.recorder import Recorder
-from harness.simulation.checks.client_conclusions import checked_client_class
-from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.checks.subscriptions import SubscriptionChecks
-from harness.simulation.cluster.claims import first_claim, recover_administrator, request_claim
-from harness.simulation.cluster.http_transport import new_transport
-from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
-from harness.simulation.cluster.outcome import Event, Journal
-from harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
-from harness.simulation.cluster.probes import send_probes
-from harness.simulation.runtime.scheduler import Process, wait_out
-from impl.client.credentials import Credentials, user_header
 from linearizability.formats import jsonl
 from linearizability.history import Operation
 from linearizability.report.history_view import HistoryView
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.replay.differences import shortened
+from telegraft.harness.chat.workloads.chat import ChatWorkload
+from telegraft.harness.chat.workloads.client_calls import Service
+from telegraft.harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
+from telegraft.harness.chat.workloads.subscription import Subscription
+from telegraft.harness.chat.workloads.users import ChatUsers
+from telegraft.harness.message import joined
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.simulation.checks.client_conclusions import checked_client_class
+from telegraft.harness.simulation.checks.committed_log import CommittedLog
+from telegraft.harness.simulation.checks.subscriptions import SubscriptionChecks
+from telegraft.harness.simulation.cluster.claims import first_claim, recover_administrator, request_claim
+from telegraft.harness.simulation.cluster.http_transport import new_transport
+from telegraft.harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
+from telegraft.harness.simulation.cluster.outcome import Event, Journal
+from telegraft.harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
+from telegraft.harness.simulation.cluster.probes import send_probes
+from telegraft.harness.simulation.runtime.scheduler import Process, wait_out
+from telegraft.impl.client.credentials import Credentials, user_header
 
 
 class Timeouts(NamedTuple):

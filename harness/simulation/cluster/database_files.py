@@ -14,7 +14,7 @@ import struct
 from pathlib import Path
 from random import Random
 
-from impl.chat.store.snapshots import NEW_SUFFIX
+from telegraft.impl.chat.store.snapshots import NEW_SUFFIX
 
 WAL_HEADER_BYTES = 32
 FRAME_HEADER_BYTES = 24

@@ -14,11 +14,11 @@ from random import Random
 from types import FrameType
 from typing import Any, Literal
 
-from harness.chat.faulty_disk import FaultyConnection, sqlite_error
-from harness.simulation.call_sites import CallSites
-from harness.simulation.cluster.database_files import DatabaseFiles
-from impl.chat.store.database import SEARCH_SUFFIX
-from impl.chat.store.snapshots import NEW_SUFFIX
+from telegraft.harness.chat.faulty_disk import FaultyConnection, sqlite_error
+from telegraft.harness.simulation.call_sites import CallSites
+from telegraft.harness.simulation.cluster.database_files import DatabaseFiles
+from telegraft.impl.chat.store.database import SEARCH_SUFFIX
+from telegraft.impl.chat.store.snapshots import NEW_SUFFIX
 
 FULL = "SQLITE_FULL"
 CORRUPT = "SQLITE_CORRUPT"
@@ -71,7 +71,7 @@ def _is_called_by_check() -> bool:
     frame: FrameType | None = sys._getframe()
     while frame is not None and frame.f_globals["__name__"] in (__name__, FaultyConnection.__module__):
         frame = frame.f_back
-    return frame is None or frame.f_globals["__name__"].startswith(("harness.", "model_checks."))
+    return frame is None or frame.f_globals["__name__"].startswith(("telegraft.harness.", "telegraft.model_checks."))
 
 
 class Databases:

@@ -16,11 +16,17 @@ from random import Random
 import httpx2
 import trio
 
-from harness.simulation.cluster.operators import MAX_MACHINES, OPERATOR_ACTIONS, Actions, Operator, note_action
-from harness.simulation.faults.injection import Injection
-from harness.simulation.runtime.scheduler import wait_out
-from impl.client.connections import open_http
-from impl.client.operator import REQUEST_TIMEOUT_S, Json, OperatorError
+from telegraft.harness.simulation.cluster.operators import (
+    MAX_MACHINES,
+    OPERATOR_ACTIONS,
+    Actions,
+    Operator,
+    note_action,
+)
+from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, Json, OperatorError
 
 CHANGES = "/v1/cluster/changes"
 

@@ -10,16 +10,16 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from harness.randomness import substream
-from harness.simulation.cluster.client_mix import (
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.client_mix import (
     FIXED_SEEDS,
     LAGGING_SUBSCRIBER,
     draw_added_calls,
     draw_key_value_clients,
 )
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.service.plans import draw_embedded, draw_service_plan
-from harness.simulation.themes import (
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.service.plans import draw_embedded, draw_service_plan
+from telegraft.harness.simulation.themes import (
     aimed,
     api,
     busy,
@@ -33,7 +33,7 @@ from harness.simulation.themes import (
     repair,
     storm,
 )
-from harness.simulation.themes.state import draw_database
+from telegraft.harness.simulation.themes.state import draw_database
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
     # Raft and requests

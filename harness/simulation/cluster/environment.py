@@ -10,12 +10,12 @@ from typing import Any, TypeVar
 
 import trio
 
-from harness.simulation.call_sites import CallSites
-from harness.simulation.runtime.network import Socket
-from harness.simulation.runtime.scheduler import BlockingCall, Process
-from impl.node.threads.thread_start import run_once_started
-from impl.node.threads.worker_thread import Worker
-from impl.runtime.direct_socket import DirectSocket, direct_socket
+from telegraft.harness.simulation.call_sites import CallSites
+from telegraft.harness.simulation.runtime.network import Socket
+from telegraft.harness.simulation.runtime.scheduler import BlockingCall, Process
+from telegraft.impl.node.threads.thread_start import run_once_started
+from telegraft.impl.node.threads.worker_thread import Worker
+from telegraft.impl.runtime.direct_socket import DirectSocket, direct_socket
 
 T = TypeVar("T")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Generic, Protocol, TypeVar
 
-from impl.raft import Core
-from impl.raft.messages import Base
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.messages import Base
 
 
 class Host(Protocol):

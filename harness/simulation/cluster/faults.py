@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from harness.simulation.faults import (
+from telegraft.harness.simulation.faults import (
     call_errors,
     database_errors,
     disks,
@@ -14,7 +14,7 @@ from harness.simulation.faults import (
     snapshots,
     sockets,
 )
-from harness.simulation.faults.injection import FaultKinds
+from telegraft.harness.simulation.faults.injection import FaultKinds
 
 GENERAL_KINDS: FaultKinds = network.KINDS | processes.KINDS | disks.KINDS
 """The faults that general plans and storms combine freely."""

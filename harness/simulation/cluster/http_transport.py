@@ -23,17 +23,17 @@ from typing import TypeAlias
 import httpx2
 import trio
 
-from harness.chat.replay.api_model import find_operation
-from harness.chat.workloads.websocket_client import Socket, SocketClosed
-from harness.http1 import skip_interim
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.runtime.scheduler import Process
-from impl.api.openapi import template
-from impl.api.routing import Operation
-from impl.client.connections import MAX_IDLE_S, SOCKET_EXTENSION, Transport
-from impl.http.header_formats import USER_HEADER
-from impl.http.parser import Body, ChunkedBody, Malformed
+from telegraft.harness.chat.replay.api_model import find_operation
+from telegraft.harness.chat.workloads.websocket_client import Socket, SocketClosed
+from telegraft.harness.http1 import skip_interim
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.runtime.scheduler import Process
+from telegraft.impl.api.openapi import template
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.client.connections import MAX_IDLE_S, SOCKET_EXTENSION, Transport
+from telegraft.impl.http.header_formats import USER_HEADER
+from telegraft.impl.http.parser import Body, ChunkedBody, Malformed
 
 HTTPX_SEED_PERIOD = 7
 """One seed in this many uses the client's transport. It is coprime with the number of themes, so each gets both."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from textwrap import shorten
 
-from harness.simulation.cluster.machines import NodeProcess
-from harness.simulation.cluster.outcome import Journal
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Persist
+from telegraft.harness.simulation.cluster.machines import NodeProcess
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Persist
 
 OMITTED_FIELDS = ("do", "seconds", "directory_id")
 """Advice for operators, and values that explain nothing."""

@@ -21,31 +21,31 @@ from typing import Any
 
 import trio
 
-from harness.randomness import substream
-from harness.simulation.call_sites import CallSites
-from harness.simulation.cluster.database_files import PLENTY_BYTES, DatabaseFiles
-from harness.simulation.cluster.databases import NOT_IN_CLUSTERS, Databases
-from harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
-from harness.simulation.cluster.fault_model import FaultModel
-from harness.simulation.cluster.state_machine_process import SimulatedProcess
-from harness.simulation.cluster.tls import client_context, tls_options, use_fixed_size_tickets
-from harness.simulation.disk import SECTOR_TEAR_BYTES, TEAR_BYTES, SimulatedDisk
-from harness.simulation.failing_disk import FailingDisk
-from harness.simulation.runtime.links import Link
-from harness.simulation.runtime.network import LinkConditions, Network, Route
-from harness.simulation.runtime.scheduler import Process, VirtualClock
-from impl.chat.node.data_directory import DATABASE
-from impl.chat.node.node import ChatNode
-from impl.chat.state_machine import ChatStateMachine
-from impl.cli.node_process import NodeServer
-from impl.node.environment import Environment
-from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base
-from impl.runtime.config import NodeConfig, is_loopback
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.identity import FIRST_INCARNATION, Identity
-from impl.storage.initialization import format_directory
-from impl.storage.log_replacement import segment_names
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.call_sites import CallSites
+from telegraft.harness.simulation.cluster.database_files import PLENTY_BYTES, DatabaseFiles
+from telegraft.harness.simulation.cluster.databases import NOT_IN_CLUSTERS, Databases
+from telegraft.harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
+from telegraft.harness.simulation.cluster.fault_model import FaultModel
+from telegraft.harness.simulation.cluster.state_machine_process import SimulatedProcess
+from telegraft.harness.simulation.cluster.tls import client_context, tls_options, use_fixed_size_tickets
+from telegraft.harness.simulation.disk import SECTOR_TEAR_BYTES, TEAR_BYTES, SimulatedDisk
+from telegraft.harness.simulation.failing_disk import FailingDisk
+from telegraft.harness.simulation.runtime.links import Link
+from telegraft.harness.simulation.runtime.network import LinkConditions, Network, Route
+from telegraft.harness.simulation.runtime.scheduler import Process, VirtualClock
+from telegraft.impl.chat.node.data_directory import DATABASE
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.cli.node_process import NodeServer
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime.config import NodeConfig, is_loopback
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.storage.identity import FIRST_INCARNATION, Identity
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.storage.log_replacement import segment_names
 
 CLUSTER_NAME = "simulated"
 DATA_DIR = Path("/data")

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import trio
 
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.supervisor import Supervisor
-from harness.simulation.runtime.network import Socket
-from impl.raft import Core
-from impl.raft.events import ChunkStored, Effects, Event, Read
-from impl.raft.messages import Message, RequestVoteResponse
-from impl.storage.snapshots import DRAFT_SUFFIX
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.supervisor import Supervisor
+from telegraft.harness.simulation.runtime.network import Socket
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import ChunkStored, Effects, Event, Read
+from telegraft.impl.raft.messages import Message, RequestVoteResponse
+from telegraft.impl.storage.snapshots import DRAFT_SUFFIX
 
 MOMENTS = {
     "snapshot-install": "installs a snapshot",

@@ -7,31 +7,31 @@ from random import Random
 
 import trio
 
-from harness.chat.workloads.client_calls import PASSWORD
-from harness.chat.workloads.sessions import ADMINISTRATOR
-from harness.randomness import substream
-from harness.simulation.checks.liveness import CalmChecks, Liveness
-from harness.simulation.checks.operator_responses import OperatorResponses
-from harness.simulation.cluster.clients import Clients
-from harness.simulation.cluster.dense_actions import ALL_ACTIONS
-from harness.simulation.cluster.faults import FAULT_KINDS
-from harness.simulation.cluster.http_transport import new_transport
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.moments import MOMENTS, Moments
-from harness.simulation.cluster.operators import OPERATOR_ACTIONS, Operator
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
-from harness.simulation.cluster.supervisor import Supervisor
-from harness.simulation.faults import storage_outages
-from harness.simulation.faults.injection import Injection
-from harness.simulation.faults.state_damage import StateDamage
-from harness.simulation.runtime.scheduler import wait_out
-from impl.client.client import Client
-from impl.client.connections import open_http
-from impl.client.operator import REQUEST_TIMEOUT_S, OperatorError
-from impl.http.limits import CHANGE_TIMEOUT_S
-from impl.raft import Core
-from impl.transport.tcp import RECONNECT_MAX_S
+from telegraft.harness.chat.workloads.client_calls import PASSWORD
+from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.checks.liveness import CalmChecks, Liveness
+from telegraft.harness.simulation.checks.operator_responses import OperatorResponses
+from telegraft.harness.simulation.cluster.clients import Clients
+from telegraft.harness.simulation.cluster.dense_actions import ALL_ACTIONS
+from telegraft.harness.simulation.cluster.faults import FAULT_KINDS
+from telegraft.harness.simulation.cluster.http_transport import new_transport
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.moments import MOMENTS, Moments
+from telegraft.harness.simulation.cluster.operators import OPERATOR_ACTIONS, Operator
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
+from telegraft.harness.simulation.cluster.supervisor import Supervisor
+from telegraft.harness.simulation.faults import storage_outages
+from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.faults.state_damage import StateDamage
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, OperatorError
+from telegraft.impl.http.limits import CHANGE_TIMEOUT_S
+from telegraft.impl.raft import Core
+from telegraft.impl.transport.tcp import RECONNECT_MAX_S
 
 LASTING_FAULTS = ("isolate", "one-way", "kill", "power-loss", "pause", "hung-disk", "full-disk")
 """The ways in which the minority stays broken while the majority must serve."""

@@ -15,17 +15,17 @@ import httpx2
 import trio
 from msgspec import structs
 
-from harness.simulation.checks.operator_responses import OperatorResponses
-from harness.simulation.cluster.faults import FAULT_KINDS
-from harness.simulation.cluster.machines import Machine, SimulatedCluster
-from harness.simulation.cluster.supervisor import Supervisor
-from harness.simulation.faults.damaged_node import damaged_node
-from harness.simulation.faults.injection import Injection
-from harness.simulation.faults.snapshots import SPOILED
-from impl.cli.backup import BackupDamaged, download
-from impl.cli.members import ClusterAdmin, member_of, members_except, voters_of
-from impl.client.operator import NodeApi, OperatorError
-from impl.storage.incarnation_file import is_same_directory
+from telegraft.harness.simulation.checks.operator_responses import OperatorResponses
+from telegraft.harness.simulation.cluster.faults import FAULT_KINDS
+from telegraft.harness.simulation.cluster.machines import Machine, SimulatedCluster
+from telegraft.harness.simulation.cluster.supervisor import Supervisor
+from telegraft.harness.simulation.faults.damaged_node import damaged_node
+from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.faults.snapshots import SPOILED
+from telegraft.impl.cli.backup import BackupDamaged, download
+from telegraft.impl.cli.members import ClusterAdmin, member_of, members_except, voters_of
+from telegraft.impl.client.operator import NodeApi, OperatorError
+from telegraft.impl.storage.incarnation_file import is_same_directory
 
 MAX_MACHINES = 7
 

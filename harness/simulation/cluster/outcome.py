@@ -12,10 +12,10 @@ from typing import Literal, TypeVarTuple
 import msgspec
 import trio
 
-from harness.message import Message
-from harness.simulation.cluster.blame import is_simulator_error
-from harness.simulation.code_coverage import BlockId
-from harness.simulation.runtime.scheduler import VirtualClock
+from telegraft.harness.message import Message
+from telegraft.harness.simulation.cluster.blame import is_simulator_error
+from telegraft.harness.simulation.code_coverage import BlockId
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock
 
 CHECK_FAILED = "check-failed"
 """The property of a run that ended with an error in a check, and so has no verdict."""

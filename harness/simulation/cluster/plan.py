@@ -10,8 +10,8 @@ from typing import Any, Literal
 
 import msgspec
 
-from harness.chat.workloads.subscribers import Behavior
-from harness.simulation.runtime.links import Link
+from telegraft.harness.chat.workloads.subscribers import Behavior
+from telegraft.harness.simulation.runtime.links import Link
 
 BURST_MARGIN_S = 0.15
 """The time by which a burst begins before its fault, and outlasts it."""
@@ -87,14 +87,14 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     subscribers: tuple[Behavior, ...] = ()
     rate_per_client: float = 5.0
     mix: dict[str, int] = {}
-    """The weights of the recorded clients' actions; empty for the defaults, ``harness.chat.workloads.chat.MIX``."""
+    """The weights of the recorded clients' actions; empty for ``telegraft.harness.chat.workloads.chat.MIX``."""
     visits: dict[str, int] = {}
-    """The weights of the visitors' calls, which ``harness.chat.workloads.api_calls`` lists; empty for no visitors."""
+    """The weights of the visitors' calls (``harness/chat/workloads/api_calls.py``); empty for no visitors."""
     visit_rate: float = 2.0
     tour_rounds: int = 0
     """The number of rounds of calls of all kinds that the visitors make without pauses, even past the plan's end."""
     scenarios: tuple[str, ...] = ()
-    """The keys of ``harness.chat.workloads.scenarios.SCENARIOS`` that are played during the faults and after them."""
+    """The keys of ``telegraft.harness.chat.workloads.scenarios.SCENARIOS`` to play during and after the faults."""
     probes: int = 0
     """The number of requests at the end that probe the API's validation."""
     workloads: dict[str, int] = {}

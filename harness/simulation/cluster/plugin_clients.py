@@ -1,4 +1,4 @@
-"""Simulates a user's own state machine (``--state-machine``) with the workload of ``harness.chat.plugin_run``.
+"""Simulates a user's own state machine (``--state-machine``) with the workload of ``harness/chat/plugin_run.py``.
 
 The program runs in real child processes. A node talks to its child inside a simulated blocking call, during which
 nothing else runs, so the run is repeatable if the program is deterministic.
@@ -16,26 +16,26 @@ from pathlib import Path
 import msgspec
 import trio
 
-from harness.chat.plugin_run import Digests, KeyValueCaller
-from harness.chat.workloads.client_calls import Service
-from harness.randomness import substream
-from harness.report.violations import NOT_DETERMINISTIC
-from harness.run.built_in_workloads import Mix
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.recorded_calls import Completion
-from harness.run.recorder import Value
-from harness.simulation.cluster.clients import HEALTHY_TIMEOUTS_S, Clients
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from impl.chat.rules.plugin import DIGESTS_KEPT
-from impl.chat.state_machine import ChatStateMachine
-from impl.cli.doctor.plugin_determinism import difference
-from impl.client.operator import NodeApi
-from impl.plugin.process import PluginProcess, ProcessFailed
-from impl.plugin.rows import Rows
-from impl.raft.messages import Entry
 from linearizability.history import Operation
+from telegraft.harness.chat.plugin_run import Digests, KeyValueCaller
+from telegraft.harness.chat.workloads.client_calls import Service
+from telegraft.harness.randomness import substream
+from telegraft.harness.report.violations import NOT_DETERMINISTIC
+from telegraft.harness.run.built_in_workloads import Mix
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.recorded_calls import Completion
+from telegraft.harness.run.recorder import Value
+from telegraft.harness.simulation.cluster.clients import HEALTHY_TIMEOUTS_S, Clients
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.impl.chat.rules.plugin import DIGESTS_KEPT
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.cli.doctor.plugin_determinism import difference
+from telegraft.impl.client.operator import NodeApi
+from telegraft.impl.plugin.process import PluginProcess, ProcessFailed
+from telegraft.impl.plugin.rows import Rows
+from telegraft.impl.raft.messages import Entry
 
 BETWEEN_KILLS_S = (0.5, 5.0)
 

@@ -15,16 +15,16 @@ from typing import Any, NamedTuple
 
 import httpx2
 
-from harness.chat.replay.differences import shortened
-from harness.chat.workloads.client_calls import Service
-from harness.chat.workloads.files import LARGEST
-from harness.simulation.checks.api_contract import conforms, described, header_errors, resolved
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from impl.api.openapi import OPERATIONS, template
-from impl.api.routing import Operation
-from impl.http.header_formats import TXN_HEADER, USER_HEADER
-from spec.chat.account_types import State
+from telegraft.harness.chat.replay.differences import shortened
+from telegraft.harness.chat.workloads.client_calls import Service
+from telegraft.harness.chat.workloads.files import LARGEST
+from telegraft.harness.simulation.checks.api_contract import conforms, described, header_errors, resolved
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.impl.api.openapi import OPERATIONS, template
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.http.header_formats import TXN_HEADER, USER_HEADER
+from telegraft.spec.chat.account_types import State
 
 
 class Probe(NamedTuple):

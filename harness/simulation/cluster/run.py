@@ -8,12 +8,12 @@ import time
 from contextlib import nullcontext
 from pathlib import Path
 
-from harness.simulation.cluster.outcome import Outcome
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.simulation import Simulation
-from harness.simulation.service.run import ServiceSimulation
-from model_checks.mutants import injected
-from model_checks.mutants.node import BUGS
+from telegraft.harness.simulation.cluster.outcome import Outcome
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.simulation import Simulation
+from telegraft.harness.simulation.service.run import ServiceSimulation
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.node import BUGS
 
 MEMORY_FILE_SYSTEM = Path("/dev/shm")
 """Where SQLite's files go if it exists, because syncing them there costs nothing."""

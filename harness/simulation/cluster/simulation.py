@@ -13,39 +13,39 @@ from typing import TypeVar
 
 import trio
 
-from harness.randomness import substream
-from harness.simulation.checks.attempts import AttemptChecker
-from harness.simulation.checks.audits import Audits
-from harness.simulation.checks.bounds import Bounds
-from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.checks.idle import IdleChecker
-from harness.simulation.checks.liveness import check_latency
-from harness.simulation.checks.lost_history import check_lost_history
-from harness.simulation.checks.membership import observe_membership
-from harness.simulation.checks.node import check_components
-from harness.simulation.checks.node_logs import NodeLogs
-from harness.simulation.checks.peer_links import PeerLinks
-from harness.simulation.checks.raft import RaftInvariants
-from harness.simulation.checks.recovery import RecoveryTrials
-from harness.simulation.checks.snapshots import SnapshotChecks
-from harness.simulation.checks.status import Statuses
-from harness.simulation.checks.storage import check_storage
-from harness.simulation.checks.timestamps import Timestamps
-from harness.simulation.checks.traces import Traces
-from harness.simulation.cluster.clients import ChatClients
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.nemesis import Nemesis
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.plugin_clients import KILLED, PluginClients
-from harness.simulation.cluster.small_limits import limits_of
-from harness.simulation.cluster.workloads import WORKLOADS
-from harness.simulation.retired import runnable
-from harness.simulation.runtime.guard import forbid_escapes
-from harness.simulation.runtime.network import LinkConditions, Socket
-from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
-from harness.simulation.workloads.workload import Workload
-from impl.runtime.output import leaf_exceptions
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.checks.attempts import AttemptChecker
+from telegraft.harness.simulation.checks.audits import Audits
+from telegraft.harness.simulation.checks.bounds import Bounds
+from telegraft.harness.simulation.checks.committed_log import CommittedLog
+from telegraft.harness.simulation.checks.idle import IdleChecker
+from telegraft.harness.simulation.checks.liveness import check_latency
+from telegraft.harness.simulation.checks.lost_history import check_lost_history
+from telegraft.harness.simulation.checks.membership import observe_membership
+from telegraft.harness.simulation.checks.node import check_components
+from telegraft.harness.simulation.checks.node_logs import NodeLogs
+from telegraft.harness.simulation.checks.peer_links import PeerLinks
+from telegraft.harness.simulation.checks.raft import RaftInvariants
+from telegraft.harness.simulation.checks.recovery import RecoveryTrials
+from telegraft.harness.simulation.checks.snapshots import SnapshotChecks
+from telegraft.harness.simulation.checks.status import Statuses
+from telegraft.harness.simulation.checks.storage import check_storage
+from telegraft.harness.simulation.checks.timestamps import Timestamps
+from telegraft.harness.simulation.checks.traces import Traces
+from telegraft.harness.simulation.cluster.clients import ChatClients
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.nemesis import Nemesis
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.plugin_clients import KILLED, PluginClients
+from telegraft.harness.simulation.cluster.small_limits import limits_of
+from telegraft.harness.simulation.cluster.workloads import WORKLOADS
+from telegraft.harness.simulation.retired import runnable
+from telegraft.harness.simulation.runtime.guard import forbid_escapes
+from telegraft.harness.simulation.runtime.network import LinkConditions, Socket
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from telegraft.harness.simulation.workloads.workload import Workload
+from telegraft.impl.runtime.output import leaf_exceptions
 
 MAX_OVERTIME_S = 300.0
 """Simulated time after the plan's end at which a run is given up. Every phase has a shorter limit of its own."""
@@ -157,7 +157,7 @@ class Simulation:
         """Run the phases of the simulation in order. The first failure cancels them."""
         self.attempts.install()
         # A user's state machine runs in a real child process, so its module may use the real operating system.
-        guard = forbid_escapes(exempt=["impl.plugin.process"] if self.plan.state_machine else [])
+        guard = forbid_escapes(exempt=["telegraft.impl.plugin.process"] if self.plan.state_machine else [])
         with (
             guard,
             self.journal.cancel_scope,

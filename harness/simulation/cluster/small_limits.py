@@ -10,8 +10,8 @@ from dataclasses import replace
 from random import Random
 from typing import Any
 
-from harness.simulation.cluster.machines import SIMULATED_LIMITS
-from impl.runtime.limits import Limits
+from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
+from telegraft.impl.runtime.limits import Limits
 
 HARMLESS: dict[str, tuple[float, ...]] = {
     "max_entries_per_append": (1, 3),

@@ -11,11 +11,11 @@ from concurrent.futures import Executor, Future
 from pathlib import Path
 from typing import Any, Self, cast
 
-from impl.chat.out_of_process.proxy import Process
-from impl.chat.out_of_process.server import StateMachineServer
-from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import ChatStateMachine
-from impl.node.environment import Environment
+from telegraft.impl.chat.out_of_process.proxy import Process
+from telegraft.impl.chat.out_of_process.server import StateMachineServer
+from telegraft.impl.chat.search_index import SearchIndex
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.node.environment import Environment
 
 SOCKET_BUFFER_BYTES = 128 * 1024
 """The unread requests after which a further one would block the node, which then reads no responses."""

@@ -10,8 +10,8 @@ import ssl
 from collections.abc import Callable
 from pathlib import Path
 
-from harness.simulation.runtime.certificates import Certificate
-from impl.http.https import Https
+from telegraft.harness.simulation.runtime.certificates import Certificate
+from telegraft.impl.http.https import Https
 
 AUTHORITY = Certificate("simulated CA")
 

@@ -6,21 +6,21 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Any
 
-from harness.chat.workloads.chat import MIX
-from harness.chat.workloads.scenarios import SCENARIOS
-from harness.run.params import MAX_CLIENTS, MAX_DURATION_S, MAX_NODES
-from harness.simulation.cluster.dense_actions import ALL_ACTIONS
-from harness.simulation.cluster.faults import FAULT_KINDS
-from harness.simulation.cluster.moments import MOMENTS
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.plugin_clients import program_problem
-from harness.simulation.cluster.small_limits import limits_of
-from harness.simulation.cluster.workloads import WORKLOADS
-from harness.simulation.retired import runnable
-from harness.simulation.service.plans import check_service_plan
-from harness.simulation.workloads import distance
-from impl.runtime.config import NodeConfig
-from model_checks.mutants.node import BUGS
+from telegraft.harness.chat.workloads.chat import MIX
+from telegraft.harness.chat.workloads.scenarios import SCENARIOS
+from telegraft.harness.run.params import MAX_CLIENTS, MAX_DURATION_S, MAX_NODES
+from telegraft.harness.simulation.cluster.dense_actions import ALL_ACTIONS
+from telegraft.harness.simulation.cluster.faults import FAULT_KINDS
+from telegraft.harness.simulation.cluster.moments import MOMENTS
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.plugin_clients import program_problem
+from telegraft.harness.simulation.cluster.small_limits import limits_of
+from telegraft.harness.simulation.cluster.workloads import WORKLOADS
+from telegraft.harness.simulation.retired import runnable
+from telegraft.harness.simulation.service.plans import check_service_plan
+from telegraft.harness.simulation.workloads import distance
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.model_checks.mutants.node import BUGS
 
 MAX_LATENCY_S = 0.1
 """Above this, a cluster may never elect a leader."""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from harness.simulation.workloads import distance, raft
-from harness.simulation.workloads.api.catalog import API_WORKLOADS
-from harness.simulation.workloads.expiry import abandon_uploads
-from harness.simulation.workloads.snapshots.contents import compare_contents
-from harness.simulation.workloads.workload import WorkloadKinds
+from telegraft.harness.simulation.workloads import distance, raft
+from telegraft.harness.simulation.workloads.api.catalog import API_WORKLOADS
+from telegraft.harness.simulation.workloads.expiry import abandon_uploads
+from telegraft.harness.simulation.workloads.snapshots.contents import compare_contents
+from telegraft.harness.simulation.workloads.workload import WorkloadKinds
 
 WORKLOADS: WorkloadKinds = {
     # Raft and requests

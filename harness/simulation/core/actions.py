@@ -21,11 +21,19 @@ from itertools import product
 
 from msgspec.structs import replace
 
-from harness.simulation.core.invariants import InvariantChecker, Violation
-from harness.simulation.core.member import DiskCopy, Member, Partial, PendingRead, Snapshot, content_of, state_of
-from impl.raft import Core, Settings, invariants
-from impl.raft.configuration import initial_configuration
-from impl.raft.events import (
+from telegraft.harness.simulation.core.invariants import InvariantChecker, Violation
+from telegraft.harness.simulation.core.member import (
+    DiskCopy,
+    Member,
+    Partial,
+    PendingRead,
+    Snapshot,
+    content_of,
+    state_of,
+)
+from telegraft.impl.raft import Core, Settings, invariants
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.events import (
     ANY_COMMITTED,
     ChunkStored,
     Compact,
@@ -47,10 +55,18 @@ from impl.raft.events import (
     Unreachable,
     Withdraw,
 )
-from impl.raft.invariants import view, violations
-from impl.raft.messages import NOBODY, AppendEntriesResponse, Base, HardState, InstallSnapshot, Message, NodeId
-from impl.raft.messages import Member as ListedMember
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.raft.invariants import view, violations
+from telegraft.impl.raft.messages import (
+    NOBODY,
+    AppendEntriesResponse,
+    Base,
+    HardState,
+    InstallSnapshot,
+    Message,
+    NodeId,
+)
+from telegraft.impl.raft.messages import Member as ListedMember
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 LINK_CAPACITY = 64
 """The maximum messages in flight on a directed link; beyond it the oldest is dropped."""

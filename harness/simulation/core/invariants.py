@@ -2,7 +2,7 @@
 
 All checks are exact and incremental: each step is compared with what earlier steps established, so that a long run
 costs no more per step than a short one. The checker counts quorums with its own code, not with the core's. The
-invariants of single members (``impl.raft.invariants``) are checked, too.
+invariants of single members (``telegraft.impl.raft.invariants``) are checked, too.
 
     election_safety            at most one leader in a term (paper 5.2)
     elected_by_a_majority      a leader's votes for its term are on a majority of disks (5.2)
@@ -52,11 +52,11 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
-from harness.simulation.core.member import INITIAL_STATE, Member, after_entry, state_of, token_of
-from impl.raft.configuration import configuration_of
-from impl.raft.events import ANY_COMMITTED, Effects, Event, Persist, Propose, Reconfigure, Token
-from impl.raft.invariants import View
-from impl.raft.messages import (
+from telegraft.harness.simulation.core.member import INITIAL_STATE, Member, after_entry, state_of, token_of
+from telegraft.impl.raft.configuration import configuration_of
+from telegraft.impl.raft.events import ANY_COMMITTED, Effects, Event, Persist, Propose, Reconfigure, Token
+from telegraft.impl.raft.invariants import View
+from telegraft.impl.raft.messages import (
     CONFIGURATION,
     AppendEntries,
     AppendEntriesResponse,

@@ -10,10 +10,10 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from impl.raft import Core
-from impl.raft.events import Persist, StoreChunk, Tick, Token
-from impl.raft.invariants import View
-from impl.raft.messages import CONFIGURATION, Base, Entry, HardState, NodeId
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Persist, StoreChunk, Tick, Token
+from telegraft.impl.raft.invariants import View
+from telegraft.impl.raft.messages import CONFIGURATION, Base, Entry, HardState, NodeId
 
 STATE_BYTES = 16
 INITIAL_STATE = bytes(STATE_BYTES)

@@ -13,10 +13,10 @@ import random
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from harness.simulation.core.actions import Actions
-from harness.simulation.core.invariants import Violation
-from harness.simulation.core.member import Member
-from impl.raft.messages import NodeId
+from telegraft.harness.simulation.core.actions import Actions
+from telegraft.harness.simulation.core.invariants import Violation
+from telegraft.harness.simulation.core.member import Member
+from telegraft.impl.raft.messages import NodeId
 
 STORM_LIMIT = 20_000
 """The delivery count at which ``settle`` reports a message storm. Tests need at most a few hundred."""

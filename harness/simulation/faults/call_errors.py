@@ -13,12 +13,12 @@ from typing import Any
 
 import trio
 
-from harness.simulation.call_sites import InjectedError
-from harness.simulation.cluster.machines import NodeProcess
-from harness.simulation.cluster.supervisor import EXIT_S
-from harness.simulation.faults.injection import FaultKinds, Injection
-from impl.node.threads.disk_io import RETRY_S
-from impl.runtime import log_events
+from telegraft.harness.simulation.call_sites import InjectedError
+from telegraft.harness.simulation.cluster.machines import NodeProcess
+from telegraft.harness.simulation.cluster.supervisor import EXIT_S
+from telegraft.harness.simulation.faults.injection import FaultKinds, Injection
+from telegraft.impl.node.threads.disk_io import RETRY_S
+from telegraft.impl.runtime import log_events
 
 OPTIONAL_CALLS = ("disk.file_id", "disk.file_size", "disk.list_directory", "disk.remove", "disk.truncate", "disk.close")
 """The calls that are also used to poll or to clean up, where a node may ignore their errors."""

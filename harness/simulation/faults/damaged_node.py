@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from weakref import WeakKeyDictionary
 
-from harness.simulation.cluster.machines import SimulatedCluster
-from harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.faults.injection import Injection
 
 _damaged: WeakKeyDictionary[SimulatedCluster, int] = WeakKeyDictionary()
 

@@ -6,10 +6,10 @@ import sqlite3
 
 import trio
 
-from harness.simulation.call_sites import InjectedError
-from harness.simulation.cluster.machines import NodeProcess
-from harness.simulation.cluster.supervisor import EXIT_S
-from harness.simulation.faults.injection import FaultKinds, Injection
+from telegraft.harness.simulation.call_sites import InjectedError
+from telegraft.harness.simulation.cluster.machines import NodeProcess
+from telegraft.harness.simulation.cluster.supervisor import EXIT_S
+from telegraft.harness.simulation.faults.injection import FaultKinds, Injection
 
 CALLS = ("db.state.read", "db.state.write", "db.state.commit", "db.reader", "db.checkpoint", "db.import", "db.search")
 

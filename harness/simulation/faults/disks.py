@@ -7,18 +7,18 @@ from functools import partial
 
 import trio
 
-from harness.simulation.cluster.machines import Machine, NodeProcess
-from harness.simulation.faults import file_damage
-from harness.simulation.faults.injection import (
+from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess
+from telegraft.harness.simulation.faults import file_damage
+from telegraft.harness.simulation.faults.injection import (
     SYNCS,
     WRITES,
     FaultKinds,
     Injection,
     stop_target,
 )
-from harness.simulation.faults.state_damage import damage_running_state, damage_stopped_state
-from harness.simulation.faults.storage_outages import move_directory
-from impl.chat.node.data_directory import DATABASE
+from telegraft.harness.simulation.faults.state_damage import damage_running_state, damage_stopped_state
+from telegraft.harness.simulation.faults.storage_outages import move_directory
+from telegraft.impl.chat.node.data_directory import DATABASE
 
 
 async def _slow_disk(injection: Injection) -> None:

@@ -15,18 +15,18 @@ from typing import Any
 
 import trio
 
-from harness.simulation.cluster.machines import DATA_DIR, Machine, NodeProcess
-from harness.simulation.disk import SimulatedDisk
-from harness.simulation.faults.damaged_node import aim_at_damaged_node
-from harness.simulation.faults.injection import Injection
-from harness.simulation.runtime.scheduler import wait_out
-from impl.node.alarms import DIVERGED, FENCED, LOG_DIVERGED, LOG_END_LOST, SNAPSHOT_LOST
-from impl.node.disk.state_marker import UNVERIFIED
-from impl.node.integrity.rebuild import NO_STATE
-from impl.runtime import log_events
-from impl.storage.codec import FRAME_MAGIC, first_sequence_of
-from impl.storage.initialization import SNAPSHOTS_FOLDER
-from impl.storage.sync_marker import SYNC_MARKER_FILE
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, Machine, NodeProcess
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.harness.simulation.faults.damaged_node import aim_at_damaged_node
+from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.node.alarms import DIVERGED, FENCED, LOG_DIVERGED, LOG_END_LOST, SNAPSHOT_LOST
+from telegraft.impl.node.disk.state_marker import UNVERIFIED
+from telegraft.impl.node.integrity.rebuild import NO_STATE
+from telegraft.impl.runtime import log_events
+from telegraft.impl.storage.codec import FRAME_MAGIC, first_sequence_of
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.impl.storage.sync_marker import SYNC_MARKER_FILE
 
 
 def segments_of(disk: SimulatedDisk) -> list[Path]:

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Fault
+from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Fault
 
 if TYPE_CHECKING:
-    from harness.simulation.cluster.supervisor import Supervisor
+    from telegraft.harness.simulation.cluster.supervisor import Supervisor
 
 WRITES = ("write",)
 SYNCS = ("sync", "sync_directory")

@@ -6,13 +6,13 @@ from collections.abc import Iterable
 from functools import partial
 from itertools import product
 
-from harness.simulation.cluster.machines import Machine
-from harness.simulation.faults.injection import (
+from telegraft.harness.simulation.cluster.machines import Machine
+from telegraft.harness.simulation.faults.injection import (
     FaultKinds,
     Injection,
     ids_of,
 )
-from harness.simulation.runtime.network import Route
+from telegraft.harness.simulation.runtime.network import Route
 
 
 def _hosts(machines: Iterable[Machine]) -> list[str]:

@@ -10,9 +10,9 @@ from pathlib import Path
 import msgspec
 import trio
 
-from harness.simulation.cluster.machines import DATA_DIR, Machine
-from harness.simulation.cluster.supervisor import EXIT_S
-from harness.simulation.faults.injection import (
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, Machine
+from telegraft.harness.simulation.cluster.supervisor import EXIT_S
+from telegraft.harness.simulation.faults.injection import (
     RARE_OPERATIONS,
     SYNCS,
     WRITES,
@@ -21,10 +21,10 @@ from harness.simulation.faults.injection import (
     ids_of,
     stop_target,
 )
-from harness.simulation.faults.second_bootstrap import bootstrap_again
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Receive
-from impl.storage.codec import first_sequence_of
+from telegraft.harness.simulation.faults.second_bootstrap import bootstrap_again
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Receive
+from telegraft.impl.storage.codec import first_sequence_of
 
 HOUR_MS = 3_600_000
 CLOCK_ERRORS_MS = (-24 * HOUR_MS, -5000, 5000, HOUR_MS, 3 * HOUR_MS, 25 * HOUR_MS)

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from harness.simulation.cluster.machines import HTTP_PORT, Machine, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.faults.injection import Injection
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Receive
-from impl.runtime import log_events
-from impl.runtime.config import NodeConfig
+from telegraft.harness.simulation.cluster.machines import HTTP_PORT, Machine, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Receive
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.config import NodeConfig
 
 STARTED = "stray node started"
 

@@ -13,10 +13,10 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from impl.chat.commands import is_write
-from impl.node import reasons
-from impl.node.service import NotDone, OutcomeUnknown
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.impl.chat.commands import is_write
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
 
 Effect: TypeAlias = Literal["", "refuse", "earlier release", "lose reply", "raise"] | float
 """What happens to a call. A number delays its reply by that many seconds, but not past its timeout."""

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from harness.simulation.cluster.machines import DATA_DIR
-from harness.simulation.faults import network
-from harness.simulation.faults.file_damage import choose_target
-from harness.simulation.faults.injection import FaultKinds, Injection
-from harness.simulation.runtime.scheduler import wait_out
-from impl.storage.initialization import SNAPSHOTS_FOLDER
-from impl.storage.snapshots import PART_SUFFIX
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.harness.simulation.faults import network
+from telegraft.harness.simulation.faults.file_damage import choose_target
+from telegraft.harness.simulation.faults.injection import FaultKinds, Injection
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.impl.storage.snapshots import PART_SUFFIX
 
 SPOILED = "spoiled-snapshot"
 

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from typing import Any
 from weakref import WeakSet
 
-from harness.simulation.call_sites import InjectedError
-from harness.simulation.cluster.machines import PEER_PORT, NodeProcess
-from harness.simulation.faults.injection import FaultKinds, Injection
-from harness.simulation.runtime.scheduler import Process
-from impl.runtime import log_events
+from telegraft.harness.simulation.call_sites import InjectedError
+from telegraft.harness.simulation.cluster.machines import PEER_PORT, NodeProcess
+from telegraft.harness.simulation.faults.injection import FaultKinds, Injection
+from telegraft.harness.simulation.runtime.scheduler import Process
+from telegraft.impl.runtime import log_events
 
 MAX_ERRORS = 6
 

@@ -15,15 +15,15 @@ from random import Random
 
 import trio
 
-from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.faults.damaged_node import aim_at_damaged_node, damaged_node
-from harness.simulation.faults.file_damage import lacks_intact_snapshot
-from harness.simulation.faults.injection import Injection
-from harness.simulation.runtime.scheduler import POLL_S, wait_out
-from impl.chat.node.data_directory import DATABASE
-from impl.storage.errors import SnapshotDamaged
-from impl.storage.snapshot_file import verify_snapshot
+from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.faults.damaged_node import aim_at_damaged_node, damaged_node
+from telegraft.harness.simulation.faults.file_damage import lacks_intact_snapshot
+from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.runtime.scheduler import POLL_S, wait_out
+from telegraft.impl.chat.node.data_directory import DATABASE
+from telegraft.impl.storage.errors import SnapshotDamaged
+from telegraft.impl.storage.snapshot_file import verify_snapshot
 
 WRONG_ROW = "a row that no entry has written"
 

@@ -9,13 +9,13 @@ from collections.abc import Mapping
 from typing import Any
 from weakref import WeakSet
 
-from harness.simulation.cluster.machines import NodeProcess
-from harness.simulation.faults.injection import Injection
-from harness.simulation.runtime.scheduler import CURRENT_PROCESS
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Persisted
-from impl.runtime import log_events
-from impl.storage.errors import SnapshotMissing
+from telegraft.harness.simulation.cluster.machines import NodeProcess
+from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Persisted
+from telegraft.impl.runtime import log_events
+from telegraft.impl.storage.errors import SnapshotMissing
 
 _lost_directory: WeakSet[NodeProcess] = WeakSet()
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from functools import cache
 
-from harness.simulation.runtime.scheduler import observing_threads
+from telegraft.harness.simulation.runtime.scheduler import observing_threads
 
 RESOURCES = {
     "socket.__new__": "socket",

@@ -13,8 +13,8 @@ from typing import Protocol
 
 import msgspec
 
-from harness.simulation.runtime.scheduler import VirtualClock
-from harness.simulation.runtime.socket_options import SEND_BUFFER_BYTES
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock
+from telegraft.harness.simulation.runtime.socket_options import SEND_BUFFER_BYTES
 
 FULL_SEGMENT_BYTES = 1448
 

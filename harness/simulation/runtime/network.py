@@ -32,9 +32,9 @@ import outcome
 import trio
 from trio.lowlevel import Abort, Task, checkpoint, current_task, reschedule, wait_task_rescheduled
 
-from harness.simulation.runtime.links import FULL_SEGMENT_BYTES, Bottleneck, Link
-from harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, VirtualClock
-from harness.simulation.runtime.socket_options import (
+from telegraft.harness.simulation.runtime.links import FULL_SEGMENT_BYTES, Bottleneck, Link
+from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, VirtualClock
+from telegraft.harness.simulation.runtime.socket_options import (
     TCP_COUNTERS,
     TCP_INFO,
     TRIO_UNSENT_BYTES,

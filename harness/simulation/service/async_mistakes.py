@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.service.diagnosis import UNUSABLE, is_users, place
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.service.diagnosis import UNUSABLE, is_users, place
 
 NEVER_AWAITED = "was never awaited"
 

@@ -12,7 +12,7 @@ from random import Random
 from types import FunctionType, ModuleType
 from typing import Any
 
-from harness.simulation.service.diagnosis import abridged, is_users, without_addresses
+from telegraft.harness.simulation.service.diagnosis import abridged, is_users, without_addresses
 
 MAX_DEPTH = 30
 MAX_PATHS = 200_000

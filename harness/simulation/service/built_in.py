@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from zlib import crc32
 
-from harness.simulation.service.definition import Client, Service
-from impl.embedded.machine import Context
+from telegraft.harness.simulation.service.definition import Client, Service
+from telegraft.impl.embedded.machine import Context
 from telegraft.state_machine import Refused
 
 

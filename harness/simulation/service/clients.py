@@ -13,23 +13,23 @@ from typing import Any, NoReturn, get_args
 import trio
 from msgspec import msgpack
 
-from harness.message import joined
-from harness.randomness import substream
-from harness.simulation.checks.timestamps import MAX_ERROR_MS
-from harness.simulation.cluster.machines import START_MS
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.service import coverage, diagnosis
-from harness.simulation.service.async_mistakes import ASYNCIO_ADVICE, comes_from_asyncio, requiring_awaits
-from harness.simulation.service.committed_commands import MAX_EVIDENCE, Question
-from harness.simulation.service.diagnosis import described, shown, user_traceback
-from harness.simulation.service.history import Call, History
-from harness.simulation.service.machines import ServiceCluster, ServiceMachine
-from impl.embedded.node import Node
-from impl.embedded.values import serialize
-from impl.node.service import Consistency, NotDone, OutcomeUnknown
-from impl.runtime.output import leaf_exceptions
+from telegraft.harness.message import joined
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.checks.timestamps import MAX_ERROR_MS
+from telegraft.harness.simulation.cluster.machines import START_MS
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.harness.simulation.service import coverage, diagnosis
+from telegraft.harness.simulation.service.async_mistakes import ASYNCIO_ADVICE, comes_from_asyncio, requiring_awaits
+from telegraft.harness.simulation.service.committed_commands import MAX_EVIDENCE, Question
+from telegraft.harness.simulation.service.diagnosis import described, shown, user_traceback
+from telegraft.harness.simulation.service.history import Call, History
+from telegraft.harness.simulation.service.machines import ServiceCluster, ServiceMachine
+from telegraft.impl.embedded.node import Node
+from telegraft.impl.embedded.values import serialize
+from telegraft.impl.node.service import Consistency, NotDone, OutcomeUnknown
+from telegraft.impl.runtime.output import leaf_exceptions
 from telegraft.state_machine import Refused
 
 RETRY_S = 0.05

@@ -12,17 +12,17 @@ from typing import Any
 
 from msgspec import msgpack
 
-from harness.simulation.cluster.machines import START_MS, NodeProcess
-from harness.simulation.cluster.outcome import Event, Journal
-from harness.simulation.runtime.scheduler import VirtualClock
-from harness.simulation.service.definition import Service
-from harness.simulation.service.diagnosis import Diagnosis, user_traceback
-from harness.simulation.service.instance import Instance, Result, Step
-from harness.simulation.service.reference import Reference, reduce_steps
-from impl.embedded.machine import Context
-from impl.embedded.records import FIRST_VERSION, Command, Request, decode_entry
-from impl.embedded.replica import Replica
-from impl.raft.messages import NORMAL, Entry
+from telegraft.harness.simulation.cluster.machines import START_MS, NodeProcess
+from telegraft.harness.simulation.cluster.outcome import Event, Journal
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock
+from telegraft.harness.simulation.service.definition import Service
+from telegraft.harness.simulation.service.diagnosis import Diagnosis, user_traceback
+from telegraft.harness.simulation.service.instance import Instance, Result, Step
+from telegraft.harness.simulation.service.reference import Reference, reduce_steps
+from telegraft.impl.embedded.machine import Context
+from telegraft.impl.embedded.records import FIRST_VERSION, Command, Request, decode_entry
+from telegraft.impl.embedded.replica import Replica
+from telegraft.impl.raft.messages import NORMAL, Entry
 
 MAX_EVIDENCE = 12
 

@@ -9,8 +9,8 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
-    from impl.node.service import Consistency
     from linearizability.model import Model
+    from telegraft.impl.node.service import Consistency
 
 
 class Client(Protocol):

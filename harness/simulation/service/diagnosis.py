@@ -33,7 +33,7 @@ UNUSABLE = "unusable-service"
 
 MAX_VALUE_CHARACTERS = 160
 
-_OTHERS = sys.stdlib_module_names | {"harness", "impl", "telegraft", "linearizability", "trio", "outcome", "msgspec"}
+_OTHERS = sys.stdlib_module_names | {"telegraft", "linearizability", "trio", "outcome", "msgspec"}
 
 
 class ServiceUnusable(ValueError):

@@ -10,9 +10,9 @@ from typing import Any, Literal, NamedTuple
 
 from msgspec import msgpack
 
-from harness.simulation.service.diagnosis import EXCEPTION, Diagnosis, described, shown
-from impl.embedded.machine import Context, takes_context
-from impl.embedded.values import CODEC_ERRORS, canonical, serialize
+from telegraft.harness.simulation.service.diagnosis import EXCEPTION, Diagnosis, described, shown
+from telegraft.impl.embedded.machine import Context, takes_context
+from telegraft.impl.embedded.values import CODEC_ERRORS, canonical, serialize
 from telegraft.state_machine import Refused
 
 Factory = Callable[[], Any]

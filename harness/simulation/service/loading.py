@@ -8,10 +8,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from harness.run.wrappers import import_file as import_file  # saved wrappers import it from here
-from harness.simulation.service.definition import Service
-from harness.simulation.service.diagnosis import ServiceUnusable, described
-from impl.embedded.machine import DIGEST_ADVICE, has_digest
+from telegraft.harness.run.wrappers import import_file as import_file  # saved wrappers import it from here
+from telegraft.harness.simulation.service.definition import Service
+from telegraft.harness.simulation.service.diagnosis import ServiceUnusable, described
+from telegraft.impl.embedded.machine import DIGEST_ADVICE, has_digest
 
 BUILT_IN = "built-in"
 
@@ -27,7 +27,7 @@ def split_reference(reference: str) -> tuple[str, str]:
 def load_service(reference: str) -> Service:
     """Run the file of a service, and return the service. Raises ``ServiceUnusable``."""
     if reference == BUILT_IN:
-        from harness.simulation.service.built_in import SERVICE
+        from telegraft.harness.simulation.service.built_in import SERVICE
 
         return SERVICE
 

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, TypeVar, cast
 
-from harness.simulation.cluster.machines import (
+from telegraft.harness.simulation.cluster.machines import (
     CLUSTER_NAME,
     DATA_DIR,
     PEER_PORT,
@@ -16,16 +16,16 @@ from harness.simulation.cluster.machines import (
     SimulatedCluster,
     node_host,
 )
-from harness.simulation.disk import SimulatedDisk
-from harness.simulation.service.committed_commands import CommittedCommands, ObservedMachine
-from impl.embedded.backup import restore_node
-from impl.embedded.config import EmbeddedConfig, configure
-from impl.embedded.lifecycle import run_node
-from impl.embedded.member import EmbeddedMember
-from impl.embedded.node import Node
-from impl.node import reasons
-from impl.node.disk.data_directory import check_owner
-from impl.node.service import NotDone, OutcomeUnknown
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.harness.simulation.service.committed_commands import CommittedCommands, ObservedMachine
+from telegraft.impl.embedded.backup import restore_node
+from telegraft.impl.embedded.config import EmbeddedConfig, configure
+from telegraft.impl.embedded.lifecycle import run_node
+from telegraft.impl.embedded.member import EmbeddedMember
+from telegraft.impl.embedded.node import Node
+from telegraft.impl.node import reasons
+from telegraft.impl.node.disk.data_directory import check_owner
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
 
 T = TypeVar("T")
 

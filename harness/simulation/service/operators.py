@@ -15,17 +15,17 @@ from typing import NamedTuple, TypeVar
 
 import trio
 
-from harness.simulation.cluster.operators import MAX_MACHINES
-from harness.simulation.faults.injection import Injection
-from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.service import coverage
-from harness.simulation.service.clients import ServiceClients
-from harness.simulation.service.machines import ServiceCluster, peer_address
-from impl.embedded.node import Node
-from impl.embedded.records import decode_state
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.storage.errors import is_out_of_space
-from impl.storage.snapshot_file import payload
+from telegraft.harness.simulation.cluster.operators import MAX_MACHINES
+from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.harness.simulation.service import coverage
+from telegraft.harness.simulation.service.clients import ServiceClients
+from telegraft.harness.simulation.service.machines import ServiceCluster, peer_address
+from telegraft.impl.embedded.node import Node
+from telegraft.impl.embedded.records import decode_state
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.storage.errors import is_out_of_space
+from telegraft.impl.storage.snapshot_file import payload
 
 RETRY_S = 0.1
 TIMEOUT_S = 2.0

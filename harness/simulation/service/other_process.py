@@ -13,13 +13,13 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.message import joined
-from harness.simulation.service.attributes import Contents, changes, contents_of
-from harness.simulation.service.instance import Instance, Result, Step
-from harness.simulation.service.loading import load_service
-from harness.simulation.service.reference import Reference
-from harness.simulation.service.twins import DIFFERS, Twins, listed
-from impl.runtime.shutdown import end_with_parent
+from telegraft.harness.message import joined
+from telegraft.harness.simulation.service.attributes import Contents, changes, contents_of
+from telegraft.harness.simulation.service.instance import Instance, Result, Step
+from telegraft.harness.simulation.service.loading import load_service
+from telegraft.harness.simulation.service.reference import Reference
+from telegraft.harness.simulation.service.twins import DIFFERS, Twins, listed
+from telegraft.impl.runtime.shutdown import end_with_parent
 
 _Script = list[tuple[Step, Result]]
 

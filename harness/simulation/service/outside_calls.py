@@ -16,7 +16,7 @@ from itertools import takewhile
 from types import FrameType
 from typing import Any
 
-from harness.simulation.service.diagnosis import place, user_frames
+from telegraft.harness.simulation.service.diagnosis import place, user_frames
 
 FORBIDDEN = {
     "time": {"time", "time_ns", "monotonic", "monotonic_ns", "clock_gettime", "clock_gettime_ns"},

@@ -6,11 +6,11 @@ from random import Random
 
 from msgspec.structs import fields, replace
 
-from harness.randomness import substream
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.service.loading import BUILT_IN
-from harness.simulation.service.operators import SERVICE_ACTIONS
-from harness.simulation.themes.common import SLOW_RETRIES, draw_fault
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.service.loading import BUILT_IN
+from telegraft.harness.simulation.service.operators import SERVICE_ACTIONS
+from telegraft.harness.simulation.themes.common import SLOW_RETRIES, draw_fault
 
 SERVICE_FAULTS = (
     *("isolate", "sever", "halves", "bridge", "one-way", "deaf", "reset", "slow-link"),

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from harness.message import joined, prefixed
-from harness.simulation.service.attributes import changes, contents_of
-from harness.simulation.service.definition import Service
-from harness.simulation.service.diagnosis import INCOMPATIBLE_UPGRADE, SHARED_STATE, UNUSABLE, Diagnosis
-from harness.simulation.service.instance import Factory, Instance, Result, Step
-from harness.simulation.service.twins import DIFFERS, Twins, listed, restores_after
+from telegraft.harness.message import joined, prefixed
+from telegraft.harness.simulation.service.attributes import changes, contents_of
+from telegraft.harness.simulation.service.definition import Service
+from telegraft.harness.simulation.service.diagnosis import INCOMPATIBLE_UPGRADE, SHARED_STATE, UNUSABLE, Diagnosis
+from telegraft.harness.simulation.service.instance import Factory, Instance, Result, Step
+from telegraft.harness.simulation.service.twins import DIFFERS, Twins, listed, restores_after
 
 MAX_REDUCTION_STEPS = 1500
 """The steps that all attempts to reduce a failure may run together."""

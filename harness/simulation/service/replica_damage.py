@@ -12,19 +12,19 @@ from typing import Any
 
 import trio
 
-from harness.randomness import substream
-from harness.simulation.cluster.machines import DATA_DIR, NodeProcess
-from harness.simulation.faults.file_damage import snapshots_of
-from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.service.clients import ServiceClients
-from harness.simulation.service.coverage import REBUILT
-from harness.simulation.service.history import Call
-from impl.embedded.records import decode_state
-from impl.embedded.replica import MISMATCH_ADVICE, STATE_MISMATCH_ADVICE
-from impl.node.alarms import DIVERGED
-from impl.node.service import NotDone
-from impl.storage.safety_copies import SET_ASIDE_FILE
-from impl.storage.snapshot_file import payload
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, NodeProcess
+from telegraft.harness.simulation.faults.file_damage import snapshots_of
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.harness.simulation.service.clients import ServiceClients
+from telegraft.harness.simulation.service.coverage import REBUILT
+from telegraft.harness.simulation.service.history import Call
+from telegraft.impl.embedded.records import decode_state
+from telegraft.impl.embedded.replica import MISMATCH_ADVICE, STATE_MISMATCH_ADVICE
+from telegraft.impl.node.alarms import DIVERGED
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.storage.safety_copies import SET_ASIDE_FILE
+from telegraft.impl.storage.snapshot_file import payload
 
 RETRY_S = 0.5
 

@@ -13,24 +13,24 @@ from pathlib import Path
 import trio
 from msgspec.structs import replace
 
-from harness.randomness import substream
-from harness.simulation.checks.repairs import AFTER_RESTORE
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.simulation import MAX_OVERTIME_S, Simulation, new_cluster
-from harness.simulation.runtime.guard import forbid_escapes
-from harness.simulation.runtime.scheduler import VirtualClock, wait_out
-from harness.simulation.service import coverage
-from harness.simulation.service.clients import ServiceClients
-from harness.simulation.service.committed_commands import CommittedCommands
-from harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
-from harness.simulation.service.history import model_of
-from harness.simulation.service.loading import BUILT_IN, load_service
-from harness.simulation.service.machines import ServiceCluster
-from harness.simulation.service.nemesis import ServiceNemesis
-from harness.simulation.service.operators import Backup
-from harness.simulation.service.other_process import check_in_other_process
-from harness.simulation.service.replica_damage import check_damaged_replica
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.checks.repairs import AFTER_RESTORE
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.simulation import MAX_OVERTIME_S, Simulation, new_cluster
+from telegraft.harness.simulation.runtime.guard import forbid_escapes
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock, wait_out
+from telegraft.harness.simulation.service import coverage
+from telegraft.harness.simulation.service.clients import ServiceClients
+from telegraft.harness.simulation.service.committed_commands import CommittedCommands
+from telegraft.harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
+from telegraft.harness.simulation.service.history import model_of
+from telegraft.harness.simulation.service.loading import BUILT_IN, load_service
+from telegraft.harness.simulation.service.machines import ServiceCluster
+from telegraft.harness.simulation.service.nemesis import ServiceNemesis
+from telegraft.harness.simulation.service.operators import Backup
+from telegraft.harness.simulation.service.other_process import check_in_other_process
+from telegraft.harness.simulation.service.replica_damage import check_damaged_replica
 
 HEALTHY_COMMANDS = 4
 """The commands on a healthy cluster, because the faults may have prevented all earlier ones."""

@@ -14,13 +14,13 @@ from itertools import islice
 from random import Random
 from typing import Any
 
-from harness.message import joined
-from harness.simulation.service import diagnosis
-from harness.simulation.service.attributes import changes, contents_of, shared_values
-from harness.simulation.service.diagnosis import Diagnosis, described
-from harness.simulation.service.instance import Factory, Instance, Result, Step
-from harness.simulation.service.outside_calls import OutsideCalls
-from impl.embedded.values import short_hash
+from telegraft.harness.message import joined
+from telegraft.harness.simulation.service import diagnosis
+from telegraft.harness.simulation.service.attributes import changes, contents_of, shared_values
+from telegraft.harness.simulation.service.diagnosis import Diagnosis, described
+from telegraft.harness.simulation.service.instance import Factory, Instance, Result, Step
+from telegraft.harness.simulation.service.outside_calls import OutsideCalls
+from telegraft.impl.embedded.values import short_hash
 
 RESTORE_SHARE = 0.5
 """The share of the commands after which twins are restored. Some damage shows only after several commands in a row."""

@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from harness.campaign.simulated.processes import run_plans
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.code_coverage import coverage_of
+from telegraft.harness.campaign.simulated.processes import run_plans
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.code_coverage import coverage_of
 
 pytestmark = pytest.mark.long
 

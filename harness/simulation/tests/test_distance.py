@@ -4,23 +4,23 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from harness.simulation.cluster.draw import CYCLE, draw_plan
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.cluster.validation import check_plan
-from harness.simulation.runtime.links import Link
-from harness.simulation.themes.distance import LARGE_SEGMENTS, SUBJECTS
-from harness.simulation.workloads.distance.catch_up import FROM_LOG, FROM_SNAPSHOT
-from impl.chat.commands import ListMembers
-from impl.chat.node.node import ChatNode
-from impl.client import uploads
-from impl.node.membership.pings import Pings
-from impl.node.requests.read_probe import ReadProbe
-from impl.node.service import NotDone
-from impl.raft.chunk_schedule import ChunkSchedule
-from impl.raft.window import Window
-from model_checks.mutants import Bug, injected, wrap
-from model_checks.mutants.node import BUGS
+from telegraft.harness.simulation.cluster.draw import CYCLE, draw_plan
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.validation import check_plan
+from telegraft.harness.simulation.runtime.links import Link
+from telegraft.harness.simulation.themes.distance import LARGE_SEGMENTS, SUBJECTS
+from telegraft.harness.simulation.workloads.distance.catch_up import FROM_LOG, FROM_SNAPSHOT
+from telegraft.impl.chat.commands import ListMembers
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.client import uploads
+from telegraft.impl.node.membership.pings import Pings
+from telegraft.impl.node.requests.read_probe import ReadProbe
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.raft.chunk_schedule import ChunkSchedule
+from telegraft.impl.raft.window import Window
+from telegraft.model_checks.mutants import Bug, injected, wrap
+from telegraft.model_checks.mutants.node import BUGS
 
 DISTANT = Plan(seed=0, duration_s=0.1, clients=1, rate_per_client=0.1, limits=LARGE_SEGMENTS, peer_link=Link(0.15))
 MESSAGES = replace(DISTANT, workloads={"distant-requests": 1})

@@ -2,11 +2,11 @@
 
 from math import gcd
 
-from harness.campaign.simulated.campaign import Campaign
-from harness.simulation.checks.coverage import required_events
-from harness.simulation.cluster.client_mix import FIXED_SEEDS, LAGGING_SUBSCRIBER
-from harness.simulation.cluster.draw import CYCLE, PLUGIN_CYCLE, draw_plan
-from harness.simulation.cluster.http_transport import HTTPX_SEED_PERIOD
+from telegraft.harness.campaign.simulated.campaign import Campaign
+from telegraft.harness.simulation.checks.coverage import required_events
+from telegraft.harness.simulation.cluster.client_mix import FIXED_SEEDS, LAGGING_SUBSCRIBER
+from telegraft.harness.simulation.cluster.draw import CYCLE, PLUGIN_CYCLE, draw_plan
+from telegraft.harness.simulation.cluster.http_transport import HTTPX_SEED_PERIOD
 
 
 def test_one_cycle_of_a_plugin_plans_every_required_fault_and_moment():

@@ -5,18 +5,18 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from harness.simulation.cluster.draw import ADDED_SCENARIOS
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.core.seed_search import first_found, seeds_from
-from harness.simulation.themes.files import draw_expiry
-from harness.simulation.workloads.expiry import EXPIRED
-from impl.chat.commands import Done, RevokeJoinLink
-from impl.chat.node import maintenance
-from impl.chat.rules.dispatch import HANDLERS
-from model_checks.mutants import injected
-from model_checks.mutants.node import BUGS
-from model_checks.mutants.storage import NEVER_SYNCED
+from telegraft.harness.simulation.cluster.draw import ADDED_SCENARIOS
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.core.seed_search import first_found, seeds_from
+from telegraft.harness.simulation.themes.files import draw_expiry
+from telegraft.harness.simulation.workloads.expiry import EXPIRED
+from telegraft.impl.chat.commands import Done, RevokeJoinLink
+from telegraft.impl.chat.node import maintenance
+from telegraft.impl.chat.rules.dispatch import HANDLERS
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.node import BUGS
+from telegraft.model_checks.mutants.storage import NEVER_SYNCED
 
 pytestmark = pytest.mark.long
 

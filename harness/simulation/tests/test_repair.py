@@ -3,17 +3,17 @@
 import pytest
 from msgspec.structs import replace
 
-from harness.simulation.checks.repairs import OVERLAPPED, VOTE_RETURNED
-from harness.simulation.cluster.draw import draw_plan
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.cluster.validation import check_plan
-from harness.simulation.themes.repair import SCENARIOS, TICKS
-from impl.node.integrity.log_guard import LogGuard
-from impl.node.membership.address_book import AddressBook
-from impl.node.membership.changes import Membership
-from impl.storage.incarnation_file import Incarnations
-from model_checks.mutants import Bug, injected, wrap
+from telegraft.harness.simulation.checks.repairs import OVERLAPPED, VOTE_RETURNED
+from telegraft.harness.simulation.cluster.draw import draw_plan
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.validation import check_plan
+from telegraft.harness.simulation.themes.repair import SCENARIOS, TICKS
+from telegraft.impl.node.integrity.log_guard import LogGuard
+from telegraft.impl.node.membership.address_book import AddressBook
+from telegraft.impl.node.membership.changes import Membership
+from telegraft.impl.storage.incarnation_file import Incarnations
+from telegraft.model_checks.mutants import Bug, injected, wrap
 
 pytestmark = pytest.mark.long
 

@@ -6,24 +6,24 @@ from pathlib import Path
 
 import pytest
 
-from harness.campaign.simulated.replay import load_plan
-from harness.simulation.checks import client_conclusions, liveness
-from harness.simulation.checks.subscriptions import SubscriptionChecks
-from harness.simulation.cluster import nemesis, probes
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.cluster.supervisor import Supervisor
-from harness.simulation.retired import RETIRED
-from impl.api import costs
-from impl.api.auth import sessions
-from impl.api.endpoints import subscriptions
-from impl.chat.commands import replies
-from impl.chat.node import logins
-from impl.chat.node.tests import test_logins as successor
-from impl.client import retry_loop
-from impl.node.disk.fatal_errors import FatalErrors
-from impl.node.membership import address_book
-from impl.node.snapshots import taker
-from impl.transport import tcp
+from telegraft.harness.campaign.simulated.replay import load_plan
+from telegraft.harness.simulation.checks import client_conclusions, liveness
+from telegraft.harness.simulation.checks.subscriptions import SubscriptionChecks
+from telegraft.harness.simulation.cluster import nemesis, probes
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.supervisor import Supervisor
+from telegraft.harness.simulation.retired import RETIRED
+from telegraft.impl.api import costs
+from telegraft.impl.api.auth import sessions
+from telegraft.impl.api.endpoints import subscriptions
+from telegraft.impl.chat.commands import replies
+from telegraft.impl.chat.node import logins
+from telegraft.impl.chat.node.tests import test_logins as successor
+from telegraft.impl.client import retry_loop
+from telegraft.impl.node.disk.fatal_errors import FatalErrors
+from telegraft.impl.node.membership import address_book
+from telegraft.impl.node.snapshots import taker
+from telegraft.impl.transport import tcp
 
 pytestmark = pytest.mark.long
 

@@ -2,24 +2,25 @@
 
 import ast
 from graphlib import TopologicalSorter
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 
 pytestmark = pytest.mark.long
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).resolve().parents[3]
+
+
+def module_name(file):
+    return ".".join(("telegraft", *file.with_suffix("").parts)).removesuffix(".__init__")
 
 
 @pytest.fixture(scope="module")
 def modules():
     """The syntax tree of each module of the simulator, by name."""
     files = [file.relative_to(ROOT) for file in sorted((ROOT / "harness/simulation").rglob("*.py"))]
-    return {
-        ".".join(file.with_suffix("").parts).removesuffix(".__init__"): ast.parse((ROOT / file).read_bytes())
-        for file in files
-        if "tests" not in file.parts
-    }
+    return {module_name(file): ast.parse((ROOT / file).read_bytes()) for file in files if "tests" not in file.parts}
 
 
 def imports_of(tree, modules):
@@ -35,7 +36,9 @@ def imports_of(tree, modules):
 def test_modules_have_no_import_cycle(modules):
     graph = {name: set(imports_of(tree, modules)) for name, tree in modules.items()}
     order = list(TopologicalSorter(graph).static_order())  # raises CycleError
-    assert order.index("harness.simulation.cluster.machines") < order.index("harness.simulation.cluster.run")
+    assert order.index("telegraft.harness.simulation.cluster.machines") < order.index(
+        "telegraft.harness.simulation.cluster.run"
+    )
 
 
 def test_no_module_replaces_a_method(modules):
@@ -46,5 +49,5 @@ def test_no_module_replaces_a_method(modules):
                 assert ast.unparse(node.args[0]) == "self", name
 
         # mypy rejects a plain assignment to a method, unless it is told not to.
-        file = ROOT / f"{name.replace('.', '/')}.py"
-        assert not file.exists() or b"method-assign" not in file.read_bytes(), name
+        file = Path(find_spec(name).origin)
+        assert b"method-assign" not in file.read_bytes(), name

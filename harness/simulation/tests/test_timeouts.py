@@ -3,8 +3,8 @@
 from itertools import islice
 from random import Random
 
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
 
 
 def test_timeouts_follow_the_options_and_limits_of_a_plan():

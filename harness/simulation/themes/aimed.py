@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from harness.randomness import substream
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.themes.common import SLOW_RETRIES, SLOW_TIMING_OPTIONS, draw_fault
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.themes.common import SLOW_RETRIES, SLOW_TIMING_OPTIONS, draw_fault
 
 VOTERS = 3
 RARE_MOMENTS = ("forward", "backlog", "snapshot-write")

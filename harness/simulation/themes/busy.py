@@ -10,13 +10,13 @@ from random import Random
 
 from msgspec.structs import replace
 
-from harness.chat.workloads.revoked_subscribers import draw_behaviors
-from harness.randomness import substream
-from harness.simulation.cluster.client_mix import draw_mix
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.small_limits import draw_limits
-from harness.simulation.faults import disks, network, processes
-from harness.simulation.themes.common import NO_RETRIES, SLOW_RETRIES, SLOW_TIMING_OPTIONS, draw_fault
+from telegraft.harness.chat.workloads.revoked_subscribers import draw_behaviors
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.client_mix import draw_mix
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.small_limits import draw_limits
+from telegraft.harness.simulation.faults import disks, network, processes
+from telegraft.harness.simulation.themes.common import NO_RETRIES, SLOW_RETRIES, SLOW_TIMING_OPTIONS, draw_fault
 
 FAMILIES = (tuple(network.KINDS), tuple(processes.KINDS), tuple(disks.KINDS))
 ACTIONS = ("transfer", "transfer", "change-role", "replace-disk", "backup", "restart")

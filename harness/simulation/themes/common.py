@@ -8,11 +8,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from harness.simulation.cluster.faults import GENERAL_KINDS
-from harness.simulation.cluster.moments import MOMENTS
-from harness.simulation.cluster.operators import OPERATOR_ACTIONS
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
+from telegraft.harness.simulation.cluster.faults import GENERAL_KINDS
+from telegraft.harness.simulation.cluster.moments import MOMENTS
+from telegraft.harness.simulation.cluster.operators import OPERATOR_ACTIONS
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
 
 FREQUENT_SNAPSHOTS: dict[str, Any] = {"snapshot_entries": 5, "keep_entries": 0}
 

@@ -7,9 +7,9 @@ from random import Random
 
 from msgspec.structs import replace
 
-from harness.randomness import substream
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.themes.common import SLOW_RETRIES, TIMING_OPTIONS
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.themes.common import SLOW_RETRIES, TIMING_OPTIONS
 
 EPISODE_S = 0.8
 SOCKET_FAULT_S = 0.15

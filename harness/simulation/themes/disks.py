@@ -7,11 +7,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from harness.randomness import substream
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.themes.common import SLOW_RETRIES
-from impl.node.disk.disk_watchdog import HANG_CHECKS
-from impl.raft.leader import STALLED_ELECTION_TIMEOUTS
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.themes.common import SLOW_RETRIES
+from telegraft.impl.node.disk.disk_watchdog import HANG_CHECKS
+from telegraft.impl.raft.leader import STALLED_ELECTION_TIMEOUTS
 
 TICKS = {"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 6}
 ELECTION_S = TICKS["tick_ms"] * TICKS["election_ticks"] / 1000

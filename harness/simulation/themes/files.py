@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from harness.chat.workloads.files import SMALL_QUOTA
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.themes.api import SLOW_TICKS
-from harness.simulation.themes.busy import draw_busy
-from harness.simulation.themes.general import draw_mixed
-from harness.simulation.themes.repair import draw_repair
-from harness.simulation.themes.state import draw_database
-from harness.simulation.workloads.expiry import LIFETIME_HOURS
+from telegraft.harness.chat.workloads.files import SMALL_QUOTA
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.themes.api import SLOW_TICKS
+from telegraft.harness.simulation.themes.busy import draw_busy
+from telegraft.harness.simulation.themes.general import draw_mixed
+from telegraft.harness.simulation.themes.repair import draw_repair
+from telegraft.harness.simulation.themes.state import draw_database
+from telegraft.harness.simulation.workloads.expiry import LIFETIME_HOURS
 
 MAX_ACTIONS_PER_S = 15
 """Of all recorded clients together, which leaves the CPU time to the files."""

@@ -9,14 +9,14 @@ from random import Random
 
 from msgspec.structs import replace
 
-from harness.chat.workloads.revoked_subscribers import draw_behaviors
-from harness.randomness import substream
-from harness.simulation.cluster.client_mix import draw_clients
-from harness.simulation.cluster.operators import MAX_MACHINES, OPERATOR_ACTIONS
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.small_limits import draw_limits
-from harness.simulation.faults.processes import CLOCK_ERRORS_MS
-from harness.simulation.themes.common import (
+from telegraft.harness.chat.workloads.revoked_subscribers import draw_behaviors
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.client_mix import draw_clients
+from telegraft.harness.simulation.cluster.operators import MAX_MACHINES, OPERATOR_ACTIONS
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.small_limits import draw_limits
+from telegraft.harness.simulation.faults.processes import CLOCK_ERRORS_MS
+from telegraft.harness.simulation.themes.common import (
     FREQUENT_SNAPSHOTS,
     NO_RETRIES,
     SLOW_ACTING,
@@ -27,7 +27,7 @@ from harness.simulation.themes.common import (
     draw_options,
     preceded_by,
 )
-from harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
+from telegraft.harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
 
 DURATIONS_S = (2.5, 3.0, 3.0, 4.0)
 VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 8, 4, 4, 5, 5, 7)

@@ -7,11 +7,11 @@ from random import Random
 
 from msgspec.structs import replace
 
-from harness.randomness import substream
-from harness.simulation.cluster.dense_actions import MISTAKES
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.themes import general
-from harness.simulation.themes.common import SLOW_RETRIES
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.dense_actions import MISTAKES
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.themes import general
+from telegraft.harness.simulation.themes.common import SLOW_RETRIES
 
 SLOW_TICKS = {"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 7}
 

@@ -12,10 +12,10 @@ from random import Random
 
 from msgspec.structs import replace
 
-from harness.randomness import substream
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.service.loading import BUILT_IN
-from harness.simulation.themes.common import SLOW_RETRIES
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.service.loading import BUILT_IN
+from telegraft.harness.simulation.themes.common import SLOW_RETRIES
 
 TICKS = {"tick_ms": 100, "heartbeat_ticks": 2, "election_ticks": 5}
 EPISODE_S = 1.2

@@ -7,12 +7,12 @@ from random import Random
 
 from msgspec.structs import replace
 
-from harness.randomness import substream
-from harness.simulation.cluster.faults import GENERAL_KINDS
-from harness.simulation.cluster.moments import MOMENTS
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.small_limits import draw_limits
-from harness.simulation.themes.common import (
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.cluster.faults import GENERAL_KINDS
+from telegraft.harness.simulation.cluster.moments import MOMENTS
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.small_limits import draw_limits
+from telegraft.harness.simulation.themes.common import (
     NO_RETRIES,
     SLOW_RETRIES,
     SLOW_TIMING_OPTIONS,

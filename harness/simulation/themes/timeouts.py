@@ -7,21 +7,21 @@ from random import Random
 
 from msgspec.structs import replace
 
-from harness.randomness import deck
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.small_limits import limits_of
-from impl.cli.node_process import HAND_OVER_ELECTION_TIMEOUTS
-from impl.http import limits as http_limits
-from impl.node.comparison import rounds
-from impl.node.disk import disk_watchdog
-from impl.node.integrity import log_guard
-from impl.node.membership import cluster_clock, foreign_peers
-from impl.node.node import LOG_CLOSE_TIMEOUT_S
-from impl.node.requests import request_routing
-from impl.node.threads import disk_io
-from impl.raft import leader
-from impl.runtime.config import NodeConfig
-from impl.transport import links, tcp
+from telegraft.harness.randomness import deck
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.small_limits import limits_of
+from telegraft.impl.cli.node_process import HAND_OVER_ELECTION_TIMEOUTS
+from telegraft.impl.http import limits as http_limits
+from telegraft.impl.node.comparison import rounds
+from telegraft.impl.node.disk import disk_watchdog
+from telegraft.impl.node.integrity import log_guard
+from telegraft.impl.node.membership import cluster_clock, foreign_peers
+from telegraft.impl.node.node import LOG_CLOSE_TIMEOUT_S
+from telegraft.impl.node.requests import request_routing
+from telegraft.impl.node.threads import disk_io
+from telegraft.impl.raft import leader
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.transport import links, tcp
 
 SHORTER = (0.7, 0.99)
 LONGER = (1.02, 1.4)

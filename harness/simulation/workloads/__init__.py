@@ -1,1 +1,1 @@
-"""The workloads of narrow plans. ``harness.simulation.cluster.workloads`` lists them all."""
+"""The workloads of narrow plans. ``telegraft.harness.simulation.cluster.workloads`` lists them all."""

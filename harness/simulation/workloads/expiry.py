@@ -8,11 +8,11 @@ from __future__ import annotations
 import math
 from functools import partial
 
-from harness.chat.workloads.files import SMALL, content_of
-from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.workloads.api.caller import Draft, calling
-from harness.simulation.workloads.workload import Workload
-from spec.chat.files import UPLOAD_LIFETIME_MS
+from telegraft.harness.chat.workloads.files import SMALL, content_of
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.harness.simulation.workloads.api.caller import Draft, calling
+from telegraft.harness.simulation.workloads.workload import Workload
+from telegraft.spec.chat.files import UPLOAD_LIFETIME_MS
 
 HOUR_MS = 3_600_000
 LIFETIME_HOURS = UPLOAD_LIFETIME_MS // HOUR_MS

@@ -10,12 +10,12 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from random import Random
 
-from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.cluster.clients import Clients
-from harness.simulation.cluster.machines import SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.supervisor import Supervisor
+from telegraft.harness.simulation.checks.committed_log import CommittedLog
+from telegraft.harness.simulation.cluster.clients import Clients
+from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.supervisor import Supervisor
 
 
 @dataclass(frozen=True, kw_only=True)

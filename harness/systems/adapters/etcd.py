@@ -18,10 +18,10 @@ import httpx2
 import msgspec
 import trio
 
-from harness.faults.adapter_fault import AdapterFault
-from harness.systems.adapters import executables
-from harness.systems.http_pool import HttpPool
-from harness.systems.system import Site, System
+from telegraft.harness.faults.adapter_fault import AdapterFault
+from telegraft.harness.systems.adapters import executables
+from telegraft.harness.systems.http_pool import HttpPool
+from telegraft.harness.systems.system import Site, System
 
 REQUEST_TIMEOUT_S = 2.0
 STATUS_TIMEOUT_S = 0.5

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from impl.runtime.extras import import_problem
+from telegraft.impl.runtime.extras import import_problem
 
 VERSION = re.compile(r"\d+(?:\.\d+)+")
 

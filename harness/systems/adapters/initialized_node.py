@@ -9,11 +9,11 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.node import SupervisedNode
-from harness.cluster.process_tree import ProcessTree
-from harness.systems.system import Site, System
-from impl.runtime.supervisor import REAP_TIMEOUT_S, describe_exit, spawn, wait_for_exit
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.cluster.process_tree import ProcessTree
+from telegraft.harness.systems.system import Site, System
+from telegraft.impl.runtime.supervisor import REAP_TIMEOUT_S, describe_exit, spawn, wait_for_exit
 
 TIMEOUT_S = 120
 

@@ -16,11 +16,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
-from harness.cluster.node import SupervisedNode
-from harness.systems.adapters import executables, galera_node, galera_transfer, sql
-from harness.systems.adapters.initialized_node import InitializedNode
-from harness.systems.system import Site, System
-from impl.runtime.extras import missing_extra
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.systems.adapters import executables, galera_node, galera_transfer, sql
+from telegraft.harness.systems.adapters.initialized_node import InitializedNode
+from telegraft.harness.systems.system import Site, System
+from telegraft.impl.runtime.extras import missing_extra
 
 DATABASE = "tested"
 

@@ -24,9 +24,9 @@ from contextlib import closing, suppress
 from functools import cache
 from typing import Any, ClassVar
 
-from harness.systems.adapters import executables
-from harness.systems.system import HOST, NotDone, Site, System
-from impl.runtime.extras import missing_extra
+from telegraft.harness.systems.adapters import executables
+from telegraft.harness.systems.system import HOST, NotDone, Site, System
+from telegraft.impl.runtime.extras import missing_extra
 
 BUCKET = "tested"
 STREAM = "sets"

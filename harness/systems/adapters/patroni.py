@@ -16,10 +16,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, ClassVar
 
-from harness.systems.adapters import executables, patroni_node, postgresql, sql
-from harness.systems.adapters.etcd import INSTALL_HINT, Etcd
-from harness.systems.adapters.postgresql import Connection, PostgreSQL
-from harness.systems.system import HOST, NotDone, Site
+from telegraft.harness.systems.adapters import executables, patroni_node, postgresql, sql
+from telegraft.harness.systems.adapters.etcd import INSTALL_HINT, Etcd
+from telegraft.harness.systems.adapters.postgresql import Connection, PostgreSQL
+from telegraft.harness.systems.system import HOST, NotDone, Site
 
 LOCK_S = 20
 

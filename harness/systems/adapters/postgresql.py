@@ -17,12 +17,12 @@ from typing import Any, ClassVar
 
 import trio
 
-from harness.cluster.node import SupervisedNode
-from harness.systems.adapters import executables, sql
-from harness.systems.adapters.initialized_node import InitializedNode
-from harness.systems.adapters.sql import ISOLATION_LEVELS as ISOLATION_LEVELS  # a released name
-from harness.systems.system import HOST, Site, System
-from impl.runtime.extras import missing_extra
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.systems.adapters import executables, sql
+from telegraft.harness.systems.adapters.initialized_node import InitializedNode
+from telegraft.harness.systems.adapters.sql import ISOLATION_LEVELS as ISOLATION_LEVELS  # a released name
+from telegraft.harness.systems.system import HOST, Site, System
+from telegraft.impl.runtime.extras import missing_extra
 
 PRIMARY = 1
 

@@ -34,9 +34,9 @@ from typing import Any, ClassVar
 
 import trio
 
-from harness.systems.adapters import executables, pysyncobj_server
-from harness.systems.system import HOST, Site, System
-from impl.runtime.extras import missing_extra
+from telegraft.harness.systems.adapters import executables, pysyncobj_server
+from telegraft.harness.systems.system import HOST, Site, System
+from telegraft.impl.runtime.extras import missing_extra
 
 STATUS_TIMEOUT_S = 0.3
 

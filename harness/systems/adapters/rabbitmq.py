@@ -28,9 +28,9 @@ from typing import Any, ClassVar
 import httpx2
 import trio
 
-from harness.systems.adapters import executables
-from harness.systems.system import HOST, NotDone, Site, System
-from impl.runtime.extras import missing_extra
+from telegraft.harness.systems.adapters import executables
+from telegraft.harness.systems.system import HOST, NotDone, Site, System
+from telegraft.impl.runtime.extras import missing_extra
 
 PROGRAM = "/usr/lib/rabbitmq/bin/rabbitmq-server"
 """The one on the PATH is a wrapper that switches to the user and the settings of the system service."""

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from harness.systems.system import Aborted, NotDone, System
+from telegraft.harness.systems.system import Aborted, NotDone, System
 
 MODELS: tuple[str, ...] = ("cas-register", "register", "kv", "set", "list-append")
 

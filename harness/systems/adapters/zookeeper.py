@@ -11,9 +11,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
-from harness.systems.adapters import executables
-from harness.systems.system import HOST, NotDone, Site, System
-from impl.runtime.extras import missing_extra
+from telegraft.harness.systems.adapters import executables
+from telegraft.harness.systems.system import HOST, NotDone, Site, System
+from telegraft.impl.runtime.extras import missing_extra
 
 JARS = Path("/usr/share/java")
 

@@ -12,20 +12,20 @@ from typing import Any
 
 import trio
 
-from harness.message import as_message, joined, prefixed
-from harness.report import doubts, warnings
-from harness.run.bank_workload import BANK_TOTAL, READ
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, SetUpFailed
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.checks.check import Check, Found
-from harness.systems.checks.merge import Excuse
-from harness.systems.history_calls import recorded_calls
-from harness.systems.service.adapter import DescribedService
-from harness.systems.system import Site, System
 from linearizability.models.balances import Money, parse_balances
 from linearizability.models.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
 from linearizability.values import literal, shorten
+from telegraft.harness.message import as_message, joined, prefixed
+from telegraft.harness.report import doubts, warnings
+from telegraft.harness.run.bank_workload import BANK_TOTAL, READ
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorded_calls import PROGRESS_TIMEOUT_S, SetUpFailed
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.checks.check import Check, Found
+from telegraft.harness.systems.checks.merge import Excuse
+from telegraft.harness.systems.history_calls import recorded_calls
+from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.system import Site, System
 
 QUIET_S = 0.5
 """The balances must stay the same for this long."""

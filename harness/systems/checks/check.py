@@ -8,22 +8,22 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeAlias, TypeVar, cast
 
-from harness.cluster.node import SupervisedNode
-from harness.report.result_keys import SystemKeys
-from harness.run.backlog import Shortfall
-from harness.run.checker_process import HistoryCheck, check_history
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.recorded_calls import Caller
-from harness.run.runner import Run
-from harness.run.verdict import Findings
-from harness.run.words import words_of
-from harness.run.workload import Workload
-from harness.systems.checks.merge import Finding
-from harness.systems.cluster import SystemCluster
-from harness.systems.params import SystemParams
-from harness.systems.request_copier import RequestCopier
-from harness.systems.service.adapter import DescribedService
-from harness.systems.system import System
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.backlog import Shortfall
+from telegraft.harness.run.checker_process import HistoryCheck, check_history
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.recorded_calls import Caller
+from telegraft.harness.run.runner import Run
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.run.words import words_of
+from telegraft.harness.run.workload import Workload
+from telegraft.harness.systems.checks.merge import Finding
+from telegraft.harness.systems.cluster import SystemCluster
+from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.systems.request_copier import RequestCopier
+from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.system import System
 
 Found: TypeAlias = Iterable[Finding]
 

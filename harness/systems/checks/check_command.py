@@ -21,22 +21,22 @@ from typing import NamedTuple
 
 import trio
 
-from harness.message import joined
-from harness.report import doubts
-from harness.report.result_keys import CheckOutcome, SystemKeys, VerdictName
-from harness.report.violations import FAILED_CHECK, FailedCheck
-from harness.run.backlog import has_recent_gain
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorded_calls import SetUpFailed
-from harness.run.verdict import Findings
-from harness.systems.adapter_calls import AdaptiveLimit
-from harness.systems.check_calls import CheckCall, FaultExcuses
-from harness.systems.checks.check import Context, Found, ServiceCheck
-from harness.systems.history_calls import recorded_faults
-from harness.systems.service.commands import Call
-from harness.systems.system import NotDone
 from linearizability.report.formatting import NS_PER_S, plural
 from linearizability.report.headline import faults_during, listed_faults
+from telegraft.harness.message import joined
+from telegraft.harness.report import doubts
+from telegraft.harness.report.result_keys import CheckOutcome, SystemKeys, VerdictName
+from telegraft.harness.report.violations import FAILED_CHECK, FailedCheck
+from telegraft.harness.run.backlog import has_recent_gain
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorded_calls import SetUpFailed
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems.adapter_calls import AdaptiveLimit
+from telegraft.harness.systems.check_calls import CheckCall, FaultExcuses
+from telegraft.harness.systems.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.systems.history_calls import recorded_faults
+from telegraft.harness.systems.service.commands import Call
+from telegraft.harness.systems.system import NotDone
 
 PAUSE_S = 0.5
 """Between two calls."""

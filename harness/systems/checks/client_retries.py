@@ -13,16 +13,16 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from harness.cluster.network.proxy import Link
-from harness.cluster.node import SupervisedNode
-from harness.report.warnings import SentAgainSuspected
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorded_calls import Caller, Completion
-from harness.run.recorder import Value
-from harness.run.workload import FINAL_READ, Request
-from harness.systems.checks.check import Check, Context, Found
-from harness.systems.history_calls import operations_at
-from harness.systems.service.adapter import has_own_client
+from telegraft.harness.cluster.network.proxy import Link
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.report.warnings import SentAgainSuspected
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorded_calls import Caller, Completion
+from telegraft.harness.run.recorder import Value
+from telegraft.harness.run.workload import FINAL_READ, Request
+from telegraft.harness.systems.checks.check import Check, Context, Found
+from telegraft.harness.systems.history_calls import operations_at
+from telegraft.harness.systems.service.adapter import has_own_client
 
 NEVER_REPEATS = ("lost-write", "undercount")
 """The anomalies that a repeated update does not cause."""

@@ -19,18 +19,18 @@ from typing import Any, NamedTuple
 import msgspec
 import trio
 
-from harness.report.result_keys import SystemKeys
-from harness.run.built_in_workloads import KEYS, WORKLOADS, ListAppend, Mix
-from harness.run.checker_process import HistoryCheck
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.recorded_calls import Completion
-from harness.run.verdict import Findings
-from harness.run.workload import Request, Workload
-from harness.shape import KeyPool
-from harness.systems.checks.check import Check, Found
-from harness.systems.checks.merge import Comment
-from harness.systems.history_calls import contradiction_lines
 from linearizability.explaining.explanation import MAX_CORE_SIZE
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.built_in_workloads import KEYS, WORKLOADS, ListAppend, Mix
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.recorded_calls import Completion
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.run.workload import Request, Workload
+from telegraft.harness.shape import KeyPool
+from telegraft.harness.systems.checks.check import Check, Found
+from telegraft.harness.systems.checks.merge import Comment
+from telegraft.harness.systems.history_calls import contradiction_lines
 
 
 class Round(NamedTuple):

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from harness.run.checker_process import HistoryCheck
-from harness.systems.checks.check import Check, Found
-from harness.systems.checks.merge import Comment
 from linearizability import Operation, Outcome
 from linearizability.formats import jsonl
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.systems.checks.check import Check, Found
+from telegraft.harness.systems.checks.merge import Comment
 
 
 def describe_miscount(history: Path, core: Collection[int]) -> str:

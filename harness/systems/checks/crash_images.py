@@ -11,41 +11,41 @@ from functools import partial
 
 import trio
 
-from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.node import SupervisedNode
-from harness.cluster.tracer.crash_images import END_OF_WORKLOAD, WITHOUT_CALL
-from harness.cluster.tracer.cuts import connect_tracers
-from harness.cluster.tracer.messages import Restore, Take, Takes
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.faults.crash_images import CrashImages as Family
-from harness.faults.episodes import is_episode
-from harness.faults.ledger import Entry
-from harness.faults.start_errors import StartErrors
-from harness.message import as_message, joined
-from harness.report import start_faults
-from harness.report.crash_findings import FOLDER, announcement, coverage, progress
-from harness.report.doubts import ImagesLeft, ImagesUndecided, StartErrorsLeft
-from harness.report.hints import SearchEndedEarly
-from harness.report.result_keys import CrashOutcome, SystemKeys
-from harness.run.checker_process import HistoryCheck
-from harness.run.disk_findings import printable
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.verdict import MIN_SUCCEEDED, Findings
-from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.check_command import CheckCommand
-from harness.systems.cluster import SystemCluster
-from harness.systems.cluster_recovery import ClusterRecovery
-from harness.systems.crashes.cluster_disks import ClusterDisks
-from harness.systems.crashes.faulty_start import FaultyStarter
-from harness.systems.crashes.findings import describe, save, save_image
-from harness.systems.crashes.grouping import group, group_starts
-from harness.systems.crashes.search import Search
-from harness.systems.crashes.starts import Starts
-from harness.systems.crashes.trials import Trial, Trials, Undecided
-from harness.systems.recovery import Recovery
-from harness.systems.recovery_clients import RecoveryClients
-from harness.systems.service.adapter import DescribedService
 from linearizability.report.formatting import plural
+from telegraft.harness.cluster.fault_interface import FaultUnsupported
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.cluster.tracer.crash_images import END_OF_WORKLOAD, WITHOUT_CALL
+from telegraft.harness.cluster.tracer.cuts import connect_tracers
+from telegraft.harness.cluster.tracer.messages import Restore, Take, Takes
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.crash_images import CrashImages as Family
+from telegraft.harness.faults.episodes import is_episode
+from telegraft.harness.faults.ledger import Entry
+from telegraft.harness.faults.start_errors import StartErrors
+from telegraft.harness.message import as_message, joined
+from telegraft.harness.report import start_faults
+from telegraft.harness.report.crash_findings import FOLDER, announcement, coverage, progress
+from telegraft.harness.report.doubts import ImagesLeft, ImagesUndecided, StartErrorsLeft
+from telegraft.harness.report.hints import SearchEndedEarly
+from telegraft.harness.report.result_keys import CrashOutcome, SystemKeys
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.disk_findings import printable
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.verdict import MIN_SUCCEEDED, Findings
+from telegraft.harness.systems.checks.check import Check, Context, Found
+from telegraft.harness.systems.checks.check_command import CheckCommand
+from telegraft.harness.systems.cluster import SystemCluster
+from telegraft.harness.systems.cluster_recovery import ClusterRecovery
+from telegraft.harness.systems.crashes.cluster_disks import ClusterDisks
+from telegraft.harness.systems.crashes.faulty_start import FaultyStarter
+from telegraft.harness.systems.crashes.findings import describe, save, save_image
+from telegraft.harness.systems.crashes.grouping import group, group_starts
+from telegraft.harness.systems.crashes.search import Search
+from telegraft.harness.systems.crashes.starts import Starts
+from telegraft.harness.systems.crashes.trials import Trial, Trials, Undecided
+from telegraft.harness.systems.recovery import Recovery
+from telegraft.harness.systems.recovery_clients import RecoveryClients
+from telegraft.harness.systems.service.adapter import DescribedService
 
 SEARCH_PATIENCES = 10
 """The time limit of the search on an idle machine, as a multiple of ``patience_s``. Half is enough after a finding."""

@@ -10,10 +10,10 @@ import math
 
 import trio
 
-from harness.cluster.node import CRASH_POLL_S, SupervisedNode
-from harness.cluster.restart_policy import STEADY_S, RestartPolicy
-from harness.faults.activity import WORKING_S
-from harness.systems.checks.check import Check, Context
+from telegraft.harness.cluster.node import CRASH_POLL_S, SupervisedNode
+from telegraft.harness.cluster.restart_policy import STEADY_S, RestartPolicy
+from telegraft.harness.faults.activity import WORKING_S
+from telegraft.harness.systems.checks.check import Check, Context
 
 LAST_RESTARTS = 3
 """How often a node may exit during the check. Its database may still be starting."""

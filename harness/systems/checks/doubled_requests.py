@@ -6,14 +6,14 @@ import re
 from collections.abc import Iterable
 from contextlib import ExitStack
 
-from harness.report import doubts, hints
-from harness.report.result_keys import SystemKeys
-from harness.run.checker_process import HistoryCheck
-from harness.run.verdict import Findings
-from harness.systems.checks.check import Context, Found, ServiceCheck
-from harness.systems.checks.check_command import CheckCommand
-from harness.systems.cluster import SystemCluster
-from harness.systems.request_copier import NO_RESPONSE, Copy, RequestCopier
+from telegraft.harness.report import doubts, hints
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.systems.checks.check_command import CheckCommand
+from telegraft.harness.systems.cluster import SystemCluster
+from telegraft.harness.systems.request_copier import NO_RESPONSE, Copy, RequestCopier
 
 SUSPECTS_NAMED = 4
 

@@ -11,16 +11,16 @@ from __future__ import annotations
 
 import trio
 
-from harness.report import doubts, hints, warnings
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result_keys import SystemKeys
-from harness.run.checker_process import HistoryCheck
-from harness.run.follower_process import follow_in_subprocess
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.verdict import Findings
-from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.control import EVIDENCE, MAX_CALLS_PER_S
-from harness.systems.service.adapter import DescribedService
+from telegraft.harness.report import doubts, hints, warnings
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.follower_process import follow_in_subprocess
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems.checks.check import Check, Context, Found
+from telegraft.harness.systems.checks.control import EVIDENCE, MAX_CALLS_PER_S
+from telegraft.harness.systems.service.adapter import DescribedService
 
 EVIDENCE_CALLS = 2 * EVIDENCE.operations
 """Each operation of that round is followed by a read."""

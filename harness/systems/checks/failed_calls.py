@@ -9,13 +9,13 @@ from typing import Any
 
 import msgspec
 
-from harness.message import joined, prefixed
-from harness.report import doubts
-from harness.run.adapter_error import describe_method
-from harness.run.checker_process import HistoryCheck
-from harness.run.words import Words
-from harness.systems.checks.check import Check, Found
-from harness.systems.checks.merge import Comment
+from telegraft.harness.message import joined, prefixed
+from telegraft.harness.report import doubts
+from telegraft.harness.run.adapter_error import describe_method
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.words import Words
+from telegraft.harness.systems.checks.check import Check, Found
+from telegraft.harness.systems.checks.merge import Comment
 
 NODE_LOGS = "the nodes' logs"
 

@@ -6,9 +6,9 @@ signal. So neither the helpers of a server nor a script's ``sleep`` cause a warn
 
 from __future__ import annotations
 
-from harness.report.warnings import OtherWarning, ServerKilled
-from harness.run.checker_process import HistoryCheck
-from harness.systems.checks.check import Check, Found
+from telegraft.harness.report.warnings import OtherWarning, ServerKilled
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.systems.checks.check import Check, Found
 
 
 class GracefulStops(Check):

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from harness.report import doubts
-from harness.run.checker_process import HistoryCheck
-from harness.systems.canary import data_survives
-from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.initial_data import EmptyKeys
-from harness.systems.checks.merge import Excuse
+from telegraft.harness.report import doubts
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.systems.canary import data_survives
+from telegraft.harness.systems.checks.check import Check, Context, Found
+from telegraft.harness.systems.checks.initial_data import EmptyKeys
+from telegraft.harness.systems.checks.merge import Excuse
 
 DELETION_TRIALS = 2
 """A system that loses a value now and then must not pass for a health check that deletes it."""

@@ -15,18 +15,18 @@ from typing import Any, NamedTuple, cast
 
 import trio
 
-from harness.report import doubts, warnings
-from harness.run.built_in_workloads import ListAppend, Mix
-from harness.run.checker_process import HistoryCheck
-from harness.run.keyed_workload import control_pool, progress_key
-from harness.shape import KeyPool, Shape
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.merge import Excuse
-from harness.systems.checks.read_values import WrittenValues
-from harness.systems.checks.shared_files import DataFiles
-from harness.systems.history_calls import quoted
-from harness.systems.system import Site, System
+from telegraft.harness.report import doubts, warnings
+from telegraft.harness.run.built_in_workloads import ListAppend, Mix
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.keyed_workload import control_pool, progress_key
+from telegraft.harness.shape import KeyPool, Shape
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.checks.check import Check, Context, Found
+from telegraft.harness.systems.checks.merge import Excuse
+from telegraft.harness.systems.checks.read_values import WrittenValues
+from telegraft.harness.systems.checks.shared_files import DataFiles
+from telegraft.harness.systems.history_calls import quoted
+from telegraft.harness.systems.system import Site, System
 
 GENERATIONS_PER_RUN = 1_000_000
 

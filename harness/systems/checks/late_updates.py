@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from harness.report import doubts
-from harness.run.backlog import Shortfall
-from harness.run.checker_process import HistoryCheck
-from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.merge import UNSETTLED, Excuse
-from harness.systems.checks.tiers import Tiers
+from telegraft.harness.report import doubts
+from telegraft.harness.run.backlog import Shortfall
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.systems.checks.check import Check, Context, Found
+from telegraft.harness.systems.checks.merge import UNSETTLED, Excuse
+from telegraft.harness.systems.checks.tiers import Tiers
 
 
 class LateUpdates(Check):

@@ -13,18 +13,18 @@ from itertools import count
 
 import trio
 
-from harness.cluster.network.http_streams import ErrorResponses
-from harness.cluster.network.links import Links
-from harness.cluster.network.proxy import Direction, tapped
-from harness.report import doubts, warnings
-from harness.report.result_keys import SystemKeys
-from harness.run.checker_process import HistoryCheck
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.recorded_calls import Caller, Completion
-from harness.run.recorder import Value
-from harness.run.verdict import Findings
-from harness.systems.checks.check import Context, Found, ServiceCheck
-from harness.systems.cluster import SystemCluster
+from telegraft.harness.cluster.network.http_streams import ErrorResponses
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.network.proxy import Direction, tapped
+from telegraft.harness.report import doubts, warnings
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.recorded_calls import Caller, Completion
+from telegraft.harness.run.recorder import Value
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.systems.cluster import SystemCluster
 
 FIRST_SUCCESS_S = 15.0
 """How long the first call is repeated, unless ``patience_s`` is shorter. A worker may still be starting."""

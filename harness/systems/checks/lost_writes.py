@@ -12,19 +12,6 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from harness.cluster.topology import FRONT, short_name
-from harness.faults.tier_links import worker_nodes
-from harness.report.hints import JobsNotArrived, ProcessingStopped
-from harness.report.result_keys import SystemKeys
-from harness.report.violations import LOST_WRITE, Loss, LostWrites, MissingJobs, ViolationText, node_name
-from harness.run.checker_process import HistoryCheck
-from harness.run.params import Params
-from harness.run.verdict import Findings
-from harness.run.workload import FINAL_READ
-from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.late_updates import LateUpdates
-from harness.systems.checks.merge import NEVER_LOSSES, UNSETTLED, Comment
-from harness.systems.missing_jobs import JobArrivals
 from linearizability import Operation, Outcome, models
 from linearizability.formats import jsonl
 from linearizability.models.keyed import Keyed
@@ -33,6 +20,19 @@ from linearizability.report.headline import faults_at
 from linearizability.report.history_view import HistoryView
 from linearizability.report.violation_counts import violations
 from linearizability.values import as_value
+from telegraft.harness.cluster.topology import FRONT, short_name
+from telegraft.harness.faults.tier_links import worker_nodes
+from telegraft.harness.report.hints import JobsNotArrived, ProcessingStopped
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.report.violations import LOST_WRITE, Loss, LostWrites, MissingJobs, ViolationText, node_name
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.run.workload import FINAL_READ
+from telegraft.harness.systems.checks.check import Check, Context, Found
+from telegraft.harness.systems.checks.late_updates import LateUpdates
+from telegraft.harness.systems.checks.merge import NEVER_LOSSES, UNSETTLED, Comment
+from telegraft.harness.systems.missing_jobs import JobArrivals
 
 SAME_EPISODE_S = 2.0
 """Acknowledgements of one node that are further apart belong to different episodes."""

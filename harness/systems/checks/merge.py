@@ -7,11 +7,11 @@ from typing import NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from harness.report import doubts
-from harness.report.remarks import KINDS, Doubt, DoubtText, PossibleCause, Problem, Suspicion, doubt_of
-from harness.report.violations import Violation, ViolationText, ranked
-from harness.run.checker_process import HistoryCheck
-from harness.run.verdict import Findings
+from telegraft.harness.report import doubts
+from telegraft.harness.report.remarks import KINDS, Doubt, DoubtText, PossibleCause, Problem, Suspicion, doubt_of
+from telegraft.harness.report.violations import Violation, ViolationText, ranked
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.verdict import Findings
 
 NEVER_LOSSES = ("phantom", "duplicate-element", "duplicate-delivery", "overcount")
 """The anomalies that a lost write cannot cause. A stale read may be its first sign."""

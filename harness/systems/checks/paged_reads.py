@@ -7,13 +7,13 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.report import doubts
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorded_calls import Caller, Completion
-from harness.run.recorder import Value
-from harness.systems.checks.check import Context, Found, ServiceCheck
-from harness.systems.checks.merge import NEVER_LOSSES, Excuse
-from harness.systems.history_calls import recorded_calls
+from telegraft.harness.report import doubts
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorded_calls import Caller, Completion
+from telegraft.harness.run.recorder import Value
+from telegraft.harness.systems.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.systems.checks.merge import NEVER_LOSSES, Excuse
+from telegraft.harness.systems.history_calls import recorded_calls
 
 MIN_PAGE_SIZE = 5
 

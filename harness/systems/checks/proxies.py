@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import cast
 
-from harness.message import joined
-from harness.report import doubts
-from harness.run.checker_process import HistoryCheck
-from harness.systems.bypass_detection import udp_socket
-from harness.systems.checks.check import Check, Found
-from harness.systems.shared_proxies import SharedProxies
+from telegraft.harness.message import joined
+from telegraft.harness.report import doubts
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.systems.bypass_detection import udp_socket
+from telegraft.harness.systems.checks.check import Check, Found
+from telegraft.harness.systems.shared_proxies import SharedProxies
 
 BYPASSES_SHOWN = 6
 

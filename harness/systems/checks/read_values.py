@@ -12,13 +12,13 @@ from collections import Counter, defaultdict
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeAlias
 
-from harness.report import doubts, warnings
-from harness.run.built_in_workloads import COUNTER_DIGITS, DigitCounter, Mix
-from harness.run.checker_process import HistoryCheck
-from harness.run.workload import FINAL_READ
-from harness.systems.checks.check import Check, Found
-from harness.systems.checks.merge import Excuse
-from harness.systems.history_calls import quoted, recorded_calls
+from telegraft.harness.report import doubts, warnings
+from telegraft.harness.run.built_in_workloads import COUNTER_DIGITS, DigitCounter, Mix
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.workload import FINAL_READ
+from telegraft.harness.systems.checks.check import Check, Found
+from telegraft.harness.systems.checks.merge import Excuse
+from telegraft.harness.systems.history_calls import quoted, recorded_calls
 
 MIN_CALLS = 10
 """Fewer calls show no pattern."""

@@ -1,19 +1,19 @@
 """Keeps a system call that the harness has refused from counting against the system.
 
-A node's exit names its refused calls itself, and ``harness.run.failed_restarts`` rules them out before it blames a
-restart.
+A node's exit names its refused calls itself, and ``telegraft.harness.run.failed_restarts`` rules them out before it
+blames a restart.
 """
 
 from __future__ import annotations
 
-from harness.cluster.tracer.refused_calls import ADVICE
-from harness.message import joined
-from harness.report.doubts import FaultNotSupported
-from harness.report.result_keys import SystemKeys
-from harness.run.checker_process import HistoryCheck
-from harness.run.verdict import Findings
-from harness.systems.checks.check import Check, Found
-from harness.systems.checks.merge import NEVER_LOSSES, Excuse
+from telegraft.harness.cluster.tracer.refused_calls import ADVICE
+from telegraft.harness.message import joined
+from telegraft.harness.report.doubts import FaultNotSupported
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems.checks.check import Check, Found
+from telegraft.harness.systems.checks.merge import NEVER_LOSSES, Excuse
 
 
 class RefusedCalls(Check):

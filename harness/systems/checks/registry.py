@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pkgutil import resolve_name
 
-from harness.run.workload import BuiltInWorkload
-from harness.systems.checks import (
+from telegraft.harness.run.workload import BuiltInWorkload
+from telegraft.harness.systems.checks import (
     check_command,
     client_retries,
     crash_images,
@@ -30,9 +30,9 @@ from harness.systems.checks import (
     tiers,
     unreadable_nodes,
 )
-from harness.systems.checks.check import Check
-from harness.systems.service.adapter import DescribedService
-from harness.systems.system import System
+from telegraft.harness.systems.checks.check import Check
+from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.system import System
 
 OF_EVERY_SYSTEM: list[type[Check]] = [
     client_retries.ClientRetries,

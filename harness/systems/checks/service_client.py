@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from harness.report import doubts, warnings
-from harness.run.checker_process import HistoryCheck
-from harness.run.workload import FINAL_READ
-from harness.systems.checks.check import Found, ServiceCheck
-from harness.systems.checks.merge import NEVER_LOSSES, Excuse
-from harness.systems.history_calls import operations_at
-from harness.systems.service.replies import READS
+from telegraft.harness.report import doubts, warnings
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.workload import FINAL_READ
+from telegraft.harness.systems.checks.check import Found, ServiceCheck
+from telegraft.harness.systems.checks.merge import NEVER_LOSSES, Excuse
+from telegraft.harness.systems.history_calls import operations_at
+from telegraft.harness.systems.service.replies import READS
 
 
 class ServiceClient(ServiceCheck):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from harness.report import doubts, warnings
-from harness.run.checker_process import HistoryCheck
-from harness.systems.checks.check import Context, Found, ServiceCheck
-from harness.systems.checks.shared_files import DataFiles
+from telegraft.harness.report import doubts, warnings
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.systems.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.systems.checks.shared_files import DataFiles
 
 
 class ServiceCluster(ServiceCheck):

@@ -28,22 +28,22 @@ from itertools import count
 
 import trio
 
-from harness.cluster.open_files import open_files, shared_mappings
-from harness.cluster.tracer.file_tree import Inotify
-from harness.cluster.tracer.outside_files import CACHES, READ_ONCE
-from harness.faults.ledger import Unreached
-from harness.report import doubts, warnings
-from harness.report.result_keys import SystemKeys
-from harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
-from harness.run.bank_workload import BANK_TOTAL
-from harness.run.checker_process import HistoryCheck
-from harness.run.disk_findings import FILES_NAMED, printable
-from harness.run.verdict import Findings
-from harness.systems import socket_owners
-from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.merge import NEVER_LOSSES, Excuse
-from harness.systems.other_runs import OtherRuns
-from harness.systems.service.adapter import scratch_patterns
+from telegraft.harness.cluster.open_files import open_files, shared_mappings
+from telegraft.harness.cluster.tracer.file_tree import Inotify
+from telegraft.harness.cluster.tracer.outside_files import CACHES, READ_ONCE
+from telegraft.harness.faults.ledger import Unreached
+from telegraft.harness.report import doubts, warnings
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
+from telegraft.harness.run.bank_workload import BANK_TOTAL
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.disk_findings import FILES_NAMED, printable
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems import socket_owners
+from telegraft.harness.systems.checks.check import Check, Context, Found
+from telegraft.harness.systems.checks.merge import NEVER_LOSSES, Excuse
+from telegraft.harness.systems.other_runs import OtherRuns
+from telegraft.harness.systems.service.adapter import scratch_patterns
 
 POLL_S = 0.2
 

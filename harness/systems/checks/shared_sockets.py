@@ -12,14 +12,14 @@ from itertools import permutations
 
 import trio
 
-from harness.cluster.node import SupervisedNode
-from harness.faults.ledger import Unreached
-from harness.report import doubts
-from harness.run.checker_process import HistoryCheck
-from harness.run.disk_findings import printable
-from harness.systems import socket_owners
-from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.shared_files import POLL_S, DataFiles
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.faults.ledger import Unreached
+from telegraft.harness.report import doubts
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.disk_findings import printable
+from telegraft.harness.systems import socket_owners
+from telegraft.harness.systems.checks.check import Check, Context, Found
+from telegraft.harness.systems.checks.shared_files import POLL_S, DataFiles
 
 
 def find(

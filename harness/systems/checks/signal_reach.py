@@ -18,13 +18,13 @@ from collections.abc import Collection, Iterable
 from contextlib import ExitStack
 from pathlib import Path
 
-from harness.cluster.network.proxy import Address
-from harness.cluster.node import SupervisedNode
-from harness.faults.ledger import Unreached
-from harness.run.recorded_calls import Caller
-from harness.systems import socket_owners
-from harness.systems.checks.check import Check, Context
-from harness.systems.paused_calls import PausedCalls
+from telegraft.harness.cluster.network.proxy import Address
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.faults.ledger import Unreached
+from telegraft.harness.run.recorded_calls import Caller
+from telegraft.harness.systems import socket_owners
+from telegraft.harness.systems.checks.check import Check, Context
+from telegraft.harness.systems.paused_calls import PausedCalls
 
 ADVICE = "The node's command must run the server itself, and not ask an engine such as Docker or systemd to start it"
 

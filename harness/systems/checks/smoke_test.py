@@ -11,17 +11,17 @@ import shlex
 from collections.abc import Mapping
 from pathlib import Path
 
-from harness.message import as_message, joined
-from harness.report import doubts, hints
-from harness.report.remarks import NO_COMMAND, Hint, doubt_of
-from harness.report.result_keys import SmokeTest, SystemKeys
-from harness.run.params import DEFAULT_NODES, RUNS, SYSTEM_FILES
-from harness.run.recorder import Tally
-from harness.run.verdict import Findings
-from harness.systems.checks.check import Check
-from harness.systems.params import SystemParams
-from harness.systems.system import System
-from impl.cli.portable_paths import portable
+from telegraft.harness.message import as_message, joined
+from telegraft.harness.report import doubts, hints
+from telegraft.harness.report.remarks import NO_COMMAND, Hint, doubt_of
+from telegraft.harness.report.result_keys import SmokeTest, SystemKeys
+from telegraft.harness.run.params import DEFAULT_NODES, RUNS, SYSTEM_FILES
+from telegraft.harness.run.recorder import Tally
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems.checks.check import Check
+from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.systems.system import System
+from telegraft.impl.cli.portable_paths import portable
 
 
 class Smoke(Check):

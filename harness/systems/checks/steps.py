@@ -14,19 +14,19 @@ from typing import Any
 
 import msgspec
 
-from harness.cluster.log_timestamps import Growth
-from harness.cluster.step_log import FILE, MAX_BYTES, Gap, StepLog
-from harness.message import joined
-from harness.report import doubts, warnings
-from harness.report.result_keys import ProtocolOutcome, ShownStep, SystemKeys
-from harness.report.violations import IMPOSSIBLE_STEP, ImpossibleStep
-from harness.run.checker_process import HistoryCheck, run_checker
-from harness.run.verdict import Findings
-from harness.systems.checks.check import Found, ServiceCheck
-from harness.systems.cluster import SystemCluster
-from harness.systems.service.node_program import number_in_tier, steps_file
-from harness.systems.system import Site
-from impl.runtime.supervisor import TimeLimit
+from telegraft.harness.cluster.log_timestamps import Growth
+from telegraft.harness.cluster.step_log import FILE, MAX_BYTES, Gap, StepLog
+from telegraft.harness.message import joined
+from telegraft.harness.report import doubts, warnings
+from telegraft.harness.report.result_keys import ProtocolOutcome, ShownStep, SystemKeys
+from telegraft.harness.report.violations import IMPOSSIBLE_STEP, ImpossibleStep
+from telegraft.harness.run.checker_process import HistoryCheck, run_checker
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems.checks.check import Found, ServiceCheck
+from telegraft.harness.systems.cluster import SystemCluster
+from telegraft.harness.systems.service.node_program import number_in_tier, steps_file
+from telegraft.harness.systems.system import Site
+from telegraft.impl.runtime.supervisor import TimeLimit
 
 IN_BLOCKS = f"{FILE} grew in blocks, as with a buffer, which delays and loses lines"
 BUFFERED = f"{IN_BLOCKS}. Flush each line at once"
@@ -65,7 +65,7 @@ async def check_steps(
     labels = {number: node.label for number, node in cluster.nodes.items()}
     identities = identities_of([cluster.all_sites[number] for number, node in cluster.nodes.items() if node.step_log])
     request = StepRequest(bytes(model), bytes(log.path), bytes(history), log.lines, log.gaps, labels, identities)
-    arguments = ["harness.systems.step_checker_process"]
+    arguments = ["telegraft.harness.systems.step_checker_process"]
     check = await run_checker(arguments, StepCheck, deadline_s, move_on_after, msgspec.json.encode(request))
     if log.is_cut and check.verdict != "invalid":
         cause = f"{FILE} grew beyond {MAX_BYTES // 2**20} MiB, and lost its later steps"

@@ -5,23 +5,23 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from itertools import product
 
-from harness.cluster.network.links import Links
-from harness.cluster.topology import ALL_TIERS, FRONT, Topology, list_nodes
-from harness.faults import outage
-from harness.faults.activity import wait_until
-from harness.faults.client_link import ENDINGS, ClientLink
-from harness.faults.family import FaultPlan
-from harness.faults.kill import Kill
-from harness.faults.ledger import Entry
-from harness.faults.tier_links import TierLink, calling_nodes, link_of, used_links
-from harness.report import doubts, hints, warnings
-from harness.report.hints import tier_label
-from harness.report.result_keys import SystemKeys
-from harness.run.checker_process import HistoryCheck
-from harness.run.params import Params
-from harness.run.verdict import Findings
-from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.shared_files import OTHER_RUN, DataFiles
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.topology import ALL_TIERS, FRONT, Topology, list_nodes
+from telegraft.harness.faults import outage
+from telegraft.harness.faults.activity import wait_until
+from telegraft.harness.faults.client_link import ENDINGS, ClientLink
+from telegraft.harness.faults.family import FaultPlan
+from telegraft.harness.faults.kill import Kill
+from telegraft.harness.faults.ledger import Entry
+from telegraft.harness.faults.tier_links import TierLink, calling_nodes, link_of, used_links
+from telegraft.harness.report import doubts, hints, warnings
+from telegraft.harness.report.hints import tier_label
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.params import Params
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems.checks.check import Check, Context, Found
+from telegraft.harness.systems.checks.shared_files import OTHER_RUN, DataFiles
 
 
 def unused_tiers(links: Links, topology: Topology, sharing: Iterable[Collection[int]] = ()) -> list[str]:

@@ -1,10 +1,11 @@
 """Finds the nodes that restart after a kill or a power loss, but never serve again.
 
-Many stores open their files only at the first request. ``harness.systems.recovery`` has the rules of evidence.
+Many stores open their files only at the first request. ``telegraft.harness.systems.recovery`` has the rules of
+evidence.
 
 The control starts the node in an empty directory, because a copy before every power loss would slow all runs.
 
-A member of a cluster may instead wait for ever. ``harness.systems.stuck_members`` examines those first.
+A member of a cluster may instead wait for ever. ``telegraft.harness.systems.stuck_members`` examines those first.
 """
 
 from __future__ import annotations
@@ -18,15 +19,15 @@ from typing import Any
 import msgspec
 import trio
 
-from harness.cluster.node import SupervisedNode
-from harness.faults.adapter_fault import AdapterFamily
-from harness.message import joined
-from harness.run.failed_restarts import describe_failure
-from harness.run.workload import FINAL_READ, Request
-from harness.systems.checks.check import Check, Context
-from harness.systems.history_calls import recorded_calls, recorded_faults
-from harness.systems.recovery import Recovery, Symptom, is_refusal
-from harness.systems.stuck_members import StuckMembers
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.faults.adapter_fault import AdapterFamily
+from telegraft.harness.message import joined
+from telegraft.harness.run.failed_restarts import describe_failure
+from telegraft.harness.run.workload import FINAL_READ, Request
+from telegraft.harness.systems.checks.check import Check, Context
+from telegraft.harness.systems.history_calls import recorded_calls, recorded_faults
+from telegraft.harness.systems.recovery import Recovery, Symptom, is_refusal
+from telegraft.harness.systems.stuck_members import StuckMembers
 
 UPDATES = None
 """Stands for all updates through a node. They move on to other keys, whereas each key is read again at the end."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeAlias
 
-from harness.cluster.tracer.messages import Take
-from harness.systems.crashes.evidence import Outcome
-from harness.systems.crashes.histories import Histories
-from harness.systems.recovery import Symptom
-from harness.systems.recovery_clients import RecoveryClients
+from telegraft.harness.cluster.tracer.messages import Take
+from telegraft.harness.systems.crashes.evidence import Outcome
+from telegraft.harness.systems.crashes.histories import Histories
+from telegraft.harness.systems.recovery import Symptom
+from telegraft.harness.systems.recovery_clients import RecoveryClients
 
 MISSING_UPDATES = ("lost-write", "stale-read", "undercount")
 """A client that remembers too much does not cause these anomalies."""

@@ -1,6 +1,6 @@
 """Presents the traced disks of a cluster's members as one disk, whose images are cuts.
 
-``harness.cluster.tracer.places`` defines the terms.
+``telegraft.harness.cluster.tracer.places`` defines the terms.
 """
 
 from __future__ import annotations
@@ -9,9 +9,9 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from harness.cluster.tracer.messages import LostFile, Place, Restore, Take, Takes, TracerStatus
-from harness.cluster.tracer.thread_steps import without_accidents
-from harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.cluster.tracer.messages import LostFile, Place, Restore, Take, Takes, TracerStatus
+from telegraft.harness.cluster.tracer.thread_steps import without_accidents
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 
 
 def late_members(take: Take) -> list[int]:

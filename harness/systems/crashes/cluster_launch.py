@@ -16,10 +16,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from harness.cluster.network.links import CLIENTS
-from harness.cluster.network.packets import address_of
-from harness.cluster.node import HOST
-from harness.systems.crashes.node_launch import FIND_IMAGE, MOUNT_FUNCTIONS, SCRIPT, Launch
+from telegraft.harness.cluster.network.links import CLIENTS
+from telegraft.harness.cluster.network.packets import address_of
+from telegraft.harness.cluster.node import HOST
+from telegraft.harness.systems.crashes.node_launch import FIND_IMAGE, MOUNT_FUNCTIONS, SCRIPT, Launch
 
 RELAY = "relay.py"
 HOSTS = "hosts"

@@ -9,13 +9,13 @@ from typing import Any, NamedTuple
 
 import trio
 
-from harness.cluster.log_errors import NUMBER
-from harness.cluster.tracer.messages import CrashState, Take
-from harness.run.backlog import RECENT_SHARE
-from harness.systems.checks.merge import UNSETTLED
-from harness.systems.crashes.faulty_start import FaultyStart
-from harness.systems.crashes.histories import Histories, replies
-from harness.systems.recovery import Recovery, Symptom, signature
+from telegraft.harness.cluster.log_errors import NUMBER
+from telegraft.harness.cluster.tracer.messages import CrashState, Take
+from telegraft.harness.run.backlog import RECENT_SHARE
+from telegraft.harness.systems.checks.merge import UNSETTLED
+from telegraft.harness.systems.crashes.faulty_start import FaultyStart
+from telegraft.harness.systems.crashes.histories import Histories, replies
+from telegraft.harness.systems.recovery import Recovery, Symptom, signature
 
 CONFIRMATIONS = 2
 """Once a symptom has recurred at a second start of this many images of a power loss, further ones are started only

@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 
 import trio
 
-from harness.cluster.log_errors import LINES_SEARCHED
-from harness.cluster.tracer.messages import KILL, StartFault, StartTrace
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.run.disk_findings import printable
-from harness.systems.recovery import Recovery, Symptom
+from telegraft.harness.cluster.log_errors import LINES_SEARCHED
+from telegraft.harness.cluster.tracer.messages import KILL, StartFault, StartTrace
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.run.disk_findings import printable
+from telegraft.harness.systems.recovery import Recovery, Symptom
 
 
 class FaultyStart(NamedTuple):

@@ -8,27 +8,27 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.log_errors import exception_line
-from harness.cluster.topology import list_nodes
-from harness.cluster.tracer.messages import LostFile, Restore, Take
-from harness.report.crash_findings import FOLDER
-from harness.report.result_keys import CrashFinding
-from harness.report.start_faults import RARE
-from harness.report.violations import FAILED_CHECK, FAILED_RESTART
-from harness.run.disk_findings import describe_files, name_files, printable
-from harness.systems.checks.check import Context
-from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
-from harness.systems.crashes.cluster_disks import late_members
-from harness.systems.crashes.cluster_launch import ClusterLaunch
-from harness.systems.crashes.faulty_start import FaultyStart
-from harness.systems.crashes.grouping import LOSSES, anomaly_of
-from harness.systems.crashes.start_script import SCRIPT, Launch, launch_of, launch_of_cluster
-from harness.systems.crashes.trials import Trial, Trials
-from harness.systems.history_calls import contradiction_lines
-from impl.cli.portable_paths import portable
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.report.formatting import shortened
+from telegraft.harness.cluster.fault_interface import FaultUnsupported
+from telegraft.harness.cluster.log_errors import exception_line
+from telegraft.harness.cluster.topology import list_nodes
+from telegraft.harness.cluster.tracer.messages import LostFile, Restore, Take
+from telegraft.harness.report.crash_findings import FOLDER
+from telegraft.harness.report.result_keys import CrashFinding
+from telegraft.harness.report.start_faults import RARE
+from telegraft.harness.report.violations import FAILED_CHECK, FAILED_RESTART
+from telegraft.harness.run.disk_findings import describe_files, name_files, printable
+from telegraft.harness.systems.checks.check import Context
+from telegraft.harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
+from telegraft.harness.systems.crashes.cluster_disks import late_members
+from telegraft.harness.systems.crashes.cluster_launch import ClusterLaunch
+from telegraft.harness.systems.crashes.faulty_start import FaultyStart
+from telegraft.harness.systems.crashes.grouping import LOSSES, anomaly_of
+from telegraft.harness.systems.crashes.start_script import SCRIPT, Launch, launch_of, launch_of_cluster
+from telegraft.harness.systems.crashes.trials import Trial, Trials
+from telegraft.harness.systems.history_calls import contradiction_lines
+from telegraft.impl.cli.portable_paths import portable
 
 LOG_LINES = 20
 LOG_COLUMNS = 300

@@ -11,12 +11,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple, get_args
 
-from harness.cluster.tracer.aimed_calls import SYNCS
-from harness.cluster.tracer.messages import KILL, CrashState, Place
-from harness.report.crash_findings import shows_anywhere
-from harness.report.violations import FAILED_CHECK, FAILED_RESTART
-from harness.systems.crashes.trials import Trial
-from harness.systems.recovery import PASS_CHECK, signature
+from telegraft.harness.cluster.tracer.aimed_calls import SYNCS
+from telegraft.harness.cluster.tracer.messages import KILL, CrashState, Place
+from telegraft.harness.report.crash_findings import shows_anywhere
+from telegraft.harness.report.violations import FAILED_CHECK, FAILED_RESTART
+from telegraft.harness.systems.crashes.trials import Trial
+from telegraft.harness.systems.recovery import PASS_CHECK, signature
 
 LOSSES = ("lost-write", "stale-read", "undercount", "lost-update")
 """The anomalies as which a missing update shows, depending on what else its key has had."""

@@ -18,18 +18,18 @@ from typing import Any
 import msgspec
 import trio
 
-from harness.cluster.tracer.messages import Take
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checked_workload import CheckedWorkload
-from harness.run.checker_process import HistoryCheck, check_in_subprocess
-from harness.run.keyed_workload import progress_key
-from harness.run.operation_effects import READ_STEPS, OperationEffects, are_steps
-from harness.run.workload import FINAL_READ, Request
-from harness.shape import KeyPool
-from harness.systems.checks.check import Context
-from harness.systems.non_durable_reads import with_non_durable_reads
 from linearizability.formats.fields import FINAL
 from linearizability.values import is_transaction
+from telegraft.harness.cluster.tracer.messages import Take
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.checked_workload import CheckedWorkload
+from telegraft.harness.run.checker_process import HistoryCheck, check_in_subprocess
+from telegraft.harness.run.keyed_workload import progress_key
+from telegraft.harness.run.operation_effects import READ_STEPS, OperationEffects, are_steps
+from telegraft.harness.run.workload import FINAL_READ, Request
+from telegraft.harness.shape import KeyPool
+from telegraft.harness.systems.checks.check import Context
+from telegraft.harness.systems.non_durable_reads import with_non_durable_reads
 
 
 class Histories:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from harness.cluster.node import HOST
+from telegraft.harness.cluster.node import HOST
 
 SCRIPT = "start.sh"
 

@@ -1,4 +1,4 @@
-"""Puts the takes of a run into the order of the search. ``harness.cluster.tracer.places`` defines the terms.
+"""Puts the takes of a run into the order of the search. ``telegraft.harness.cluster.tracer.places`` defines the terms.
 
 The search goes in *rounds*, each with at most one take of each place. Places whose call has few visits come first,
 since rare code has had the least testing. Among those with similar numbers, the first are after a file was emptied,
@@ -17,9 +17,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
-from harness.cluster.tracer.crash_images import WITHOUT_CALL
-from harness.cluster.tracer.messages import Place, Take, Takes
-from harness.cluster.tracer.sync_calls import NAME_CALLS, OPENS
+from telegraft.harness.cluster.tracer.crash_images import WITHOUT_CALL
+from telegraft.harness.cluster.tracer.messages import Place, Take, Takes
+from telegraft.harness.cluster.tracer.sync_calls import NAME_CALLS, OPENS
 
 SIMILAR_VISITS = 8
 """Numbers of visits are similar if they lie between the same powers of this."""

@@ -1,4 +1,4 @@
-"""Chooses which crash images to try, and when. ``harness.cluster.tracer.places`` defines the terms.
+"""Chooses which crash images to try, and when. ``telegraft.harness.cluster.tracer.places`` defines the terms.
 
 A valid verdict needs the first round of ``order``, in the states of ``PASSES``. Everything else is an *extra*: it gets
 a bounded time and can show a bug, but the verdict does not depend on its end.
@@ -14,10 +14,10 @@ from typing import TypeAlias
 
 import trio
 
-from harness.cluster.tracer.messages import CrashState, Place, Take, Takes
-from harness.report.violations import REJOIN
-from harness.systems.crashes.order import rounds_of
-from harness.systems.crashes.trials import Trial, Trials
+from telegraft.harness.cluster.tracer.messages import CrashState, Place, Take, Takes
+from telegraft.harness.report.violations import REJOIN
+from telegraft.harness.systems.crashes.order import rounds_of
+from telegraft.harness.systems.crashes.trials import Trial, Trials
 
 PASSES: tuple[tuple[CrashState, ...], ...] = (("kill", "ext4-later"), ("ext4", "posix"))
 """With little time, all kills first would leave none for a power loss. Any state that is not listed is an extra."""

@@ -6,12 +6,12 @@ import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from harness.cluster.node import HOST, SupervisedNode
-from harness.systems.cluster import SystemCluster
-from harness.systems.crashes.cluster_launch import ClusterLaunch, Member, Route
-from harness.systems.crashes.node_launch import SCRIPT, Launch
-from harness.systems.service.adapter import DescribedService
-from harness.systems.system import Site, System
+from telegraft.harness.cluster.node import HOST, SupervisedNode
+from telegraft.harness.systems.cluster import SystemCluster
+from telegraft.harness.systems.crashes.cluster_launch import ClusterLaunch, Member, Route
+from telegraft.harness.systems.crashes.node_launch import SCRIPT, Launch
+from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.system import Site, System
 
 __all__ = ["SCRIPT", "Launch", "launch_of", "launch_of_cluster"]
 

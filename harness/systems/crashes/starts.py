@@ -13,14 +13,14 @@ from itertools import pairwise, zip_longest
 import msgspec
 import trio
 
-from harness.cluster.tracer.aimed_calls import SYNCS
-from harness.cluster.tracer.messages import KILL, CallSeries, Place, Restore, StartFault, Take
-from harness.cluster.tracer.sync_calls import WRITTEN_DESCRIPTOR
-from harness.report.result_keys import StartFaults
-from harness.systems.checks.merge import UNSETTLED
-from harness.systems.crashes.evidence import Outcome
-from harness.systems.crashes.faulty_start import FaultyStart, FaultyStarter
-from harness.systems.crashes.trials import MIN_SLOW_S, SLOW_FACTOR, Trials, Undecided
+from telegraft.harness.cluster.tracer.aimed_calls import SYNCS
+from telegraft.harness.cluster.tracer.messages import KILL, CallSeries, Place, Restore, StartFault, Take
+from telegraft.harness.cluster.tracer.sync_calls import WRITTEN_DESCRIPTOR
+from telegraft.harness.report.result_keys import StartFaults
+from telegraft.harness.systems.checks.merge import UNSETTLED
+from telegraft.harness.systems.crashes.evidence import Outcome
+from telegraft.harness.systems.crashes.faulty_start import FaultyStart, FaultyStarter
+from telegraft.harness.systems.crashes.trials import MIN_SLOW_S, SLOW_FACTOR, Trials, Undecided
 
 ATTEMPTS = 2
 """The call of a background thread may come before the reads have ended in one start, and only later in the next."""

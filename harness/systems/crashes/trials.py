@@ -1,9 +1,10 @@
 """Tries single crash images: restores one, starts the nodes on it, has the checker judge that, and records the result.
 
 The first start is on what a real kill has left. If that works, the node's command can restart it, which is the control
-of ``harness.systems.recovery``. A second control writes the same files anew, in case the node cannot use a copy.
+of ``telegraft.harness.systems.recovery``. A second control writes the same files anew, in case the node cannot use a
+copy.
 
-``harness.cluster.tracer.places`` defines the terms, and ``search`` chooses what to try.
+``telegraft.harness.cluster.tracer.places`` defines the terms, and ``search`` chooses what to try.
 """
 
 from __future__ import annotations
@@ -14,19 +15,19 @@ from typing import Any, NamedTuple
 
 import trio
 
-from harness.cluster.tracer.messages import CrashState, Restore, Take, Takes
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.message import joined, prefixed
-from harness.run.checker_process import HistoryCheck
-from harness.run.disk_findings import FILES_NAMED, printable
-from harness.run.words import words_of
-from harness.systems.checks.check import Context
-from harness.systems.cluster_recovery import ClusterRecovery
-from harness.systems.crashes.client_control import ClientControl
-from harness.systems.crashes.cluster_disks import ClusterDisks, late_members
-from harness.systems.crashes.evidence import Evidence, Outcome
-from harness.systems.crashes.histories import Histories
-from harness.systems.recovery import PASS_CHECK, Recovery, Symptom
+from telegraft.harness.cluster.tracer.messages import CrashState, Restore, Take, Takes
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.message import joined, prefixed
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.disk_findings import FILES_NAMED, printable
+from telegraft.harness.run.words import words_of
+from telegraft.harness.systems.checks.check import Context
+from telegraft.harness.systems.cluster_recovery import ClusterRecovery
+from telegraft.harness.systems.crashes.client_control import ClientControl
+from telegraft.harness.systems.crashes.cluster_disks import ClusterDisks, late_members
+from telegraft.harness.systems.crashes.evidence import Evidence, Outcome
+from telegraft.harness.systems.crashes.histories import Histories
+from telegraft.harness.systems.recovery import PASS_CHECK, Recovery, Symptom
 
 SLOW_FACTOR = 4
 MIN_SLOW_S = 3.0

@@ -13,22 +13,22 @@ from typing import Any, ClassVar, TypeAlias
 
 import trio
 
-from harness.cluster.network.direct_stream import connect
-from harness.cluster.node import SupervisedNode
-from harness.cluster.restart_policy import RestartPolicy
-from harness.cluster.topology import FRONT, host_names
-from harness.run.adapter_error import AdapterError
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.load_workload import LOAD, LOAD_TIMEOUT_S, LoadWorkload
-from harness.run.params import DEFAULT_CLIENTS
-from harness.run.recorded_calls import PINNED_WRITERS
-from harness.run.words import Words
-from harness.run.workload import Workload
-from harness.systems.adapter_calls import FAILOVER_SHARE
-from harness.systems.reply_limits import noting_refusals
-from harness.systems.service.client_program import ClientProgram, ProgramSettings
-from harness.systems.service.commands import Call, Invocation
-from harness.systems.service.description import (
+from telegraft.harness.cluster.network.direct_stream import connect
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.cluster.restart_policy import RestartPolicy
+from telegraft.harness.cluster.topology import FRONT, host_names
+from telegraft.harness.run.adapter_error import AdapterError
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.load_workload import LOAD, LOAD_TIMEOUT_S, LoadWorkload
+from telegraft.harness.run.params import DEFAULT_CLIENTS
+from telegraft.harness.run.recorded_calls import PINNED_WRITERS
+from telegraft.harness.run.words import Words
+from telegraft.harness.run.workload import Workload
+from telegraft.harness.systems.adapter_calls import FAILOVER_SHARE
+from telegraft.harness.systems.reply_limits import noting_refusals
+from telegraft.harness.systems.service.client_program import ClientProgram, ProgramSettings
+from telegraft.harness.systems.service.commands import Call, Invocation
+from telegraft.harness.systems.service.description import (
     HEALTHY,
     LEADER,
     Description,
@@ -36,11 +36,11 @@ from harness.systems.service.description import (
     own_workload,
     read_description,
 )
-from harness.systems.service.http_client import HttpClient, SeenStatuses
-from harness.systems.service.load_client import LoadClient
-from harness.systems.service.node_program import NodeProgram
-from harness.systems.service.replies import typed_reply
-from harness.systems.system import NotDone, Site, System, UnknownOutcome
+from telegraft.harness.systems.service.http_client import HttpClient, SeenStatuses
+from telegraft.harness.systems.service.load_client import LoadClient
+from telegraft.harness.systems.service.node_program import NodeProgram
+from telegraft.harness.systems.service.replies import typed_reply
+from telegraft.harness.systems.system import NotDone, Site, System, UnknownOutcome
 
 Client: TypeAlias = ClientProgram | HttpClient
 

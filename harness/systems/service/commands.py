@@ -15,13 +15,13 @@ from typing import NamedTuple
 
 import trio
 
-from harness.cluster.log_entries import ANSI_COLOR
-from harness.cluster.log_errors import buried_error, uncaught_error
-from harness.cluster.process_tree import ProcessTree
-from harness.cluster.reaper import DAEMON_NOTE
-from harness.run.adapter_error import AdapterError
-from impl.runtime.supervisor import Process
 from linearizability.report.formatting import shortened, visible
+from telegraft.harness.cluster.log_entries import ANSI_COLOR
+from telegraft.harness.cluster.log_errors import buried_error, uncaught_error
+from telegraft.harness.cluster.process_tree import ProcessTree
+from telegraft.harness.cluster.reaper import DAEMON_NOTE
+from telegraft.harness.run.adapter_error import AdapterError
+from telegraft.impl.runtime.supervisor import Process
 
 KEPT_BYTES = 16 * 1024
 """Of the beginning and of the end of each stream. The manual states it."""

@@ -15,17 +15,18 @@ from typing import Annotated, Any, NamedTuple
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
 
-from harness.cluster.topology import FRONT, host_names
-from harness.faults.family import TARGETS
-from harness.run.bank_workload import BANK_TOTAL
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.load_workload import LOAD
-from harness.run.params import MAX_NODES, MAX_OPERATION_TIMEOUT_S
-from harness.run.workload import Workload
-from harness.systems.service.http_request import RequestTemplate, body_text
-from harness.systems.service.protocol_file import protocol_path, why_unusable
-from harness.systems.service.shell_syntax import ASSIGNMENT, scripts_with_crlf, shell_words, unquoted_operator
-from harness.systems.service.variables import (
+from linearizability.report.formatting import visible
+from telegraft.harness.cluster.topology import FRONT, host_names
+from telegraft.harness.faults.family import TARGETS
+from telegraft.harness.run.bank_workload import BANK_TOTAL
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.load_workload import LOAD
+from telegraft.harness.run.params import MAX_NODES, MAX_OPERATION_TIMEOUT_S
+from telegraft.harness.run.workload import Workload
+from telegraft.harness.systems.service.http_request import RequestTemplate, body_text
+from telegraft.harness.systems.service.protocol_file import protocol_path, why_unusable
+from telegraft.harness.systems.service.shell_syntax import ASSIGNMENT, scripts_with_crlf, shell_words, unquoted_operator
+from telegraft.harness.systems.service.variables import (
     DOLLAR,
     LISTED,
     NAMES,
@@ -35,10 +36,9 @@ from harness.systems.service.variables import (
     unknown_variables,
     uses_steps,
 )
-from harness.systems.service.workload_file import WorkloadUnusable, load_workload, names_file
-from harness.systems.system import System
-from impl.runtime.config import ConfigError, read_toml_text
-from linearizability.report.formatting import visible
+from telegraft.harness.systems.service.workload_file import WorkloadUnusable, load_workload, names_file
+from telegraft.harness.systems.system import System
+from telegraft.impl.runtime.config import ConfigError, read_toml_text
 
 HEALTHY = "healthy"
 LEADER = "leader"

@@ -11,13 +11,13 @@ from typing import Any
 
 import httpx2
 
-from harness.message import one_line
-from harness.systems.http_pool import HttpPool
-from harness.systems.http_response import Response
-from harness.systems.service.description import HEALTHY, LEADER, HttpOperation
-from harness.systems.service.http_request import request_values
-from harness.systems.service.replies import QUOTED_COLUMNS, READS, decoded, parsed
-from harness.systems.system import NotConnected, NotDone, UnknownOutcome
+from telegraft.harness.message import one_line
+from telegraft.harness.systems.http_pool import HttpPool
+from telegraft.harness.systems.http_response import Response
+from telegraft.harness.systems.service.description import HEALTHY, LEADER, HttpOperation
+from telegraft.harness.systems.service.http_request import request_values
+from telegraft.harness.systems.service.replies import QUOTED_COLUMNS, READS, decoded, parsed
+from telegraft.harness.systems.system import NotConnected, NotDone, UnknownOutcome
 
 PAGE_START_COLUMNS = 2000
 

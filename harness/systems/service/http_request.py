@@ -14,7 +14,7 @@ from string import Template, punctuation
 from typing import Any, NamedTuple, NoReturn
 from urllib.parse import quote
 
-from harness.systems.service.variables import DOLLAR, OPERATION_VARIABLES
+from telegraft.harness.systems.service.variables import DOLLAR, OPERATION_VARIABLES
 
 VARIABLES = tuple(OPERATION_VARIABLES)
 

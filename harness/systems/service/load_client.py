@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from harness.systems.service.commands import Call, Invocation
-from harness.systems.system import UnknownOutcome
+from telegraft.harness.systems.service.commands import Call, Invocation
+from telegraft.harness.systems.system import UnknownOutcome
 
 
 @dataclass(frozen=True)

@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from harness.cluster import step_log
-from harness.cluster.machines.image import ImageConfig, ImageError, read_config
-from harness.systems.service.commands import Invocation
-from harness.systems.service.description import NodeKeys
-from harness.systems.service.paths_in_commands import UnsafePath, substitute_file, substitute_word
-from harness.systems.service.shell_syntax import sets_variable
-from harness.systems.service.variables import (
+from telegraft.harness.cluster import step_log
+from telegraft.harness.cluster.machines.image import ImageConfig, ImageError, read_config
+from telegraft.harness.systems.service.commands import Invocation
+from telegraft.harness.systems.service.description import NodeKeys
+from telegraft.harness.systems.service.paths_in_commands import UnsafePath, substitute_file, substitute_word
+from telegraft.harness.systems.service.shell_syntax import sets_variable
+from telegraft.harness.systems.service.variables import (
     LISTED,
     NAMES,
     STEPS,
@@ -25,7 +25,7 @@ from harness.systems.service.variables import (
     unknown_variables,
     uses_steps,
 )
-from harness.systems.system import Site
+from telegraft.harness.systems.system import Site
 
 _cached_config = cache(read_config)  # a run creates several adapters, and a compressed archive must be read whole
 

@@ -16,8 +16,8 @@ import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from harness.run.adapter_error import AdapterError
-from harness.systems.service.variables import STEPS, substitute
+from telegraft.harness.run.adapter_error import AdapterError
+from telegraft.harness.systems.service.variables import STEPS, substitute
 
 PATHS = ("here", STEPS, "NODE_DIR")
 

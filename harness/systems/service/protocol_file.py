@@ -9,10 +9,10 @@ from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from harness.systems.service.variables import substitute
+from telegraft.harness.systems.service.variables import substitute
 
 if TYPE_CHECKING:
-    from model_checks.conformance.program_logs.model import LogModel
+    from telegraft.model_checks.conformance.program_logs.model import LogModel
 
 
 def protocol_path(written: str, folder: Path) -> Path:
@@ -23,8 +23,8 @@ def protocol_path(written: str, folder: Path) -> Path:
 def load_protocol(path: Path) -> LogModel:
     """Raises ``ExplorerError``, and whatever the model's functions raise."""
     # Most runs have no protocol, and need not import the model checker.
-    from model_checks.conformance.program_logs.model import LogModel
-    from model_checks.model_source import load_model
+    from telegraft.model_checks.conformance.program_logs.model import LogModel
+    from telegraft.model_checks.model_source import load_model
 
     return LogModel(load_model(path))
 
@@ -38,7 +38,7 @@ def why_unusable(path: Path) -> str:
 
 @lru_cache(maxsize=1)  # a run reads its TOML file many times
 def _try_model(path: Path, modified_ns: int) -> str:
-    from model_checks.explorer.transition_system import ExplorerError
+    from telegraft.model_checks.explorer.transition_system import ExplorerError
 
     try:
         with redirect_stdout(sys.stderr):  # the model may print

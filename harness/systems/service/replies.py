@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from harness.message import joined, one_line
-from harness.run.adapter_error import AdapterError
-from harness.systems.reply_limits import TOO_DEEP, ReplyRefused, recordable
-from harness.systems.service.description import HEALTHY, LEADER
-from harness.systems.service.workload_file import names_file
+from telegraft.harness.message import joined, one_line
+from telegraft.harness.run.adapter_error import AdapterError
+from telegraft.harness.systems.reply_limits import TOO_DEEP, ReplyRefused, recordable
+from telegraft.harness.systems.service.description import HEALTHY, LEADER
+from telegraft.harness.systems.service.workload_file import names_file
 
 READS = ("read", "get", "dequeue")
 

@@ -12,7 +12,7 @@ from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 
-from harness.systems.service.variables import NAMES, substitute, unknown_variables
+from telegraft.harness.systems.service.variables import NAMES, substitute, unknown_variables
 
 QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
 WORD = re.compile(rf"(?:{QUOTED.pattern}|[^ \t\r\n])+", re.DOTALL)

@@ -9,13 +9,13 @@ import re
 from pathlib import Path
 from types import ModuleType
 
-from harness.run.adapter_error import MODULE, is_interruption, locate, summarize
-from harness.run.workload import Workload
-from harness.systems import attributes
-from harness.systems.service.protocol_file import protocol_path
-from harness.systems.service.variables import substitute
-from impl.runtime.config import ConfigError, read_toml_text
 from linearizability.python_file import only_subclass, run_file, subclasses_in
+from telegraft.harness.run.adapter_error import MODULE, is_interruption, locate, summarize
+from telegraft.harness.run.workload import Workload
+from telegraft.harness.systems import attributes
+from telegraft.harness.systems.service.protocol_file import protocol_path
+from telegraft.harness.systems.service.variables import substitute
+from telegraft.impl.runtime.config import ConfigError, read_toml_text
 
 REFERENCE = re.compile(r"(?P<file>[^\0]+\.py)(?::(?P<name>\w+))?")
 

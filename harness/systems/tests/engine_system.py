@@ -5,7 +5,7 @@ import socket
 import sys
 from pathlib import Path
 
-from harness.systems import System
+from telegraft.harness.systems import System
 
 OPTIONS = {"engine": "=NAME: a key of ENGINES in engine_server.py, or node"}
 

@@ -43,7 +43,7 @@ def serve(host, client_port, gossip_port, peers, phase_s):
 if __name__ == "__main__":
     serve(*json.loads(sys.argv[1]))
 
-from harness.systems import System  # noqa: E402 (the server starts faster without it)
+from telegraft.harness.systems import System  # noqa: E402 (the server starts faster without it)
 
 OPTIONS = {"leak": "node 3 gossips to the `bind` addresses"}
 

@@ -2,11 +2,11 @@
 
 from typing import ClassVar
 
-from harness.run.params import RunParams, SystemParams
-from harness.run.verdict import SanityRow
-from harness.systems import Capabilities
-from harness.systems.system_run import SystemRun
-from harness.systems.tests import small_system
+from telegraft.harness.run.params import RunParams, SystemParams
+from telegraft.harness.run.verdict import SanityRow
+from telegraft.harness.systems import Capabilities
+from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.systems.tests import small_system
 
 
 class OwnRun(SystemRun):
@@ -38,4 +38,4 @@ class OwnRun(SystemRun):
 
 
 class OwnStore(small_system.SmallStore):
-    capabilities: ClassVar = Capabilities(runs={"system": "harness.systems.tests.own_run_system:OwnRun"})
+    capabilities: ClassVar = Capabilities(runs={"system": "telegraft.harness.systems.tests.own_run_system:OwnRun"})

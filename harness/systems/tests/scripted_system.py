@@ -4,10 +4,10 @@ from pathlib import Path
 
 import trio
 
-from harness.systems import System
-from harness.systems.system import Site
+from telegraft.harness.systems import System
+from telegraft.harness.systems.system import Site
 
-SMALL = Path(__file__).with_name("small_system.py")
+SMALL = Path(__file__).resolve().with_name("small_system.py")
 
 PATIENCE_S = 240.0
 """For one short run on a machine that does other things as well."""

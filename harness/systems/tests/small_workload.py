@@ -2,9 +2,9 @@
 
 from typing import ClassVar
 
-from harness.systems import Request, Workload
-from harness.systems.tests import small_system
 from linearizability import UNKNOWN, Model
+from telegraft.harness.systems import Request, Workload
+from telegraft.harness.systems.tests import small_system
 
 print("an adapter may print when it is loaded")
 

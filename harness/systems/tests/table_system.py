@@ -2,15 +2,15 @@
 
 import trio
 
-from harness.faults.schedule import draw_schedule
-from harness.run.checker_process import HistoryCheck
-from harness.run.display import Display
-from harness.run.recorder import Recorder
-from harness.run.run_folder import create
-from harness.systems import System
-from harness.systems.params import SystemParams
-from harness.systems.system_run import SystemRun
-from harness.systems.tests.scripted_system import SMALL
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import create
+from telegraft.harness.systems import System
+from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.systems.tests.scripted_system import SMALL
 
 VALID = HistoryCheck("valid", "all is explained")
 

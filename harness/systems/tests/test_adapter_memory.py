@@ -8,8 +8,8 @@ from queue import Queue
 from threading import Lock
 from typing import ClassVar
 
-from harness.systems.adapter_memory import AdapterMemory
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems.adapter_memory import AdapterMemory
+from telegraft.harness.systems.tests.table_system import Table
 
 GLOBAL_IDS = {}
 

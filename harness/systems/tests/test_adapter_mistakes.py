@@ -8,21 +8,21 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
-from harness.chat.params import ChatParams
-from harness.cli import harness_app
-from harness.run.checker_process import check_history
-from harness.run.runner import Run
-from harness.systems.cluster import _supervised_node
-from harness.systems.params import params_for
-from harness.systems.registry import SystemUnusable
-from harness.systems.system import Site
-from harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.cli import harness_app
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.runner import Run
+from telegraft.harness.systems.cluster import _supervised_node
+from telegraft.harness.systems.params import params_for
+from telegraft.harness.systems.registry import SystemUnusable
+from telegraft.harness.systems.system import Site
+from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 
 ADAPTER = """
 import asyncio, sys
-from harness.run.built_in_workloads import Mix
-from harness.systems import Request
-from harness.systems.tests.table_system import Table
+from telegraft.harness.run.built_in_workloads import Mix
+from telegraft.harness.systems import Request
+from telegraft.harness.systems.tests.table_system import Table
 
 class Operations(Mix):
     {workload}

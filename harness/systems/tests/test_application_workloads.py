@@ -6,14 +6,14 @@ from random import Random
 import pytest
 import trio
 
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checker_process import check_history
-from harness.run.recorded_calls import SetUpFailed
-from harness.systems import Client
-from harness.systems.checks import read_values
-from harness.systems.checks.bank import wait_for_accounts
-from harness.systems.tests.scripted_system import SITES
-from harness.systems.tests.test_shaped_workloads import Store, work
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.recorded_calls import SetUpFailed
+from telegraft.harness.systems import Client
+from telegraft.harness.systems.checks import read_values
+from telegraft.harness.systems.checks.bank import wait_for_accounts
+from telegraft.harness.systems.tests.scripted_system import SITES
+from telegraft.harness.systems.tests.test_shaped_workloads import Store, work
 
 
 async def checked(store, history):

@@ -8,8 +8,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from harness.systems import System, adapters, registry
-from harness.systems.harness_process import run_harness
+from telegraft.harness.systems import System, adapters, registry
+from telegraft.harness.systems.harness_process import run_harness
 
 SCHEDULE = [{"family": "kill", "target": "follower", "start_s": 3, "duration_s": 1}]
 """Spares the leader: Redis may lose writes in a failover, and Patroni takes 20 s for one."""

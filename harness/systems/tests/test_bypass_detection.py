@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.cluster.network.ports import free_ports
-from harness.systems import bypass_detection, socket_owners
-from harness.systems.bypass_detection import BypassDetector
-from harness.systems.system import HOST, Site
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.systems import bypass_detection, socket_owners
+from telegraft.harness.systems.bypass_detection import BypassDetector
+from telegraft.harness.systems.system import HOST, Site
 
 NODE = """
 import sys

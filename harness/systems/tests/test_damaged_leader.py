@@ -5,11 +5,11 @@ import io
 import pytest
 import trio
 
-from harness.faults.tests.support import target
-from harness.run.checker_process import check_history
-from harness.systems.damaged_leader import MAX_ELECTIONS
-from harness.systems.system import Site
-from harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.faults.tests.support import target
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.systems.damaged_leader import MAX_ELECTIONS
+from telegraft.harness.systems.system import Site
+from telegraft.harness.systems.tests.table_system import Table, system_run
 
 pytestmark = pytest.mark.long
 

@@ -1,6 +1,6 @@
 """The helpers that users' copies of the built-in adapters call."""
 
-from harness.systems.adapters import executables
+from telegraft.harness.systems.adapters import executables
 
 
 def test_adapter_is_told_to_install_its_library_only_if_that_is_missing():

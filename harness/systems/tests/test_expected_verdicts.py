@@ -6,20 +6,20 @@ from importlib.metadata import EntryPoint
 import pytest
 from rich.console import Console
 
-from harness.chat.params import ChatParams
-from harness.faults.schedule import draw_schedule
-from harness.report import write_report
-from harness.run.checker_process import check_history
-from harness.run.display import Display
-from harness.run.recorder import Recorder
-from harness.run.run_folder import create
-from harness.run.tests.records import show, verdict_record
-from harness.systems import expected_verdicts, registry
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.checks.lost_writes import lost_writes
-from harness.systems.params import params_for
-from harness.systems.system_run import SystemRun
-from harness.systems.tests.scripted_system import SITES, Scripted
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.report import write_report
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import create
+from telegraft.harness.run.tests.records import show, verdict_record
+from telegraft.harness.systems import expected_verdicts, registry
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.checks.lost_writes import lost_writes
+from telegraft.harness.systems.params import params_for
+from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.systems.tests.scripted_system import SITES, Scripted
 
 
 def recorded(stream, steps):
@@ -109,7 +109,7 @@ def test_every_built_in_system_has_a_control(name):
 
 
 def test_a_package_adds_a_system_and_replaces_none(monkeypatch):
-    small = "harness.systems.tests.small_system:SmallStore"
+    small = "telegraft.harness.systems.tests.small_system:SmallStore"
     points = [EntryPoint(name, small, registry.GROUP) for name in ("mine", "etcd")]
     monkeypatch.setattr(registry, "entry_points", lambda group: [one for one in points if one.group == group])
     assert (registry.load("mine").name, registry.load("etcd").name) == ("small store", "etcd")
@@ -145,6 +145,6 @@ def test_one_verdict_that_is_not_as_expected_shows_in_the_status(strong, weak, s
 
 
 def test_requested_system_that_is_not_installed_is_unknown(monkeypatch, capsys):
-    monkeypatch.setattr("harness.systems.adapters.executables.find", lambda *names: "")
+    monkeypatch.setattr("telegraft.harness.systems.adapters.executables.find", lambda *names: "")
     assert expected_verdicts.main(["etcd"]) == 3
     assert "etcd is not installed" in capsys.readouterr().err

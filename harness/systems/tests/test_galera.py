@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.systems.adapters import galera_node, galera_transfer
+from telegraft.harness.systems.adapters import galera_node, galera_transfer
 
 DONOR = {"ibdata1": "new\npages", "mysql/user.frm": "users", "tested/a b.ibd": ""}
 JOINER = {"ibdata1": "old pages", "mysql/dropped.frm": "table", "grastate.dat": "joiner"}

@@ -1,6 +1,6 @@
 """Adapters written for release 0.1 define and call ``is_whole``, the earlier name of ``is_healthy``."""
 
-from harness.systems import System
+from telegraft.harness.systems import System
 
 
 class Incomplete(System):

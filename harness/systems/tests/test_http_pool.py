@@ -10,12 +10,12 @@ import httpx2
 import pytest
 import trio
 
-from harness import http1
-from harness.bench.load.codecs import Codec
-from harness.cluster.network.ports import free_ports
-from harness.systems.adapters.etcd import Etcd
-from harness.systems.http_pool import HttpPool
-from harness.systems.system import HOST, Site
+from telegraft.harness import http1
+from telegraft.harness.bench.load.codecs import Codec
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.systems.adapters.etcd import Etcd
+from telegraft.harness.systems.http_pool import HttpPool
+from telegraft.harness.systems.system import HOST, Site
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
 EMPTY = b"HTTP/1.1 204 No Content\r\n\r\n"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.systems.http_response import MAX_HEAD_BYTES, InvalidResponse, ResponseReader
-from harness.systems.reply_limits import MAX_REPLY_BYTES, ReplyRefused
+from telegraft.harness.systems.http_response import MAX_HEAD_BYTES, InvalidResponse, ResponseReader
+from telegraft.harness.systems.reply_limits import MAX_REPLY_BYTES, ReplyRefused
 
 LENGTH = b"Content-Length: 2\r\n\r\n"
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"

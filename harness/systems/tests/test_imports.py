@@ -5,20 +5,26 @@ import sys
 
 import pytest
 
-from harness.report.tests.fixtures import History
+from telegraft.harness.report.tests.fixtures import History
 
 pytestmark = pytest.mark.long
 
-CHAT = ("harness.chat", "impl.chat", "impl.api", "impl.client", "spec.chat")
+CHAT = (
+    "telegraft.harness.chat",
+    "telegraft.impl.chat",
+    "telegraft.impl.api",
+    "telegraft.impl.client",
+    "telegraft.spec.chat",
+)
 
 PROGRAM = """
 import sys
 from pathlib import Path
-from harness import cli
-from harness.report import write_report
-from harness.run import checker_process, runner, summary
-from harness.systems.params import SystemParams
-from harness.systems.run_setup import run_class
+from telegraft.harness import cli
+from telegraft.harness.report import write_report
+from telegraft.harness.run import checker_process, runner, summary
+from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.systems.run_setup import run_class
 
 folder = Path(sys.argv[1])
 run_class(SystemParams(seed=1, adapter="etcd", model="register", operations=("read", "write")))
@@ -33,5 +39,5 @@ def test_a_run_with_etcd_loads_no_chat_module(tmp_path):
     history.call(1, 2, 0, "write", {"key": "a", "value": 1}, None)
     history.write(tmp_path, system={"name": "etcd"})
     loaded = subprocess.check_output([sys.executable, "-P", "-c", PROGRAM, str(tmp_path)], text=True).split()
-    assert "harness.systems.adapters.etcd" in loaded
+    assert "telegraft.harness.systems.adapters.etcd" in loaded
     assert [module for module in loaded if module.startswith(CHAT)] == []

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.systems import registry
-from harness.systems.adapter_calls import SystemClient, call_adapter
-from harness.systems.adapters.nats import Nats, _loop
-from harness.systems.cluster import prepare
+from telegraft.harness.systems import registry
+from telegraft.harness.systems.adapter_calls import SystemClient, call_adapter
+from telegraft.harness.systems.adapters.nats import Nats, _loop
+from telegraft.harness.systems.cluster import prepare
 
 PATIENCE_S = 240
 

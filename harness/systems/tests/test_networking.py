@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.cluster.network import ports
-from harness.systems import shared_proxies
-from harness.systems.cluster import prepare
-from harness.systems.registry import load
-from harness.systems.system import HOST
+from telegraft.harness.cluster.network import ports
+from telegraft.harness.systems import shared_proxies
+from telegraft.harness.systems.cluster import prepare
+from telegraft.harness.systems.registry import load
+from telegraft.harness.systems.system import HOST
 
 Gossip = load(str(Path(__file__).with_name("gossip_system.py")))
 
@@ -193,7 +193,7 @@ async def test_two_clusters_share_no_address(tmp_path):
 
 def test_reserved_port_is_not_given_to_another_process():
     (port,) = ports.free_ports(1)
-    code = f"from harness.cluster.network import ports as p; p.LOWEST_PORT = {port}"
+    code = f"from telegraft.harness.cluster.network import ports as p; p.LOWEST_PORT = {port}"
     code += f"; p.ephemeral_start = lambda: {port + 1}"
     other = subprocess.run([sys.executable, "-P", "-c", f"{code}; p.free_ports(1)"], capture_output=True, check=False)
     assert b"fewer than 1 ports are free" in other.stderr

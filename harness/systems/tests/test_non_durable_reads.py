@@ -4,13 +4,13 @@ from functools import partial
 
 import pytest
 
-from harness.run.checker_process import check_history
-from harness.run.recorder import Recorder
-from harness.run.tests.conclusion import idle_run
-from harness.systems.checks.check import Check
-from harness.systems.checks.tests.support import check_of
-from harness.systems.system_run import SystemRun
-from harness.systems.tests.table_system import Table
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.tests.conclusion import idle_run
+from telegraft.harness.systems.checks.check import Check
+from telegraft.harness.systems.checks.tests.support import check_of
+from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.systems.tests.table_system import Table
 
 pytestmark = pytest.mark.long
 

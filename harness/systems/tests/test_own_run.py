@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.report.result_keys import CommonKeys
-from harness.run import params as released
-from harness.run.run_folder import load_params
-from harness.tests.command_process import telegraft
+from telegraft.harness.report.result_keys import CommonKeys
+from telegraft.harness.run import params as released
+from telegraft.harness.run.run_folder import load_params
+from telegraft.harness.tests.command_process import telegraft
 
 ADAPTER = Path(__file__).with_name("own_run_system.py")
 RECORDINGS = Path(released.__file__).with_name("tests") / "recordings"

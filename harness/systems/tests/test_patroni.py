@@ -6,9 +6,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from harness.systems.adapters import executables, postgresql
-from harness.systems.adapters.patroni import Patroni
-from harness.systems.system import HOST, Site
+from telegraft.harness.systems.adapters import executables, postgresql
+from telegraft.harness.systems.adapters.patroni import Patroni
+from telegraft.harness.systems.system import HOST, Site
 
 
 @pytest.mark.long

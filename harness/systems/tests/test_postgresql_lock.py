@@ -2,9 +2,9 @@
 
 import pytest
 
-from harness.systems.adapters.postgresql import DATA, _Primary
-from harness.systems.system import Site
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems.adapters.postgresql import DATA, _Primary
+from telegraft.harness.systems.system import Site
+from telegraft.harness.systems.tests.table_system import Table
 
 
 @pytest.mark.parametrize("content", ["", "4711\n"])

@@ -6,12 +6,12 @@ import sys
 
 import pytest
 
-from harness.cluster import reaper
-from harness.cluster.network.links import CLIENTS, Links
-from harness.cluster.network.proxy import Direction
-from harness.run.machine_load import CpuTimes
-from harness.systems import progress_signs
-from harness.systems.progress_signs import Files, Messages, Output, Traffic, Usage
+from telegraft.harness.cluster import reaper
+from telegraft.harness.cluster.network.links import CLIENTS, Links
+from telegraft.harness.cluster.network.proxy import Direction
+from telegraft.harness.run.machine_load import CpuTimes
+from telegraft.harness.systems import progress_signs
+from telegraft.harness.systems.progress_signs import Files, Messages, Output, Traffic, Usage
 
 STEPS = 12
 

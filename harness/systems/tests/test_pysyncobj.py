@@ -9,10 +9,10 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from harness.systems.adapters.pysyncobj import DEFAULTS, CommandFailed, PySyncObj
-from harness.systems.adapters.pysyncobj_server import execute
-from harness.systems.system import HOST, Site
-from harness.systems.tests.scripted_system import PATIENCE_S
+from telegraft.harness.systems.adapters.pysyncobj import DEFAULTS, CommandFailed, PySyncObj
+from telegraft.harness.systems.adapters.pysyncobj_server import execute
+from telegraft.harness.systems.system import HOST, Site
+from telegraft.harness.systems.tests.scripted_system import PATIENCE_S
 
 needs_library = pytest.mark.skipif(bool(PySyncObj().missing()), reason=PySyncObj().missing())
 
@@ -114,7 +114,17 @@ async def test_the_options_reach_the_library_and_the_data_survives_a_kill(tmp_pa
 @needs_library
 def test_short_pysyncobj_run_gives_the_expected_verdict(tmp_path):
     options = ["--system", "pysyncobj", "--faults", "none", "--duration", "3", "--seed", "1", "--out", str(tmp_path)]
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--no-report", *options]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl.cli.app",
+        "harness",
+        "run",
+        "--json",
+        "--no-report",
+        *options,
+    ]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     record = json.loads(done.stdout)
     assert (record["verdict"], record["adapter"]["works"]) == ("valid", True), record

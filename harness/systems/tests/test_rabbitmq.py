@@ -8,11 +8,11 @@ from types import SimpleNamespace
 import httpx2
 import pytest
 
-from harness.systems import NotDone
-from harness.systems.adapters import rabbitmq
-from harness.systems.adapters.rabbitmq import RabbitMQ
-from harness.systems.system import Site
-from harness.systems.tests.scripted_system import PATIENCE_S
+from telegraft.harness.systems import NotDone
+from telegraft.harness.systems.adapters import rabbitmq
+from telegraft.harness.systems.adapters.rabbitmq import RabbitMQ
+from telegraft.harness.systems.system import Site
+from telegraft.harness.systems.tests.scripted_system import PATIENCE_S
 
 
 class FakeQueue:
@@ -126,7 +126,7 @@ def test_nodes_of_rabbitmq_listen_on_loopback_and_reach_others_through_the_harne
 @pytest.mark.skipif(bool(RabbitMQ().missing()), reason=RabbitMQ().missing())
 def test_short_rabbitmq_run_gives_the_expected_verdict(tmp_path):
     options = ["--system", "rabbitmq", "--faults", "none", "--duration", "3", "--out", str(tmp_path), "--no-report"]
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", *options]
+    command = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "harness", "run", "--json", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     record = json.loads(done.stdout)
     assert (record["verdict"], record["adapter"]["works"]) == ("valid", True), record

@@ -8,28 +8,28 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
-from harness.chat.params import ChatParams
-from harness.chat.workloads.chat import ChatWorkload
-from harness.chat.workloads.client_calls import failed
-from harness.chat.workloads.tests.spec_service import SpecifiedService
-from harness.cli import harness_app
-from harness.cluster.tracer.messages import TracerSettings
-from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.faults.schedule import draw_schedule
-from harness.faults.tests.support import target
-from harness.run.built_in_workloads import MIXES
-from harness.run.checker_process import check_history
-from harness.run.display import Display
-from harness.run.keyed_workload import PROGRESS_KEY, KeyedWorkload
-from harness.run.recorder import Recorder
-from harness.run.run_folder import create
-from harness.run.runner import Run
-from harness.run.verdict import decide
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.bypass_detection import Bypass
-from harness.systems.system import NotDone, Site
-from harness.systems.system_run import SystemRun
-from harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.workloads.chat import ChatWorkload
+from telegraft.harness.chat.workloads.client_calls import failed
+from telegraft.harness.chat.workloads.tests.spec_service import SpecifiedService
+from telegraft.harness.cli import harness_app
+from telegraft.harness.cluster.tracer.messages import TracerSettings
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.faults.tests.support import target
+from telegraft.harness.run.built_in_workloads import MIXES
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.keyed_workload import PROGRESS_KEY, KeyedWorkload
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import create
+from telegraft.harness.run.runner import Run
+from telegraft.harness.run.verdict import decide
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.bypass_detection import Bypass
+from telegraft.harness.systems.system import NotDone, Site
+from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 
 
 async def damaged_run(system, damage, tmp_path):
@@ -261,7 +261,7 @@ def test_lose_unsynced_without_any_write_is_unknown(tmp_path):
 
 CRASHING = """
 import sys
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems.tests.table_system import Table
 
 class Crashing(Table):
     def close(self, connection): ...

@@ -2,12 +2,12 @@
 
 import pytest
 
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.checks.failed_calls import FailedCalls
-from harness.systems.checks.tests.support import VALID, MemoryStore, check_of, invalid, outcome
-from harness.systems.recovery import is_refusal
-from harness.systems.reply_limits import MAX_REPLY_BYTES, MAX_REPLY_DEPTH
-from harness.systems.tests.scripted_system import SITES
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.checks.failed_calls import FailedCalls
+from telegraft.harness.systems.checks.tests.support import VALID, MemoryStore, check_of, invalid, outcome
+from telegraft.harness.systems.recovery import is_refusal
+from telegraft.harness.systems.reply_limits import MAX_REPLY_BYTES, MAX_REPLY_DEPTH
+from telegraft.harness.systems.tests.scripted_system import SITES
 
 
 def nested(depth, core=7):

@@ -10,22 +10,22 @@ import sys
 
 import pytest
 
-from harness.faults.tests.support import target
-from harness.report import contradiction_text, write_report
-from harness.report.hints import TryCrashImages
-from harness.report.recorded_run import read_run
-from harness.report.result import Result
-from harness.report.tests.fixtures import History
-from harness.run.checker_process import check_history
-from harness.run.runner import Run
-from harness.run.tests.records import headline_text, verdict_record
-from harness.run.tests.sample_findings import PARAMS, findings
-from harness.run.tests.test_last_screen import screen
-from harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.faults.tests.support import target
+from telegraft.harness.report import contradiction_text, write_report
+from telegraft.harness.report.hints import TryCrashImages
+from telegraft.harness.report.recorded_run import read_run
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.tests.fixtures import History
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.runner import Run
+from telegraft.harness.run.tests.records import headline_text, verdict_record
+from telegraft.harness.run.tests.sample_findings import PARAMS, findings
+from telegraft.harness.run.tests.test_last_screen import screen
+from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 
 NEVER_SET_UP = """
 import logging
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems.tests.table_system import Table
 
 logging.getLogger("driver").addHandler(logging.StreamHandler())
 
@@ -42,7 +42,18 @@ class Broken(Table):  # <b>
 def test_a_run_that_is_hung_up_on_during_set_up_leaves_its_error_logs_and_configuration(tmp_path):
     adapter = tmp_path / "broken.py"
     adapter.write_text(NEVER_SET_UP)
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--system", adapter, "--nodes", "1"]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl.cli.app",
+        "harness",
+        "run",
+        "--system",
+        adapter,
+        "--nodes",
+        "1",
+    ]
     with subprocess.Popen(
         [*command, "--faults", "none", "--out", tmp_path],
         stdout=subprocess.PIPE,

@@ -5,18 +5,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.run.backlog import Shortfall
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorder import Recorder, Tally
-from harness.run.tests.conclusion import codes, concluded, idle_run
-from harness.systems import System
-from harness.systems.bypass_detection import Bypass
-from harness.systems.checks.late_updates import LateUpdates
-from harness.systems.checks.tests.support import check_of, cluster_of, invalid, outcome, routes
-from harness.systems.params import SystemParams
-from harness.systems.system import Site
-from harness.systems.system_run import SystemObserver, SystemRun
-from harness.systems.tests.table_system import Table
+from telegraft.harness.run.backlog import Shortfall
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorder import Recorder, Tally
+from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run
+from telegraft.harness.systems import System
+from telegraft.harness.systems.bypass_detection import Bypass
+from telegraft.harness.systems.checks.late_updates import LateUpdates
+from telegraft.harness.systems.checks.tests.support import check_of, cluster_of, invalid, outcome, routes
+from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.systems.system import Site
+from telegraft.harness.systems.system_run import SystemObserver, SystemRun
+from telegraft.harness.systems.tests.table_system import Table
 
 
 def table_run(tmp_path, system=None, **changes):

@@ -7,11 +7,11 @@ import time
 
 import pytest
 
-from harness.cluster.ld_preload import SteppedClock
-from harness.systems.adapters import mariadb, postgresql
-from harness.systems.registry import load
-from harness.systems.system import Site
-from harness.systems.tests.folder_names import AWKWARD
+from telegraft.harness.cluster.ld_preload import SteppedClock
+from telegraft.harness.systems.adapters import mariadb, postgresql
+from telegraft.harness.systems.registry import load
+from telegraft.harness.systems.system import Site
+from telegraft.harness.systems.tests.folder_names import AWKWARD
 
 
 def first_site(system, folder):

@@ -10,18 +10,18 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from harness.chat.params import ChatParams
-from harness.cluster.network.links import Links
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checker_process import check_history
-from harness.run.keyed_workload import FEW_KEYS, KeyedWorkload
-from harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, PINNED_WRITERS
-from harness.run.recorder import Recorder
-from harness.shape import KeyPool, Shape
-from harness.systems import Aborted, Client, NotDone
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.tests.scripted_system import SITES
-from harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.keyed_workload import FEW_KEYS, KeyedWorkload
+from telegraft.harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, PINNED_WRITERS
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.shape import KeyPool, Shape
+from telegraft.harness.systems import Aborted, Client, NotDone
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.tests.scripted_system import SITES
+from telegraft.harness.systems.tests.table_system import Table, system_run
 
 pytestmark = pytest.mark.long
 

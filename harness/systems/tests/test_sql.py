@@ -10,14 +10,14 @@ from tempfile import TemporaryDirectory
 import pytest
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.ports import free_ports
-from harness.systems.adapters import patroni, postgresql, sql
-from harness.systems.adapters.initialized_node import InitializedNode
-from harness.systems.registry import load
-from harness.systems.system import NotDone, Site
-from harness.systems.tests.folder_names import AWKWARD
-from harness.tests.local_cluster import PATIENCE_S
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.systems.adapters import patroni, postgresql, sql
+from telegraft.harness.systems.adapters.initialized_node import InitializedNode
+from telegraft.harness.systems.registry import load
+from telegraft.harness.systems.system import NotDone, Site
+from telegraft.harness.systems.tests.folder_names import AWKWARD
+from telegraft.harness.tests.local_cluster import PATIENCE_S
 
 SYSTEMS = ["postgresql", "mariadb"]
 

@@ -7,15 +7,15 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.run.built_in_workloads import ListAppend, Mix
-from harness.run.checker_process import check_history
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.params import Checker
-from harness.run.recorder import Recorder
-from harness.run.tests.conclusion import codes, concluded
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.tests.scripted_system import SITES
-from harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.run.built_in_workloads import ListAppend, Mix
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.params import Checker
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.tests.conclusion import codes, concluded
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.tests.scripted_system import SITES
+from telegraft.harness.systems.tests.table_system import Table, system_run
 
 pytestmark = pytest.mark.long
 

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from harness.run.tests.records import show
-from harness.systems import registry
+from telegraft.harness.run.tests.records import show
+from telegraft.harness.systems import registry
 
 ADAPTER = Path(__file__).with_name("engine_system.py")
 
@@ -48,7 +48,19 @@ def skip_if_missing(mode):
 
 def run(mode, out, arguments, seed=1):
     """Return the verdict.json of a run with one node."""
-    command = [sys.executable, "-P", "-m", "impl", "harness", "run", "--json", "--nodes", "1", "--out", str(out)]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl",
+        "harness",
+        "run",
+        "--json",
+        "--nodes",
+        "1",
+        "--out",
+        str(out),
+    ]
     command += ["--seed", str(seed), *arguments.split()]
     if mode in BUILT_IN:
         command += BUILT_IN[mode].split()

@@ -17,40 +17,40 @@ import trio
 from rich.console import Console
 from typer.testing import CliRunner
 
-from harness import cli
-from harness.chat.params import ChatParams
-from harness.chat.system import Chat
-from harness.cli import harness_app
-from harness.faults.adapter_fault import AdapterFault
-from harness.faults.schedule import draw_schedule
-from harness.report import write_report
-from harness.report.remarks import doubt_of
-from harness.run.built_in_workloads import MIXES
-from harness.run.checker_process import HistoryCheck, check_history
-from harness.run.display import Display
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.params import DEFAULT_FAULTS
-from harness.run.recorder import Recorder
-from harness.run.run_folder import create, load_params
-from harness.run.tests.records import show, verdict_record
-from harness.run.user_code import CodeFinder
-from harness.simulation.core.seed_search import seeds_from
-from harness.systems import NotDone, System, socket_owners
-from harness.systems.adapter_calls import SystemCaller, call_adapter
-from harness.systems.checks.lost_writes import lost_writes
-from harness.systems.cluster import prepare
-from harness.systems.params import params_for
-from harness.systems.registry import SystemUnusable, load
-from harness.systems.run_setup import with_local_code
-from harness.systems.shared_proxies import SharedProxies
-from harness.systems.system import HOST, Site
-from harness.systems.system_run import SystemRun
-from harness.systems.tests.scripted_system import PATIENCE_S, SITES, SMALL, Scripted
-from impl.chat.commands.replies import ChatCreated, Message, Messages
-from impl.cli.portable_paths import portable
-from impl.client import errors
-from impl.http.limits import PAGE_MAX_ITEMS
 from linearizability.verdict import EXIT_CODES
+from telegraft.harness import cli
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.system import Chat
+from telegraft.harness.cli import harness_app
+from telegraft.harness.faults.adapter_fault import AdapterFault
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.report import write_report
+from telegraft.harness.report.remarks import doubt_of
+from telegraft.harness.run.built_in_workloads import MIXES
+from telegraft.harness.run.checker_process import HistoryCheck, check_history
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.params import DEFAULT_FAULTS
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.run_folder import create, load_params
+from telegraft.harness.run.tests.records import show, verdict_record
+from telegraft.harness.run.user_code import CodeFinder
+from telegraft.harness.simulation.core.seed_search import seeds_from
+from telegraft.harness.systems import NotDone, System, socket_owners
+from telegraft.harness.systems.adapter_calls import SystemCaller, call_adapter
+from telegraft.harness.systems.checks.lost_writes import lost_writes
+from telegraft.harness.systems.cluster import prepare
+from telegraft.harness.systems.params import params_for
+from telegraft.harness.systems.registry import SystemUnusable, load
+from telegraft.harness.systems.run_setup import with_local_code
+from telegraft.harness.systems.shared_proxies import SharedProxies
+from telegraft.harness.systems.system import HOST, Site
+from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.systems.tests.scripted_system import PATIENCE_S, SITES, SMALL, Scripted
+from telegraft.impl.chat.commands.replies import ChatCreated, Message, Messages
+from telegraft.impl.cli.portable_paths import portable
+from telegraft.impl.client import errors
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 
 # --- adapters ----------------------------------------------------------------------------------------------------
 
@@ -162,7 +162,7 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
         ("import nothing_of_the_kind", "cannot be loaded: ModuleNotFoundError"),
         ("x = 1", "needs one subclass of telegraft.harness.systems.System, and has none"),
         (
-            "from harness.systems import System\nclass Half(System): ...",
+            "from telegraft.harness.systems import System\nclass Half(System): ...",
             "Half lacks ask, commands, connect, is_healthy",
         ),
     ],
@@ -188,7 +188,7 @@ def test_a_new_system_loads_and_is_never_overwritten(tmp_path, name):
 
 @pytest.mark.long
 def test_systems_are_listed_with_what_is_missing(monkeypatch):
-    monkeypatch.setattr("harness.systems.adapters.executables.find", lambda *names: "")
+    monkeypatch.setattr("telegraft.harness.systems.adapters.executables.find", lambda *names: "")
     listed = CliRunner().invoke(harness_app, ["run", "--list-systems"]).output
     assert re.search(r"^etcd: etcd is not installed: `apt install etcd-server`", listed, re.MULTILINE)
     assert "--option serializable" in listed
@@ -472,7 +472,7 @@ sys.stdin.read()
 
 @pytest.mark.long
 async def test_a_partition_cuts_the_node_that_dials_and_no_other():
-    from harness.cluster.network.ports import free_ports
+    from telegraft.harness.cluster.network.ports import free_ports
 
     real, advertised = free_ports(2)
     sites = {1: Site(1, Path(), {"p": real}, {"p": advertised}), 2: Site(2, Path(), {}, {})}
@@ -654,7 +654,18 @@ async def test_read_only_clients_follow_the_keys_of_writers(autojump_clock):
 def test_small_system_is_invalid_only_with_an_injected_bug(bug, verdict, more, tmp_path):
     options = ["--duration", "4", "--out", str(tmp_path), *more]
     options += ["--option", f"bug={bug}"] if bug else []
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", str(SMALL), *options]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl.cli.app",
+        "harness",
+        "run",
+        "--json",
+        "--system",
+        str(SMALL),
+        *options,
+    ]
     for seed in seeds_from(1, 4 if bug else 1):
         seeded = [*command, "--seed", str(seed)]
         done = subprocess.run(seeded, capture_output=True, text=True, timeout=PATIENCE_S, check=False)

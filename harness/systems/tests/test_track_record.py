@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from harness.systems import expected_verdicts, registry, track_record
-from harness.systems.bug_catalog import Software, load_catalog
+from telegraft.harness.systems import expected_verdicts, registry, track_record
+from telegraft.harness.systems.bug_catalog import Software, load_catalog
 
-PUBLISHED = Path(__file__).parents[3] / "docs/examples/published_bugs.toml"
+PUBLISHED = Path(__file__).resolve().parents[3] / "docs/examples/published_bugs.toml"
 
 ADAPTER = """
 from pathlib import Path
-from harness.systems.adapters import executables
-from harness.systems.tests import small_system
+from telegraft.harness.systems.adapters import executables
+from telegraft.harness.systems.tests import small_system
 
 class Store(small_system.SmallStore):
     fault_s = (0.2, 0.4)

@@ -16,24 +16,24 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
-from harness.chat.params import ChatParams
-from harness.cli import harness_app
-from harness.report import write_report
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checker_process import check_history, check_in_subprocess
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
-from harness.run.recorder import Recorder
-from harness.run.tests.conclusion import concluded
-from harness.systems import NotDone, Request, System, Workload, expected_verdicts
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.adapters.postgresql import PostgreSQL
-from harness.systems.checks.lost_writes import lost_writes
-from harness.systems.history_calls import contradiction_lines
-from harness.systems.params import params_for
-from harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings
-from harness.systems.tests.scripted_system import PATIENCE_S, SITES
-from harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.cli import harness_app
+from telegraft.harness.report import write_report
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.checker_process import check_history, check_in_subprocess
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.tests.conclusion import concluded
+from telegraft.harness.systems import NotDone, Request, System, Workload, expected_verdicts
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.adapters.postgresql import PostgreSQL
+from telegraft.harness.systems.checks.lost_writes import lost_writes
+from telegraft.harness.systems.history_calls import contradiction_lines
+from telegraft.harness.systems.params import params_for
+from telegraft.harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings
+from telegraft.harness.systems.tests.scripted_system import PATIENCE_S, SITES
+from telegraft.harness.systems.tests.table_system import Table, system_run
 
 OWN = Path(__file__).with_name("small_workload.py")
 
@@ -119,7 +119,7 @@ def test_a_mistake_in_the_adapter_is_named_before_the_run(old, new, output, tmp_
         params_for(ChatParams(seed=1, faults=()), str(tmp_path / "mine.py"), "", [])
 
 
-DRAIN = "from harness.systems import AdapterFault as F; faults = (F('drain', {}, removes_node=True),); del F"
+DRAIN = "from telegraft.harness.systems import AdapterFault as F; faults = (F('drain', {}, removes_node=True),); del F"
 
 
 @pytest.mark.parametrize(
@@ -365,7 +365,7 @@ def test_a_node_that_was_last_read_during_the_run_has_lost_nothing(tmp_path):
 
 @pytest.mark.long
 async def test_the_checker_finds_a_model_on_a_path_that_the_adapter_added(tmp_path, monkeypatch):
-    (tmp_path / "own_models.py").write_text("from harness.systems.tests.small_workload import Highest")
+    (tmp_path / "own_models.py").write_text("from telegraft.harness.systems.tests.small_workload import Highest")
     monkeypatch.syspath_prepend(tmp_path)
     history = history_of(tmp_path / "h", [("read", 0, 1)])
     assert (await check_in_subprocess(history, 60, "own_models:Highest", "key")).verdict == "valid"
@@ -463,7 +463,18 @@ def test_an_expected_verdict_can_name_the_anomaly(expected, found, status):
 
 
 def harness_run(out, *arguments):
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--seed", "1", "--faults", "none"]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl.cli.app",
+        "harness",
+        "run",
+        "--seed",
+        "1",
+        "--faults",
+        "none",
+    ]
     command += ["--out", str(out), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert (out / "latest").exists(), done.stderr
@@ -478,7 +489,9 @@ def test_a_run_with_an_adapters_own_workload_and_model(tmp_path):
     assert record["system"]["options"] == own_params().drawn_options
     assert "size=163" in terminal
     again = re.search("telegraft (check .*)", (tmp_path / "latest" / "replay.txt").read_text())[1].split()
-    checked = subprocess.run([sys.executable, "-P", "-m", "impl.cli.app", *again], capture_output=True, check=False)
+    checked = subprocess.run(
+        [sys.executable, "-P", "-m", "telegraft.impl.cli.app", *again], capture_output=True, check=False
+    )
     assert checked.returncode == 1, checked.stderr
     adapter.unlink()
     assert "size=163" in write_report(tmp_path / "latest").read_text()

@@ -4,7 +4,7 @@ import re
 import sys
 import tomllib
 
-from harness.tests.deployment.programs import DEPLOY, output_of, program
+from telegraft.harness.tests.deployment.programs import DEPLOY, output_of, program
 
 CACHE = DEPLOY.parent / ".venv" / "base-images"
 WHEELS = "/wheels"

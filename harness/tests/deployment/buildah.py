@@ -7,8 +7,8 @@ import subprocess
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from harness.tests.deployment.namespaces import TIMEOUT_S
-from harness.tests.deployment.programs import DEPLOY, output_of, program
+from telegraft.harness.tests.deployment.namespaces import TIMEOUT_S
+from telegraft.harness.tests.deployment.programs import DEPLOY, output_of, program
 
 IMAGE = "telegraft"
 

@@ -5,9 +5,9 @@ import secrets
 import subprocess
 from contextlib import ExitStack, contextmanager
 
-from harness.cluster.network.ports import free_ports
-from harness.tests.deployment.nginx import certify, running, wait_until
-from harness.tests.deployment.programs import program
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.tests.deployment.nginx import certify, running, wait_until
+from telegraft.harness.tests.deployment.programs import program
 
 
 class Namespace:

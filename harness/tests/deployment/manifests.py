@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import yaml
 
-from harness.tests.deployment.programs import DEPLOY, program
+from telegraft.harness.tests.deployment.programs import DEPLOY, program
 
 
 @dataclass

@@ -21,7 +21,7 @@ from pathlib import Path
 import httpx2
 import pytest
 
-from harness.tests.deployment.programs import program
+from telegraft.harness.tests.deployment.programs import program
 
 CLONE_NEWNET = 0x40000000
 SUBNET = "192.0.2"  # reserved for documentation

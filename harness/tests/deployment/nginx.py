@@ -12,11 +12,11 @@ from contextlib import ExitStack, contextmanager
 import httpx2
 import tomli_w
 
-from harness.chat.registration import open_registration
-from harness.cluster.network.ports import free_ports
-from harness.tests.deployment.programs import DEPLOY, program
+from telegraft.harness.chat.registration import open_registration
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.tests.deployment.programs import DEPLOY, program
 
-TELEGRAFT = [sys.executable, "-P", "-m", "impl"]
+TELEGRAFT = [sys.executable, "-P", "-m", "telegraft.impl"]
 PUBLIC_NAME = "chat.example.org"
 START_TIMEOUT_S = 60
 

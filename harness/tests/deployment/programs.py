@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-DEPLOY = Path(__file__).parents[3] / "deploy"
+DEPLOY = Path(__file__).resolve().parents[3] / "deploy"
 
 SOURCES = {
     "buildah": "apt install buildah",

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 import httpx2
 import tomli_w
 
-from harness.cluster.network.ports import free_ports
-from harness.tests.deployment.nginx import TELEGRAFT, is_listening, running, wait_until
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.tests.deployment.nginx import TELEGRAFT, is_listening, running, wait_until
 
 
 class SingleNode:

@@ -10,9 +10,9 @@ import time
 
 import pytest
 
-from harness.tests.deployment.programs import DEPLOY
-from harness.tests.deployment.single_node import single_node
-from impl.cli.tests.stopped_nodes import users_in
+from telegraft.harness.tests.deployment.programs import DEPLOY
+from telegraft.harness.tests.deployment.single_node import single_node
+from telegraft.impl.cli.tests.stopped_nodes import users_in
 
 PAGE = (DEPLOY.parent / "docs/operations/backups.md").read_text(encoding="utf-8")
 UNIT = (DEPLOY / "systemd/telegraft-backup.service").read_text(encoding="utf-8")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.tests.deployment.nginx import Nodes, nginx
-from harness.tests.deployment.programs import program
+from telegraft.harness.tests.deployment.nginx import Nodes, nginx
+from telegraft.harness.tests.deployment.programs import program
 
 pytestmark = pytest.mark.deploy
 

@@ -9,11 +9,11 @@ from dataclasses import replace
 
 import pytest
 
-from harness.tests.deployment import manifests
-from harness.tests.deployment.namespaces import TIMEOUT_S, Engine
-from harness.tests.last_release import LAST_RELEASE, install_or_skip
-from impl.cli.certificates import Authority
-from impl.runtime.version import version
+from telegraft.harness.tests.deployment import manifests
+from telegraft.harness.tests.deployment.namespaces import TIMEOUT_S, Engine
+from telegraft.harness.tests.last_release import LAST_RELEASE, install_or_skip
+from telegraft.impl.cli.certificates import Authority
+from telegraft.impl.runtime.version import version
 
 pytestmark = pytest.mark.deploy
 

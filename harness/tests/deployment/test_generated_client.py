@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.bench.load.cluster import temporary_cluster
-from harness.tests.deployment.programs import program
-from impl.api.openapi import OPERATIONS
+from telegraft.harness.bench.load.cluster import temporary_cluster
+from telegraft.harness.tests.deployment.programs import program
+from telegraft.impl.api.openapi import OPERATIONS
 
 pytestmark = pytest.mark.deploy
 

@@ -7,9 +7,9 @@ import time
 
 import pytest
 
-from harness.tests.deployment import base_image
-from harness.tests.deployment.buildah import Buildah, WorkingContainer
-from harness.tests.deployment.namespaces import TIMEOUT_S, Engine, require_namespaces
+from telegraft.harness.tests.deployment import base_image
+from telegraft.harness.tests.deployment.buildah import Buildah, WorkingContainer
+from telegraft.harness.tests.deployment.namespaces import TIMEOUT_S, Engine, require_namespaces
 
 pytestmark = pytest.mark.deploy
 

@@ -10,10 +10,10 @@ import tomllib
 import pytest
 import typer
 
-from harness.tests.deployment import manifests
-from harness.tests.deployment.programs import DEPLOY, program
-from impl.cli.app import app
-from impl.runtime.config import NodeConfig
+from telegraft.harness.tests.deployment import manifests
+from telegraft.harness.tests.deployment.programs import DEPLOY, program
+from telegraft.impl.cli.app import app
+from telegraft.impl.runtime.config import NodeConfig
 
 UNIT = DEPLOY / "systemd" / "telegraft.service"
 
@@ -104,7 +104,7 @@ def test_build_context_includes_the_files_that_the_image_needs():
     project = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())
     packaged = project["tool"]["hatch"]["build"]["targets"]["wheel"]["only-include"]
     copied = [line.split()[0] for line in manifests.image()["COPY"] if not line.startswith("--")]
-    top_level = {"CHANGELOG.md", "CONTRIBUTING.md", "README.md", "constraints.txt", "hatch_build.py", "pyproject.toml"}
+    top_level = {"CHANGELOG.md", "CONTRIBUTING.md", "README.md", "constraints.txt", "pyproject.toml"}
     assert included == {*packaged, *copied, *top_level}
 
 

@@ -14,14 +14,14 @@ from urllib.request import urlopen
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from harness.cluster.network.ports import free_ports
-from harness.tests.deployment.programs import DEPLOY, program
-from harness.tests.local_cluster import PATIENCE_S, Cluster
-from impl.api.metrics import metrics_of
-from impl.http.counters import HttpCounters
-from impl.node.alarms import Action, AlarmKind
-from impl.node.tests.chatting import chatting
-from impl.transport.tcp import LinkStatistics, NetworkStatistics
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.tests.deployment.programs import DEPLOY, program
+from telegraft.harness.tests.local_cluster import PATIENCE_S, Cluster
+from telegraft.impl.api.metrics import metrics_of
+from telegraft.impl.http.counters import HttpCounters
+from telegraft.impl.node.alarms import Action, AlarmKind
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.transport.tcp import LinkStatistics, NetworkStatistics
 
 PROMETHEUS = DEPLOY / "prometheus"
 ALERTS = (PROMETHEUS / "alerts.yml").read_text()

@@ -16,11 +16,11 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from harness.tests.deployment.nginx import wait_until
-from harness.tests.deployment.programs import program
-from harness.tests.deployment.single_node import single_node
-from harness.tools.browser_user import OFFLINE_FLAGS, WAIT_MS
-from impl.cli.push_key import create_key
+from telegraft.harness.tests.deployment.nginx import wait_until
+from telegraft.harness.tests.deployment.programs import program
+from telegraft.harness.tests.deployment.single_node import single_node
+from telegraft.harness.tools.browser_user import OFFLINE_FLAGS, WAIT_MS
+from telegraft.impl.cli.push_key import create_key
 
 pytestmark = pytest.mark.deploy
 

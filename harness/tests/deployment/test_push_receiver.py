@@ -6,10 +6,10 @@ from pathlib import Path
 import httpx2
 import pytest
 
-from harness.cluster.network.ports import free_ports
-from harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listening, running, wait_until
-from harness.tests.deployment.programs import output_of, program
-from impl.client.client import SyncClient
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listening, running, wait_until
+from telegraft.harness.tests.deployment.programs import output_of, program
+from telegraft.impl.client.client import SyncClient
 
 pytestmark = pytest.mark.deploy
 

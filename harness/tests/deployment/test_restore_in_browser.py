@@ -9,8 +9,8 @@ import httpx2
 import pytest
 import tomli_w
 
-from harness.cluster.network.ports import free_ports
-from harness.tests.deployment.programs import program
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.tests.deployment.programs import program
 
 pytestmark = pytest.mark.deploy
 
@@ -20,13 +20,17 @@ START_TIMEOUT_S = 60
 
 
 def telegraft(*arguments):
-    done = subprocess.run([sys.executable, "-P", "-m", "impl", *map(str, arguments)], capture_output=True, text=True)
+    done = subprocess.run(
+        [sys.executable, "-P", "-m", "telegraft.impl", *map(str, arguments)], capture_output=True, text=True
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
 
 def start(stack, config):
-    process = stack.enter_context(subprocess.Popen([sys.executable, "-P", "-m", "impl", "node", "--config", config]))
+    process = stack.enter_context(
+        subprocess.Popen([sys.executable, "-P", "-m", "telegraft.impl", "node", "--config", config])
+    )
     stack.callback(process.kill)
     return process
 

@@ -6,9 +6,9 @@ from itertools import count
 
 import pytest
 
-from harness.tests.deployment.control_plane import Namespace, control_plane
-from harness.tests.deployment.nginx import running, wait_until
-from harness.tests.deployment.programs import DEPLOY
+from telegraft.harness.tests.deployment.control_plane import Namespace, control_plane
+from telegraft.harness.tests.deployment.nginx import running, wait_until
+from telegraft.harness.tests.deployment.programs import DEPLOY
 
 pytestmark = pytest.mark.deploy
 

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from harness.tests.deployment.programs import program
-from harness.tools.browser.patches import BUGS
-from harness.tools.browser_check import main
+from telegraft.harness.tests.deployment.programs import program
+from telegraft.harness.tools.browser.patches import BUGS
+from telegraft.harness.tools.browser_check import main
 
 pytestmark = pytest.mark.deploy
 

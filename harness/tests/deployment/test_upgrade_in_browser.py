@@ -12,13 +12,13 @@ from urllib.parse import urlsplit
 import pytest
 import trio
 
-from harness.bench.load.cluster import THIS_RELEASE, Deployment, deployed, set_program
-from harness.tests.deployment.chromium import chromium
-from harness.tests.last_release import install_or_skip
-from harness.tools.browser.page_load import LAST_TEXT, prepare_chat
-from harness.tools.browser_user import WAIT_MS
-from impl.ui.web.scripts import MODULES
-from impl.ui.web.static_files import assets, served
+from telegraft.harness.bench.load.cluster import THIS_RELEASE, Deployment, deployed, set_program
+from telegraft.harness.tests.deployment.chromium import chromium
+from telegraft.harness.tests.last_release import install_or_skip
+from telegraft.harness.tools.browser.page_load import LAST_TEXT, prepare_chat
+from telegraft.harness.tools.browser_user import WAIT_MS
+from telegraft.impl.ui.web.scripts import MODULES
+from telegraft.impl.ui.web.static_files import assets, served
 
 pytestmark = pytest.mark.deploy
 

@@ -9,10 +9,10 @@ import httpx2
 import pytest
 import yaml
 
-from harness.cluster.network.ports import free_ports
-from harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listening, nginx, running, wait_until
-from harness.tests.deployment.programs import DEPLOY, program
-from impl.client.client import SyncClient
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listening, nginx, running, wait_until
+from telegraft.harness.tests.deployment.programs import DEPLOY, program
+from telegraft.impl.client.client import SyncClient
 
 pytestmark = pytest.mark.deploy
 

@@ -1,1 +1,1 @@
-"""The tests that ``harness.tools.browser_check`` runs: scripted walkthroughs, and seeded random sessions."""
+"""The tests that ``telegraft.harness.tools.browser_check`` runs: scripted walkthroughs, and seeded random sessions."""

@@ -1,4 +1,4 @@
-"""Compares the notifications that a page has shown with ``spec.chat.notifications``.
+"""Compares the notifications that a page has shown with ``telegraft.spec.chat.notifications``.
 
 A page shows only the newest of the messages that arrive together. So each notification must be for
 a message that notifies, and the newest such message of each chat must not go unnoticed.
@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
-from harness.tools.browser.model import Model, Violation
-from harness.tools.browser.oracle import Notification, Observation
-from spec.chat.chats import bot_of
+from telegraft.harness.tools.browser.model import Model, Violation
+from telegraft.harness.tools.browser.oracle import Notification, Observation
+from telegraft.spec.chat.chats import bot_of
 
 
 class Announcements:

@@ -10,11 +10,11 @@ from itertools import cycle, islice
 
 import httpx2
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.tools.browser.model import Model
-from harness.tools.browser.plan import BOT, WEBHOOK, WEBHOOK_CREATOR, Action, text_of
-from impl.chat.commands import Posted
-from impl.client.sync import SyncClient
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.tools.browser.model import Model
+from telegraft.harness.tools.browser.plan import BOT, WEBHOOK, WEBHOOK_CREATOR, Action, text_of
+from telegraft.impl.chat.commands import Posted
+from telegraft.impl.client.sync import SyncClient
 
 PAGE = 250
 ALERT_ATTEMPTS = 30

@@ -14,10 +14,10 @@ from typing import Any
 
 import httpx2
 
-from harness.tools.browser.nodes import Nodes
-from harness.tools.browser.walkthrough import Screenshot
-from harness.tools.browser_user import User
-from impl.chat.commands import CHUNK_BYTES
+from telegraft.harness.tools.browser.nodes import Nodes
+from telegraft.harness.tools.browser.walkthrough import Screenshot
+from telegraft.harness.tools.browser_user import User
+from telegraft.impl.chat.commands import CHUNK_BYTES
 
 CHUNKS = "**/chunks/*"
 INERT_TYPES = {"application/octet-stream", "image/png", "image/jpeg", "image/gif", "image/webp"}

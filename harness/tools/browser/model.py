@@ -1,4 +1,4 @@
-"""The state of ``spec.chat`` after the writes of a seed.
+"""The state of ``telegraft.spec.chat`` after the writes of a seed.
 
 The actors record each write as they make it. The cluster's raw log supplies only the ids, and the order between the
 writes of different actors. Nothing here uses the implementation's timeline or counts.
@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping
 
-from impl.chat.commands import Message
-from impl.client.messages import as_logged
-from spec import chat as spec
-from spec.chat import user_views
-from spec.chat.chats import with_chat
-from spec.chat.notifications import notifying
+from telegraft.impl.chat.commands import Message
+from telegraft.impl.client.messages import as_logged
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import user_views
+from telegraft.spec.chat.chats import with_chat
+from telegraft.spec.chat.notifications import notifying
 
 
 class Violation(Exception):

@@ -10,14 +10,14 @@ from typing import TypeVar
 import httpx2
 import trio
 
-from harness.chat.cluster import Cluster
-from harness.chat.demo.web_access import FaultFeed
-from harness.chat.system import prepare
-from harness.cluster.network.proxy import BOTH
-from harness.cluster.network.wire import Distance, Wire
-from impl.cli.dev_cluster import node_command
-from impl.ui.web.scripts import ENTRY_POINT, bundle
-from impl.ui.web.static_files import modules, served, with_version
+from telegraft.harness.chat.cluster import Cluster
+from telegraft.harness.chat.demo.web_access import FaultFeed
+from telegraft.harness.chat.system import prepare
+from telegraft.harness.cluster.network.proxy import BOTH
+from telegraft.harness.cluster.network.wire import Distance, Wire
+from telegraft.impl.cli.dev_cluster import node_command
+from telegraft.impl.ui.web.scripts import ENTRY_POINT, bundle
+from telegraft.impl.ui.web.static_files import modules, served, with_version
 
 T = TypeVar("T")
 

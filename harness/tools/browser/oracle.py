@@ -1,4 +1,4 @@
-"""Compares what a page shows, and what its user has marked read, with ``spec.chat``.
+"""Compares what a page shows, and what its user has marked read, with ``telegraft.spec.chat``.
 
 A message is *seen* once it has been on screen in a focused window. The read marker must pass no notification that was
 not seen, and no unread message after the newest one that was. It must not wait at an ordinary message above the screen.
@@ -11,11 +11,11 @@ from collections.abc import Collection, Iterator, Mapping
 
 import msgspec
 
-from harness.tools.browser.model import Model, Violation
-from spec.chat import timeline
-from spec.chat.chats import Chat, bot_of, is_direct
-from spec.chat.unread import unread_messages
-from spec.chat.user_views import OwnChat
+from telegraft.harness.tools.browser.model import Model, Violation
+from telegraft.spec.chat import timeline
+from telegraft.spec.chat.chats import Chat, bot_of, is_direct
+from telegraft.spec.chat.unread import unread_messages
+from telegraft.spec.chat.user_views import OwnChat
 
 MAX_BADGE = 99
 QUOTE_CHARACTERS = 40

@@ -1,4 +1,6 @@
-"""Measures how long the web UI takes to show a chat over a poor link: ``python -m harness.tools.browser.page_load``.
+"""Measures how long the web UI takes to show a chat over a poor link.
+
+Run it with ``python -m telegraft.harness.tools.browser.page_load``.
 
 It exits with 1 if a median misses its target. It needs Chromium and Playwright, as ``make test-browser`` does.
 """
@@ -15,12 +17,12 @@ from typing import Any, NamedTuple
 import httpx2
 import trio
 
-from harness.cluster.network.wire import Distance, Wire
-from harness.tools.browser.nodes import Nodes, run_with_nodes
-from harness.tools.browser_user import OFFLINE_FLAGS, SIZES, WAIT_MS
-from impl.client.sync import SyncClient
-from impl.runtime.extras import missing_extra
 from linearizability.verdict import EXIT_CODES, Verdict
+from telegraft.harness.cluster.network.wire import Distance, Wire
+from telegraft.harness.tools.browser.nodes import Nodes, run_with_nodes
+from telegraft.harness.tools.browser_user import OFFLINE_FLAGS, SIZES, WAIT_MS
+from telegraft.impl.client.sync import SyncClient
+from telegraft.impl.runtime.extras import missing_extra
 
 LINK = Distance(round_trip_ms=300, bandwidth_mbit=0.2)
 TARGETS_S = {"first visit": 12.0, "later visit": 3.0}

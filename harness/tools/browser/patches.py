@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from impl.ui.web.static_files import assets
+from telegraft.impl.ui.web.static_files import assets
 
 
 class Patch(NamedTuple):

@@ -6,14 +6,14 @@ from typing import NamedTuple
 
 import msgspec
 
-from harness.tools.browser.announcements import Announcements
-from harness.tools.browser.model import Model
-from harness.tools.browser.nodes import Nodes
-from harness.tools.browser.oracle import Observation
-from harness.tools.browser.plan import CHATS, DIRECT, Action, text_of
-from harness.tools.browser_user import User
-from impl.client.sync import SyncClient
-from spec.chat.notifications import LEVELS
+from telegraft.harness.tools.browser.announcements import Announcements
+from telegraft.harness.tools.browser.model import Model
+from telegraft.harness.tools.browser.nodes import Nodes
+from telegraft.harness.tools.browser.oracle import Observation
+from telegraft.harness.tools.browser.plan import CHATS, DIRECT, Action, text_of
+from telegraft.harness.tools.browser_user import User
+from telegraft.impl.client.sync import SyncClient
+from telegraft.spec.chat.notifications import LEVELS
 
 OUTAGE_MS = 60_000
 """How long an outage seems to the page: longer than it retries a request."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from typing import NamedTuple
 
-from harness.randomness import substream
+from telegraft.harness.randomness import substream
 
 PEOPLE = ("ann", "bob")
 BOT = "bot"

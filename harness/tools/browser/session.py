@@ -12,14 +12,15 @@ from typing import Any
 
 from playwright.sync_api import Error as BrowserError
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.tools.browser import oracle
-from harness.tools.browser.bot import Bot
-from harness.tools.browser.model import Model, Violation
-from harness.tools.browser.nodes import Nodes
-from harness.tools.browser.patches import BUGS, NO_POLLS
-from harness.tools.browser.person import Person, Window
-from harness.tools.browser.plan import (
+from linearizability.verdict import Verdict
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.tools.browser import oracle
+from telegraft.harness.tools.browser.bot import Bot
+from telegraft.harness.tools.browser.model import Model, Violation
+from telegraft.harness.tools.browser.nodes import Nodes
+from telegraft.harness.tools.browser.patches import BUGS, NO_POLLS
+from telegraft.harness.tools.browser.person import Person, Window
+from telegraft.harness.tools.browser.plan import (
     BOT,
     CHATS,
     CLUSTER,
@@ -33,11 +34,10 @@ from harness.tools.browser.plan import (
     Plan,
     draw_plan,
 )
-from harness.tools.browser_user import WAIT_MS, User
-from impl.client.credentials import session_of
-from impl.client.errors import TelegraftError
-from impl.client.sync import SyncClient
-from linearizability.verdict import Verdict
+from telegraft.harness.tools.browser_user import WAIT_MS, User
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.client.errors import TelegraftError
+from telegraft.impl.client.sync import SyncClient
 
 SETTLE_POLLS = 100
 POLL_MS = 120

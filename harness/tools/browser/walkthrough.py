@@ -5,8 +5,8 @@ from typing import Any
 
 import httpx2
 
-from harness.tools.browser.nodes import Nodes
-from harness.tools.browser_user import SIZES, WAIT_MS, User
+from telegraft.harness.tools.browser.nodes import Nodes
+from telegraft.harness.tools.browser_user import SIZES, WAIT_MS, User
 
 Screenshot = Callable[[Any, str], None]
 

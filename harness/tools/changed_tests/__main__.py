@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from grimp.exceptions import SourceSyntaxError
 
-from harness.tools.changed_tests.changes import GitError, changes_in, files_in
-from harness.tools.changed_tests.dependencies import Dependencies
+from telegraft.harness.tools.changed_tests.changes import GitError, changes_in, files_in
+from telegraft.harness.tools.changed_tests.dependencies import Dependencies
 
 MAX_LISTED = 20
 
@@ -25,7 +25,7 @@ BLIND_SPOT = (
 
 def main(arguments: list[str]) -> int:
     """Run the tests of the checkout in the current folder, and return the exit code."""
-    parser = argparse.ArgumentParser(prog="python -m harness.tools.changed_tests", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m telegraft.harness.tools.changed_tests", description=__doc__)
     parser.add_argument("--base", default="", help="the revision to compare with; default: the upstream branch")
     parser.add_argument("pytest_options", nargs="*", help="options for pytest, after --")
     options = parser.parse_args(arguments)

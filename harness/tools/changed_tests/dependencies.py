@@ -21,12 +21,14 @@ import grimp
 SETTINGS = ("pyproject.toml", "constraints.txt")
 """Every test depends on these."""
 
-DISPATCHERS = ("impl/cli/app.py", "impl/library/telegraft/__init__.py", "impl/library/telegraft/compat.py")
+IMPORT_ROOT = "src"
+
+DISPATCHERS = ("impl/cli/app.py", "src/telegraft/__init__.py")
 """These name most of the project, but load only what a caller asks for. Nearly every module imports one of them in the
 end, so following their names from there would select two thirds of the tests for any change."""
 
 MODULE_NAME = re.compile(r"""["'](\w+(?:\.\w+)+)(?=["':])""")
-"""As in ``import_module("impl.cli.app")`` and ``"models.kv:Map"``."""
+"""As in ``import_module("telegraft.impl.cli.app")`` and ``"models.kv:Map"``."""
 
 COMPUTED_NAME = re.compile(r"""f["'](\w+(?:\.\w+)*)\.\{""")
 """As in ``f"formats.{name}"``, which can be any module of that package."""
@@ -45,7 +47,7 @@ class Dependencies:
         self._sources = {file: (root / file).read_text("utf-8", "replace") for file in files if file.endswith(".py")}
         self._users: dict[str, set[str]] = defaultdict(set)
 
-        self._modules = _modules(self._files, settings["hatch"]["build"]["targets"]["wheel"]["dev-mode-dirs"])
+        self._modules = _modules(root, self._files)
         self._names = {file: name for name, file in self._modules.items()}
 
         folders = settings["pytest"]["ini_options"]["testpaths"]
@@ -99,9 +101,6 @@ class Dependencies:
 
     def _defining(self, name: str) -> list[str]:
         """Return the file of the module that ``name`` is or belongs to, if there is one."""
-        alias = name.removeprefix("telegraft.")  # the wheel's name of a package also works in a checkout
-        if alias.partition(".")[0] in self._modules:
-            name = alias
         while name and name not in self._modules:
             name = name.rpartition(".")[0]
         return [self._modules[name]] if name else []
@@ -190,13 +189,19 @@ def _is_for_development(file: str) -> bool:
     return not {"tests", "tools"}.isdisjoint(file.split("/"))
 
 
-def _modules(files: frozenset[str], search_path: list[str]) -> dict[str, str]:
-    """Return the files of the packages in the folders of ``search_path``, by the names of their modules."""
+def _modules(root: Path, files: frozenset[str]) -> dict[str, str]:
+    """Return the real files of the packages in the import root, by the names of their modules."""
+    import_root = root / IMPORT_ROOT
+    places = {f"{IMPORT_ROOT}/": ""}  # by real folder, its path in the import root
+    for link in sorted(import_root.rglob("*")):
+        if link.is_symlink() and (link / "__init__.py").exists():
+            target = link.resolve().relative_to(root.resolve())
+            places[f"{target.as_posix()}/"] = f"{link.relative_to(import_root).as_posix()}/"
+
     modules = {}
-    for folder in sorted(search_path, key=len):
-        prefix = "" if folder == "." else f"{folder}/"
+    for folder, place in places.items():
         for file in sorted(files):
-            parts = file.removeprefix(prefix).removesuffix(".py").split("/")
-            if file.startswith(prefix) and file.endswith(".py") and f"{prefix}{parts[0]}/__init__.py" in files:
-                modules[file] = ".".join(parts).removesuffix(".__init__")
-    return {name: file for file, name in modules.items()}
+            if file.startswith(folder) and file.endswith(".py"):
+                path = place + file.removeprefix(folder).removesuffix(".py")
+                modules[path.replace("/", ".").removesuffix(".__init__")] = file
+    return modules

@@ -5,8 +5,8 @@
 must keep working.
 """
 
-from harness.tools.public_surface import command_lines, http_api, json_outputs, python_api, vocabularies
-from harness.tools.public_surface.record import Surface
+from telegraft.harness.tools.public_surface import command_lines, http_api, json_outputs, python_api, vocabularies
+from telegraft.harness.tools.public_surface.record import Surface
 
 
 def surface() -> Surface:

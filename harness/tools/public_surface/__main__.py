@@ -1,7 +1,7 @@
 """Adds what is new to ``public_surface.txt``, unless something that it lists has changed incompatibly."""
 
-from harness.tools.public_surface import surface
-from harness.tools.public_surface.record import LIST, broken, load, merged, text
+from telegraft.harness.tools.public_surface import surface
+from telegraft.harness.tools.public_surface.record import LIST, broken, load, merged, text
 
 if __name__ == "__main__":
     released = load() if LIST.exists() else {}

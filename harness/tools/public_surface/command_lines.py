@@ -10,15 +10,15 @@ from unittest.mock import patch
 import click
 import typer.main
 
-from harness.tools.public_surface.record import Item, marked
-from impl.cli.app import build
 from linearizability.command.arguments import OPTIONS
+from telegraft.harness.tools.public_surface.record import Item, marked
+from telegraft.impl.cli.app import build
 
 PROGRAMS = (
-    "harness.campaign.raft_core.lockstep",
-    "harness.mutation",
-    "harness.systems.expected_verdicts",
-    "harness.tools.api_fuzzing",
+    "telegraft.harness.campaign.raft_core.lockstep",
+    "telegraft.harness.mutation",
+    "telegraft.harness.systems.expected_verdicts",
+    "telegraft.harness.tools.api_fuzzing",
     "linearizability.compare_runs",
 )
 """The modules with an ``argparse`` parser that a manual tells its readers to run."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-TRACES = Path(__file__).parents[2] / "tests" / "released" / "format_1" / "run" / "traces"
+TRACES = Path(__file__).resolve().parents[2] / "tests" / "released" / "format_1" / "run" / "traces"
 
 DIAL = """
 from telegraft.spec.language import Always, Disabled, Eventually, Sometimes
@@ -46,7 +46,7 @@ def properties(last):
 DETAILED_MODEL = '''
 from dataclasses import replace
 
-from harness.chat.replay.coverage import Coverage
+from telegraft.harness.chat.replay.coverage import Coverage
 from linearizability import Verdict
 from linearizability.models.register import Register
 

@@ -4,9 +4,9 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from harness.tools.public_surface.record import Item, marked
-from impl.api import openapi
-from impl.http import header_formats, problems
+from telegraft.harness.tools.public_surface.record import Item, marked
+from telegraft.impl.api import openapi
+from telegraft.impl.http import header_formats, problems
 
 
 def items() -> Iterator[Item]:

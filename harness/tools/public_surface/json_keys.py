@@ -19,8 +19,8 @@ import msgspec
 from msgspec import inspect as types
 from pydantic import BaseModel
 
-from harness.report.remarks import KINDS, Remark
-from harness.tools.public_surface.record import ABSENT, Item
+from telegraft.harness.report.remarks import KINDS, Remark
+from telegraft.harness.tools.public_surface.record import ABSENT, Item
 
 TypedPath: TypeAlias = tuple[str, str]
 """A path, and one JSON type that is found there."""

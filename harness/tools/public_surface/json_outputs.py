@@ -17,14 +17,14 @@ from unittest.mock import patch
 import typer.main
 from click.testing import CliRunner
 
-from harness.report.result import Result
-from harness.tools.public_surface import example_inputs
-from harness.tools.public_surface.json_keys import keys_of_examples, keys_of_type
-from harness.tools.public_surface.record import Item
-from harness.verify import checks
-from harness.verify.runner import Check
-from impl.cli.app import build
-from model_checks.explorer import explore
+from telegraft.harness.report.result import Result
+from telegraft.harness.tools.public_surface import example_inputs
+from telegraft.harness.tools.public_surface.json_keys import keys_of_examples, keys_of_type
+from telegraft.harness.tools.public_surface.record import Item
+from telegraft.harness.verify import checks
+from telegraft.harness.verify.runner import Check
+from telegraft.impl.cli.app import build
+from telegraft.model_checks.explorer import explore
 
 
 class Output(NamedTuple):

@@ -11,9 +11,7 @@ from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 
-import linearizability
-from harness.tools.public_surface.record import Item, marked
-from telegraft.compat import MOVED, released_name
+from telegraft.harness.tools.public_surface.record import Item, marked
 
 MODULES = (
     "telegraft.harness.systems",
@@ -21,9 +19,9 @@ MODULES = (
     "telegraft.harness.systems.adapters.executables",
     "telegraft.harness.systems.adapters.nats",
     "telegraft.harness.systems.adapters.postgresql",
-    "impl.client.client",
-    "impl.client.errors",
-    "impl.chat.commands",
+    "telegraft.impl.client.client",
+    "telegraft.impl.client.errors",
+    "telegraft.impl.chat.commands",
     "linearizability",
     "linearizability.formats",
     "linearizability.formats.jsonl",
@@ -47,11 +45,11 @@ MODULES = (
 each under its first released name."""
 
 NAMES = {
-    "harness.cluster.disk_control": "DiskState read_state",
-    "harness.shape": "KeyPool",
-    "harness.systems.cluster": "prepare",
-    "impl.client.client": "ChatChange",
-    "impl.client.retry_loop": "SendOutcome",
+    "telegraft.harness.cluster.disk_control": "DiskState read_state",
+    "telegraft.harness.shape": "KeyPool",
+    "telegraft.harness.systems.cluster": "prepare",
+    "telegraft.impl.client.client": "ChatChange",
+    "telegraft.impl.client.retry_loop": "SendOutcome",
     "linearizability": "UNKNOWN",
     "linearizability.fast": "Contradiction FastResult Monitor Online",
     "linearizability.fast_check": "FastResult Monitor",
@@ -65,8 +63,8 @@ NAMES = {
     "linearizability.values": "Keyword Tagged",
     "linearizability.verdict": "AnomalyExample Case Decision Dependency",
     "linearizability.wrapped": "Copying",
-    "model_checks.contracts.elections": "up_to_date",
-    "spec.chat": "apply",
+    "telegraft.model_checks.contracts.elections": "up_to_date",
+    "telegraft.spec.chat": "apply",
 }
 """The public names in otherwise internal modules, and public constants. Each module is spelled as in the manual."""
 
@@ -88,9 +86,9 @@ MEMBERS = {
 
 OTHER_MODULES = (
     "harness.simulation.campaigns.lockstep",
-    "harness.tools.api_reference",
-    "harness.tools.browser.page_load",
-    "harness.tools.public_surface",
+    "telegraft.harness.tools.api_reference",
+    "telegraft.harness.tools.browser.page_load",
+    "telegraft.harness.tools.public_surface",
     "linearizability.models.queue",
 )
 """The modules of which only the name is public, for ``python -m`` or ``pydoc``."""
@@ -103,7 +101,7 @@ INTERNAL = {"encode_command", "decode_command", "encode_reply", "decode_reply", 
 
 def items() -> Iterator[Item]:
     yield from _importable_modules()
-    for module_name in map(released_name, MODULES):
+    for module_name in MODULES:
         yield from _exports(module_name)
     for module_name, names in NAMES.items():
         for name in names.split():
@@ -112,17 +110,10 @@ def items() -> Iterator[Item]:
         yield from _chosen_members(name, resolve_name(name), members.split())
 
 
-def checkout_name(name: str) -> str:
-    """Return the spelling without the wheel's prefix: ``spec.raft`` for ``telegraft.spec.raft``."""
-    short = name.removeprefix("telegraft.")
-    return short if short.partition(".")[0] in PACKAGES else name
-
-
 def _importable_modules() -> Iterator[Item]:
     """Yield every spelling of a public module. The list keeps an alias too, so that nobody deletes it."""
     owners = [name.rpartition(".")[0] for name in MEMBERS]
-    aliases = [*MOVED, *(f"linearizability.{name}" for name in linearizability._MOVED)]
-    for name in {*map(checkout_name, MODULES), *NAMES, *owners, *OTHER_MODULES, *aliases}:
+    for name in {*MODULES, *NAMES, *owners, *OTHER_MODULES}:
         if find_spec(name):
             yield f"module {name}", []
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TypeAlias
 
-LIST = Path(__file__).parents[2] / "tests" / "public_surface.txt"
+LIST = Path(__file__).resolve().parents[2] / "tests" / "public_surface.txt"
 
 Item: TypeAlias = tuple[str, list[str]]
 """One line of the list, such as ``("telegraft manual", ["PAGE", "--path"])``."""

@@ -4,11 +4,11 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness.tools.public_surface.record import Item, marked
-from impl.api import metrics
-from impl.runtime.config import NodeConfig
 from linearizability import formats, models
-from model_checks import profiles
+from telegraft.harness.tools.public_surface.record import Item, marked
+from telegraft.impl.api import metrics
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.model_checks import profiles
 
 
 def items() -> Iterator[Item]:

@@ -1,1 +1,1 @@
-"""The generated part of each page in ``docs/reference``; see ``harness.tools.api_reference``."""
+"""The generated part of each page in ``docs/reference``; see ``telegraft.harness.tools.api_reference``."""

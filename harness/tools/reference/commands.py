@@ -9,9 +9,9 @@ from typing import Any
 import typer
 from typer.core import TyperGroup
 
-from harness.tools.reference.markdown import code_block, link_to_heading, table
-from impl.cli.app import build
-from impl.cli.help import command_sections, help_page
+from telegraft.harness.tools.reference.markdown import code_block, link_to_heading, table
+from telegraft.impl.cli.app import build
+from telegraft.impl.cli.help import command_sections, help_page
 
 CODE = re.compile(r"`[^`]*`|(?<![\w-])--?[a-z][a-z-]*|TELEGRAFT_[A-Z_*]+|\*\.\w+")
 """What is code in a help text: a span in backticks, an option, a variable or a file pattern."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
-from harness.tools.reference.declarations import attributes
-from harness.tools.reference.markdown import from_docstring, table
-from impl.runtime.config import NodeConfig
+from telegraft.harness.tools.reference.declarations import attributes
+from telegraft.harness.tools.reference.markdown import from_docstring, table
+from telegraft.impl.runtime.config import NodeConfig
 
 MIB = 1024 * 1024
 

@@ -14,8 +14,6 @@ from functools import cache
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from telegraft.compat import PACKAGES
-
 FunctionNode = ast.FunctionDef | ast.AsyncFunctionDef
 
 MAX_SIGNATURE_COLUMNS = 100
@@ -72,7 +70,7 @@ def attributes(cls: type) -> list[Attribute]:
 
 
 def _own_bases(cls: type) -> list[type]:
-    packages = (*PACKAGES, "linearizability", "telegraft")
+    packages = ("linearizability", "telegraft")
     return [base for base in reversed(cls.__mro__) if base.__module__.partition(".")[0] in packages]
 
 

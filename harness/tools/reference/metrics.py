@@ -12,11 +12,11 @@ import trio
 from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
-from harness.simulation.cluster.machines import SimulatedCluster
-from harness.simulation.runtime.scheduler import VirtualClock
-from harness.tools.reference.markdown import table
-from impl.api.metrics import metrics_of
-from impl.http.counters import HttpCounters
+from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock
+from telegraft.harness.tools.reference.markdown import table
+from telegraft.impl.api.metrics import metrics_of
+from telegraft.impl.http.counters import HttpCounters
 
 HEADINGS = {
     "build": "Server",

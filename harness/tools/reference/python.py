@@ -10,8 +10,8 @@ from itertools import compress
 from typing import Any
 
 import telegraft
-from harness.tools.reference import declarations
-from harness.tools.reference.markdown import code_block, from_docstring, link_to_heading, table
+from telegraft.harness.tools.reference import declarations
+from telegraft.harness.tools.reference.markdown import code_block, from_docstring, link_to_heading, table
 
 # The names on each page, by module. "*" stands for the remaining classes and functions in the module's ``__all__``.
 HARNESS = {

@@ -6,14 +6,14 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from harness.tools.reference.markdown import link_to_heading, table
-from impl.api import openapi
-from impl.api.openapi import OPERATIONS
-from impl.api.routing import ALWAYS, BODY_PROBLEMS, WRITE_PROBLEMS, Operation
-from impl.chat.commands import MESSAGE_KINDS
-from impl.chat.commands.traits import Text
-from impl.http import header_formats, problems
-from impl.http.problems import KINDS, Kind
+from telegraft.harness.tools.reference.markdown import link_to_heading, table
+from telegraft.impl.api import openapi
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.routing import ALWAYS, BODY_PROBLEMS, WRITE_PROBLEMS, Operation
+from telegraft.impl.chat.commands import MESSAGE_KINDS
+from telegraft.impl.chat.commands.traits import Text
+from telegraft.impl.http import header_formats, problems
+from telegraft.impl.http.problems import KINDS, Kind
 
 COMMON_PARAMETERS = {header_formats.USER_HEADER, "If-None-Match"}
 """Parameters that the docs describe once, instead of for each route."""

@@ -8,8 +8,8 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from harness.systems.service.description import REQUESTS, Description, HttpOperation, NodeKeys, Tier
-from harness.systems.service.variables import (
+from telegraft.harness.systems.service.description import REQUESTS, Description, HttpOperation, NodeKeys, Tier
+from telegraft.harness.systems.service.variables import (
     COMMAND_VARIABLES,
     NODE_VARIABLES,
     OF_CHECK,
@@ -17,8 +17,8 @@ from harness.systems.service.variables import (
     OF_LOAD,
     OPERATION_VARIABLES,
 )
-from harness.tools.reference.declarations import attributes
-from harness.tools.reference.markdown import from_docstring, table
+from telegraft.harness.tools.reference.declarations import attributes
+from telegraft.harness.tools.reference.markdown import from_docstring, table
 
 BOUNDS = {"minimum": "at least", "exclusiveMinimum": "above", "maximum": "at most"}
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, get_args, get_origin
 
-from harness.report import result_keys as keys
-from harness.report.remarks import KINDS, Doubt, Hint, Remark, Suspicion
-from harness.report.result import Result
-from harness.report.violations import Violation
-from harness.tools.public_surface.json_keys import keys_of_type
-from harness.tools.reference.declarations import attributes, docstring
-from harness.tools.reference.markdown import from_docstring, table
+from telegraft.harness.report import result_keys as keys
+from telegraft.harness.report.remarks import KINDS, Doubt, Hint, Remark, Suspicion
+from telegraft.harness.report.result import Result
+from telegraft.harness.report.violations import Violation
+from telegraft.harness.tools.public_surface.json_keys import keys_of_type
+from telegraft.harness.tools.reference.declarations import attributes, docstring
+from telegraft.harness.tools.reference.markdown import from_docstring, table
 
 HEADINGS: dict[type, str] = {
     keys.CommonKeys: "Every run",

@@ -1,7 +1,7 @@
 """Has a release write a chat cluster, an embedded service and two run folders, and saves them with their responses.
 
-    python -m harness.tools.released_data
-    python -m harness.tools.released_data --format 8 --python old/bin/python
+    python -m telegraft.harness.tools.released_data
+    python -m telegraft.harness.tools.released_data --format 8 --python old/bin/python
 
 From format 9 on, the release needs the extra ``push``. The runs need Linux with user namespaces. The tool never
 replaces what is recorded already.
@@ -20,12 +20,12 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from harness.cluster.network.ports import free_ports
-from harness.tools.released_data import chat, embedded, runs
-from harness.tools.released_data.cluster import running_cluster
-from impl.runtime.formats import FORMAT
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.tools.released_data import chat, embedded, runs
+from telegraft.harness.tools.released_data.cluster import running_cluster
+from telegraft.impl.runtime.formats import FORMAT
 
-FOLDER = Path(__file__).parents[2] / "tests" / "released"
+FOLDER = Path(__file__).resolve().parents[2] / "tests" / "released"
 TIMEOUT_S = 600
 
 
@@ -65,7 +65,9 @@ def _pack(folder: Path, target: Path) -> None:
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
-    parser = argparse.ArgumentParser(prog="python -m harness.tools.released_data", description="Record a release.")
+    parser = argparse.ArgumentParser(
+        prog="python -m telegraft.harness.tools.released_data", description="Record a release."
+    )
     parser.add_argument("--format", type=int, default=FORMAT, help="the format of an earlier release")
     parser.add_argument("--python", type=Path, help="an interpreter for which that release is installed")
     options = parser.parse_args(arguments)

@@ -11,12 +11,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from harness.tools.released_data.cluster import NODES, POLL_S, TIMEOUT_S, Cluster
-from impl.chat.commands import CHUNK_BYTES
-from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
-from impl.http.header_formats import SNAPSHOT_INDEX_HEADER
-from impl.storage.initialization import STATE_FILE
-from impl.storage.safety_copies import COPIES_FOLDER, KEEP_FILE
+from telegraft.harness.tools.released_data.cluster import NODES, POLL_S, TIMEOUT_S, Cluster
+from telegraft.impl.chat.commands import CHUNK_BYTES
+from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
+from telegraft.impl.http.header_formats import SNAPSHOT_INDEX_HEADER
+from telegraft.impl.storage.initialization import STATE_FILE
+from telegraft.impl.storage.safety_copies import COPIES_FOLDER, KEEP_FILE
 
 PASSWORD = "only for recorded data"
 REGULARS = ("ann", "bob", "cid")

@@ -15,10 +15,10 @@ from typing import Any
 import httpx2
 import tomli_w
 
-from harness.cluster.network.ports import free_ports
+from telegraft.harness.cluster.network.ports import free_ports
 
 NODES = (1, 2, 3)
-PLUGIN = Path(__file__).parents[3] / "docs" / "examples" / "kv.py"
+PLUGIN = Path(__file__).resolve().parents[3] / "docs" / "examples" / "kv.py"
 TIMEOUT_S = 120
 POLL_S = 0.2
 
@@ -34,15 +34,15 @@ clock_file = sys.argv.pop(1)
 true_ns = time.time_ns
 time.time_ns = lambda: true_ns() - os.path.getsize(clock_file) * 60 * 10**9
 if format_number >= 10:
-    from impl.node.disk import eraser
+    from telegraft.impl.node.disk import eraser
 
     eraser.FIRST_ERASURE_S = 0
 elif format_number >= 8:
-    from impl.chat.node import maintenance
+    from telegraft.impl.chat.node import maintenance
 
     maintenance.FIRST_ERASURE_S = 0
 
-from impl.__main__ import main
+from telegraft.impl.__main__ import main
 
 main()
 """

@@ -76,7 +76,9 @@ def record(python: Path, project: Path) -> None:
 
     for name, (options, exit_code) in RUNS.items():
         command = ["harness", "run", "--name", name, "--seed", "3", "--no-report", *options.split()]
-        done = subprocess.run([python, "-P", "-m", "impl", *command], cwd=project, check=False, timeout=TIMEOUT_S)
+        done = subprocess.run(
+            [python, "-P", "-m", "telegraft.impl", *command], cwd=project, check=False, timeout=TIMEOUT_S
+        )
         if done.returncode != exit_code:
             sys.exit(f"the run {name} exited with {done.returncode}, not {exit_code}; try again on an idle machine")
 

@@ -7,16 +7,16 @@ import httpx2
 import pytest
 import trio
 
-from harness.tools import api_fuzzing
-from harness.tools.api_fuzzing import command, create_fixtures, environment, register
-from impl.api.app import create_app
-from impl.api.auth import passwords
-from impl.api.tests.fake_service import FakeCluster
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.tests.custom import KV
-from impl.http import header_formats
-from impl.http.server import serve
-from impl.plugin.process import PluginProcess
+from telegraft.harness.tools import api_fuzzing
+from telegraft.harness.tools.api_fuzzing import command, create_fixtures, environment, register
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.auth import passwords
+from telegraft.impl.api.tests.fake_service import FakeCluster
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat.tests.custom import KV
+from telegraft.impl.http import header_formats
+from telegraft.impl.http.server import serve
+from telegraft.impl.plugin.process import PluginProcess
 
 pytestmark = pytest.mark.nightly
 

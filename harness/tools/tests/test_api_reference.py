@@ -6,13 +6,13 @@ from typing import Any, get_args
 import pytest
 from pydantic import BaseModel
 
-from harness.run.load_workload import LOAD_TIMEOUT_S
-from harness.systems.service import variables
-from harness.systems.service.description import MAX_TIER_NODES, REQUESTS, Description
-from harness.systems.service.http_request import REFUSED_HEADERS
-from harness.tools.api_reference import FOLDER, PAGES, current_text
-from harness.tools.reference.declarations import attributes
-from impl.runtime.config import NodeConfig
+from telegraft.harness.run.load_workload import LOAD_TIMEOUT_S
+from telegraft.harness.systems.service import variables
+from telegraft.harness.systems.service.description import MAX_TIER_NODES, REQUESTS, Description
+from telegraft.harness.systems.service.http_request import REFUSED_HEADERS
+from telegraft.harness.tools.api_reference import FOLDER, PAGES, current_text
+from telegraft.harness.tools.reference.declarations import attributes
+from telegraft.impl.runtime.config import NodeConfig
 
 
 def test_generated_pages_match_the_code():

@@ -3,12 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from harness.tools.browser.announcements import Announcements
-from harness.tools.browser.model import Model, Violation
-from harness.tools.browser.oracle import ListEntry, Notification, Observation, Row, check_marker, differences
-from harness.tools.browser.patches import BUGS, NO_POLLS
-from harness.tools.browser.plan import ABSENCES, BOT_ACTIONS, PERSON_ACTIONS, draw_plan
-from impl.chat.commands import Message
+from telegraft.harness.tools.browser.announcements import Announcements
+from telegraft.harness.tools.browser.model import Model, Violation
+from telegraft.harness.tools.browser.oracle import ListEntry, Notification, Observation, Row, check_marker, differences
+from telegraft.harness.tools.browser.patches import BUGS, NO_POLLS
+from telegraft.harness.tools.browser.plan import ABSENCES, BOT_ACTIONS, PERSON_ACTIONS, draw_plan
+from telegraft.impl.chat.commands import Message
 
 ANN = 1
 BOT = 2

@@ -6,15 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.tests.installation import ROOT, write_files
-from harness.tools.changed_tests import dependencies
-from harness.tools.changed_tests.__main__ import main, select
-from harness.tools.changed_tests.changes import changes_in
+from telegraft.harness.tests.installation import ROOT, write_files
+from telegraft.harness.tools.changed_tests import dependencies
+from telegraft.harness.tools.changed_tests.__main__ import main, select
+from telegraft.harness.tools.changed_tests.changes import changes_in, files_in
 
 PROJECT = {
     "pyproject.toml": """
-        [tool.hatch.build.targets.wheel]
-        dev-mode-dirs = ["."]
         [tool.pytest.ini_options]
         testpaths = ["shop"]
     """,
@@ -76,6 +74,8 @@ def project(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.chdir(tmp_path)
     write_files(tmp_path, PROJECT)
+    (tmp_path / "src").mkdir()
+    (tmp_path / "src/shop").symlink_to("../shop")
     git("init", "--initial-branch", "main")
     commit("first")
     return tmp_path
@@ -181,3 +181,11 @@ def test_run_claims_a_pass_only_if_tests_passed(project, files, arguments, statu
 
 def test_dispatchers_exist():
     assert [file for file in dependencies.DISPATCHERS if not (ROOT / file).is_file()] == []
+
+
+@pytest.mark.long
+def test_modules_of_this_checkout_reach_their_tests_through_the_links():
+    graph = dependencies.Dependencies(ROOT, files_in(ROOT), deleted=frozenset())
+    importer = "harness/mutation/tests/test_chat_check.py"
+    assert importer in graph.tests_reaching(["harness/mutation/mutants.py"])
+    assert importer not in graph.tests_reaching(["harness/mutation/__main__.py"])

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 from msgspec import UNSET, Struct, UnsetType, field
 
-from harness.tools.public_surface.json_keys import keys_of_examples, keys_of_type
+from telegraft.harness.tools.public_surface.json_keys import keys_of_examples, keys_of_type
 
 
 class Color(StrEnum):

@@ -2,7 +2,7 @@ import shlex
 
 import pytest
 
-from harness.verify.runner import Check
+from telegraft.harness.verify.runner import Check
 
 
 @pytest.fixture

@@ -6,16 +6,16 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.tests.command_lines import mistake_in
-from harness.verify import nightly, runner
-from harness.verify.nightly import Group
-from harness.verify.runner import Check
 from linearizability.display.ci_report import CheckResult
 from linearizability.tests import corpora
 from linearizability.verdict import Verdict
-from model_checks.profiles import PROFILES
+from telegraft.harness.tests.command_lines import mistake_in
+from telegraft.harness.verify import nightly, runner
+from telegraft.harness.verify.nightly import Group
+from telegraft.harness.verify.runner import Check
+from telegraft.model_checks.profiles import PROFILES
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).resolve().parents[3]
 
 
 def commands(seed):

@@ -6,7 +6,7 @@ import os
 import pytest
 import trio
 
-from harness.verify.runner import Summary, run_check
+from telegraft.harness.verify.runner import Summary, run_check
 
 
 def summarize(record):

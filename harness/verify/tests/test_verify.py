@@ -1,22 +1,21 @@
 """``telegraft verify``: its output and exit codes, and one-line bugs in the Raft core that it has to find."""
 
 import json
-import shutil
 from dataclasses import replace
-from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 import typer
 from typer.testing import CliRunner
 
-import impl
-from harness.cli import register
-from harness.tests.command_lines import mistake_in
-from harness.verify import checks
-from harness.verify.runner import run_check
-from model_checks.contracts.contract import find_contract
-from model_checks.profiles import PROFILES
+from telegraft.harness.cli import register
+from telegraft.harness.mutation.project_copy import ProjectCopy
+from telegraft.harness.tests.command_lines import mistake_in
+from telegraft.harness.tests.installation import ROOT
+from telegraft.harness.verify import checks
+from telegraft.harness.verify.runner import run_check
+from telegraft.model_checks.contracts.contract import find_contract
+from telegraft.model_checks.profiles import PROFILES
 
 app = typer.Typer(rich_markup_mode=None)
 register(app)
@@ -203,13 +202,13 @@ BUGS = {
 
 @pytest.fixture(params=BUGS)
 def broken_contract(request, tmp_path, monkeypatch):
-    """Subprocesses import a copy of ``impl`` with one line changed. Returns the name of the broken contract."""
+    """Subprocesses import a copy of the project with one line changed. Returns the name of the broken contract."""
     file, line, replacement, contract = BUGS[request.param]
-    copy = shutil.copytree(Path(impl.__file__).parent, tmp_path / "copy" / "impl")
-    source = (copy / "raft" / file).read_text()
+    copy = ProjectCopy(ROOT, tmp_path / "copy")
+    source = (ROOT / "impl/raft" / file).read_text()
     assert source.count(line) == 1
-    (copy / "raft" / file).write_text(source.replace(line, replacement))
-    monkeypatch.setenv("PYTHONPATH", str(copy.parent))
+    copy.write(f"impl/raft/{file}", source.replace(line, replacement).encode())
+    monkeypatch.setenv("PYTHONPATH", copy.environment()["PYTHONPATH"])
     return contract
 
 
@@ -239,5 +238,5 @@ def test_the_whole_command_finds_a_bug_in_the_core(verify, broken_contract):
 async def test_a_failure_names_the_command_for_just_the_seed_that_failed(broken_contract, tmp_path):
     campaign = await run_check(checks.invariants(3, 1), tmp_path)
     assert campaign.reason.startswith("one_vote_per_term: A member never changes or withdraws its vote")
-    assert campaign.command == "python -m harness.campaign.raft_core 1 --nodes 3 --kind faults"
+    assert campaign.command == "python -m telegraft.harness.campaign.raft_core 1 --nodes 3 --kind faults"
     assert "Traceback" not in campaign.details

@@ -1,6 +1,7 @@
 """Rejects proxied requests at a node that trusts the ``Telegraft-User`` header.
 
-That trust is meant for local programs (``impl.chat.node.logins``). A proxy shows itself by the headers that it adds.
+That trust is meant for local programs (``telegraft.impl.chat.node.logins``). A proxy shows itself by the headers that
+it adds.
 """
 
 from __future__ import annotations
@@ -8,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from impl.chat.commands import FindSession
-from impl.chat.service import ChatService, login_requirement_of
-from impl.http.problems import REACHABLE, Problem
+from telegraft.impl.chat.commands import FindSession
+from telegraft.impl.chat.service import ChatService, login_requirement_of
+from telegraft.impl.http.problems import REACHABLE, Problem
 
 PROXY_HEADERS: Final = frozenset(
     {b"forwarded", b"via", b"x-forwarded-for", b"x-forwarded-host", b"x-forwarded-proto", b"x-real-ip"}

@@ -17,7 +17,7 @@ from functools import cache
 from math import log10
 from typing import Final, NamedTuple
 
-from impl.chat.text import normalize_password
+from telegraft.impl.chat.text import normalize_password
 
 GUESSES_MIN: Final = 10**6
 """A node allows 14,400 guesses a day for one account: three nodes allow this many in three weeks."""

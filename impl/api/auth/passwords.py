@@ -6,8 +6,8 @@ threads and each could wait behind a hash.
 
 Response times must not reveal whether a user exists, so unknown users are checked against a dummy hash.
 
-A password is normalized before it is hashed (``impl.chat.text``). Earlier releases hashed it as typed, so a password
-that is not ASCII is tried in each of its forms.
+A password is normalized before it is hashed (``telegraft.impl.chat.text``). Earlier releases hashed it as typed, so a
+password that is not ASCII is tried in each of its forms.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import trio
 
-from impl.chat.text import normalize_password, password_forms
-from impl.node import reasons
-from impl.node.environment import Environment
-from impl.node.service import NotDone
-from impl.runtime.formats import CHAT_VERSIONS
+from telegraft.impl.chat.text import normalize_password, password_forms
+from telegraft.impl.node import reasons
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.runtime.formats import CHAT_VERSIONS
 
 TIME_COST: Final = 2
 MEMORY_KIB: Final = 19 * 1024

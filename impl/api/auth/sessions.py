@@ -1,8 +1,9 @@
 """Authenticates bearer tokens and executes commands within their sessions.
 
-A token (``impl.http.header_formats``) holds a session id and a secret, whose digest is in the replicated state. A node
-looks up a new token with a linearizable read, so that a lagging node accepts a token that was just issued. A session's
-user never changes, so the node caches it for ``token_cache_ttl_s``, then repeats the lookup and records the use.
+A token (``telegraft.impl.http.header_formats``) holds a session id and a secret, whose digest is in the replicated
+state. A node looks up a new token with a linearizable read, so that a lagging node accepts a token that was just
+issued. A session's user never changes, so the node caches it for ``token_cache_ttl_s``, then repeats the lookup and
+records the use.
 
 Every command names its session (``SessionService``), and the state machine rejects it if the session has ended. Stale
 reads could miss the end of a session, so they are upgraded to linearizable reads. Only a download or an export that
@@ -19,9 +20,9 @@ from typing import Any, cast
 
 import msgspec
 
-from impl.api.error_mapping import rejection
-from impl.api.quotas import quota_key
-from impl.chat.commands import (
+from telegraft.impl.api.error_mapping import rejection
+from telegraft.impl.api.quotas import quota_key
+from telegraft.impl.chat.commands import (
     Command,
     FindSession,
     FoundMessages,
@@ -38,16 +39,16 @@ from impl.chat.commands import (
     WriteInSession,
     is_write,
 )
-from impl.chat.rules.accounts import USE_STEP_MS
-from impl.chat.search_index import SearchQuery
-from impl.chat.secrets import digest_of
-from impl.chat.service import ChatService, Outcome, execute_many, search
-from impl.http.header_formats import read_token
-from impl.http.problems import Problem, unauthenticated
-from impl.node import reasons
-from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
-from impl.runtime.event_loop import current_time
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.chat.rules.accounts import USE_STEP_MS
+from telegraft.impl.chat.search_index import SearchQuery
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.chat.service import ChatService, Outcome, execute_many, search
+from telegraft.impl.http.header_formats import read_token
+from telegraft.impl.http.problems import Problem, unauthenticated
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 _BEARER = re.compile(rb"[Bb][Ee][Aa][Rr][Ee][Rr] +([\x21-\x7e]{1,200})")
 

@@ -6,18 +6,18 @@ the same response after the same delay. Each node rate-limits attempts per accou
 
 from __future__ import annotations
 
-from impl.api import costs, schemas
-from impl.api.auth.password_strength import guessable_pieces
-from impl.api.auth.sessions import session_id_of
-from impl.api.endpoints.base import EndpointGroup, cut
-from impl.api.parameters import Caller, ChatId, ClientAddress, HeaderTxnId, ListPage, SessionId, UserId
-from impl.api.routing import Operation
-from impl.chat import commands
-from impl.chat.rules.accounts import RESET_CODE_MS
-from impl.chat.secrets import digest_of, new_secret
-from impl.http import problems
-from impl.http.header_formats import token_of
-from impl.http.problems import Problem
+from telegraft.impl.api import costs, schemas
+from telegraft.impl.api.auth.password_strength import guessable_pieces
+from telegraft.impl.api.auth.sessions import session_id_of
+from telegraft.impl.api.endpoints.base import EndpointGroup, cut
+from telegraft.impl.api.parameters import Caller, ChatId, ClientAddress, HeaderTxnId, ListPage, SessionId, UserId
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.rules.accounts import RESET_CODE_MS
+from telegraft.impl.chat.secrets import digest_of, new_secret
+from telegraft.impl.http import problems
+from telegraft.impl.http.header_formats import token_of
+from telegraft.impl.http.problems import Problem
 
 
 class AccountEndpoints(EndpointGroup):

@@ -12,27 +12,27 @@ import msgspec
 import structlog
 import trio
 
-from impl.api import error_mapping, schemas
-from impl.api.auth.passwords import NORMALIZED_SINCE, Passwords
-from impl.api.auth.sessions import read_locally
-from impl.api.costs import JOB_STEP, Cost
-from impl.api.quotas import Quotas, Turn
-from impl.api.rate_limiter import RateLimiter
-from impl.api.routing import operations_of
-from impl.chat.chunk_window import ChunkWindow
-from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply, is_write
-from impl.chat.commands.replies import masks_stored_response
-from impl.chat.push.settings import PushSettings
-from impl.chat.service import ChatService, FileQuotas
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS, RETRY_AFTER_S
-from impl.http.problems import TOO_MANY_WRITES, Problem
-from impl.node import reasons
-from impl.node.environment import Environment
-from impl.node.service import ClusterService, Consistency, NotDone, OutcomeUnknown
-from impl.node.threads.disk_io import RunBlocking
-from impl.runtime.event_loop import current_time
-from impl.runtime.steps import EntryPacer, join_in_steps
+from telegraft.impl.api import error_mapping, schemas
+from telegraft.impl.api.auth.passwords import NORMALIZED_SINCE, Passwords
+from telegraft.impl.api.auth.sessions import read_locally
+from telegraft.impl.api.costs import JOB_STEP, Cost
+from telegraft.impl.api.quotas import Quotas, Turn
+from telegraft.impl.api.rate_limiter import RateLimiter
+from telegraft.impl.api.routing import operations_of
+from telegraft.impl.chat.chunk_window import ChunkWindow
+from telegraft.impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply, is_write
+from telegraft.impl.chat.commands.replies import masks_stored_response
+from telegraft.impl.chat.push.settings import PushSettings
+from telegraft.impl.chat.service import ChatService, FileQuotas
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS, RETRY_AFTER_S
+from telegraft.impl.http.problems import TOO_MANY_WRITES, Problem
+from telegraft.impl.node import reasons
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.service import ClusterService, Consistency, NotDone, OutcomeUnknown
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.runtime.steps import EntryPacer, join_in_steps
 
 Expected = TypeVar("Expected")
 Item = TypeVar("Item")
@@ -45,7 +45,7 @@ LASTING_REASONS = frozenset({reasons.EARLIER_RELEASE, reasons.DISK_FULL})
 
 @dataclass(frozen=True)
 class Context:
-    """The settings and state that all endpoints of a node share. See ``impl.api.app.create_app``."""
+    """The settings and state that all endpoints of a node share. See ``telegraft.impl.api.app.create_app``."""
 
     request_timeout_s: float
     quotas: Quotas
@@ -143,8 +143,9 @@ class EndpointGroup(msgspec.Struct):
     ) -> Expected:
         """Execute one command of a long request, which must be safe to repeat, and try again after a passing failure.
 
-        A query reads this node's state, so the request must have begun with an ordinary read (``spec.chat.files``).
-        ``admit`` returns the ``Turn`` of each attempt. Raises ``error_mapping.ApiError``.
+        A query reads this node's state, so the request must have begun with an ordinary read
+        (``telegraft.spec.chat.files``). ``admit`` returns the ``Turn`` of each attempt. Raises
+        ``error_mapping.ApiError``.
         """
         execute = self._service.execute if is_write(command) else partial(read_locally, self._service)
         unknown: str | None = None  # a later failure must not hide that an attempt may have taken effect

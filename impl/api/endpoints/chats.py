@@ -1,7 +1,8 @@
 """Endpoints for users, chats, members and messages.
 
 Each endpoint receives validated parameters, executes a command and converts the reply to a response body. It raises
-``Problem`` for a rejection and lets ``NotDone`` and ``OutcomeUnknown`` propagate (``impl.api.error_mapping``).
+``Problem`` for a rejection and lets ``NotDone`` and ``OutcomeUnknown`` propagate
+(``telegraft.impl.api.error_mapping``).
 """
 
 from __future__ import annotations
@@ -12,9 +13,9 @@ from itertools import accumulate
 from operator import attrgetter
 from typing import Annotated
 
-from impl.api import costs, error_mapping, schemas
-from impl.api.endpoints.base import EndpointGroup, cut, expect, one_more
-from impl.api.parameters import (
+from telegraft.impl.api import costs, error_mapping, schemas
+from telegraft.impl.api.endpoints.base import EndpointGroup, cut, expect, one_more
+from telegraft.impl.api.parameters import (
     Around,
     Before,
     Caller,
@@ -32,17 +33,17 @@ from impl.api.parameters import (
     UserIds,
     Username,
 )
-from impl.api.request_body import LONG_TEXT_ADVICE
-from impl.api.routing import Operation
-from impl.chat import commands
-from impl.chat.service import Outcome, execute_many
-from impl.http import header_formats, problems
-from impl.http.limits import BATCH_MAX_BYTES
-from impl.http.problems import Problem
-from impl.node import reasons
-from impl.node.service import Consistency, NotDone, OutcomeUnknown, detached
-from impl.runtime.event_loop import current_time
-from impl.runtime.steps import EntryPacer
+from telegraft.impl.api.request_body import LONG_TEXT_ADVICE
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.service import Outcome, execute_many
+from telegraft.impl.http import header_formats, problems
+from telegraft.impl.http.limits import BATCH_MAX_BYTES
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import Consistency, NotDone, OutcomeUnknown, detached
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.runtime.steps import EntryPacer
 
 ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
 

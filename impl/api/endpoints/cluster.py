@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import structlog
 
-from impl.api import costs, schemas
-from impl.api.endpoints.base import EndpointGroup
-from impl.api.parameters import Fresh
-from impl.api.routing import Operation
-from impl.chat.commands import MayBackUp
-from impl.http import header_formats, problems
-from impl.http.application import Receive, Response, Scope, Send
-from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_TIMEOUT_S
-from impl.http.problems import Problem
-from impl.http.responses import encoded
-from impl.node.service import ClusterService, NotDone
-from impl.raft.messages import Member
+from telegraft.impl.api import costs, schemas
+from telegraft.impl.api.endpoints.base import EndpointGroup
+from telegraft.impl.api.parameters import Fresh
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat.commands import MayBackUp
+from telegraft.impl.http import header_formats, problems
+from telegraft.impl.http.application import Receive, Response, Scope, Send
+from telegraft.impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_TIMEOUT_S
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.http.responses import encoded
+from telegraft.impl.node.service import ClusterService, NotDone
+from telegraft.impl.raft.messages import Member
 
 log = structlog.get_logger()
 

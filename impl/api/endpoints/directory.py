@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import msgspec
 
-from impl.api import schemas
-from impl.api.endpoints.base import EndpointGroup, cut
-from impl.api.parameters import Caller, ConsistencyParameter, IdPage, NamePage
-from impl.api.routing import Operation
-from impl.chat import commands
-from impl.node import reasons
-from impl.node.service import NotDone
+from telegraft.impl.api import schemas
+from telegraft.impl.api.endpoints.base import EndpointGroup, cut
+from telegraft.impl.api.parameters import Caller, ConsistencyParameter, IdPage, NamePage
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat import commands
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone
 
 
 class DirectoryEndpoints(EndpointGroup):

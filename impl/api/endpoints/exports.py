@@ -15,18 +15,18 @@ from functools import partial
 from itertools import starmap
 from typing import Final
 
-from impl.api import costs, error_mapping, schemas
-from impl.api.auth.sessions import session_id_of
-from impl.api.endpoints.base import EndpointGroup, Expected
-from impl.api.parameters import Caller, ChatId
-from impl.api.routing import Operation
-from impl.chat import commands
-from impl.http import problems
-from impl.http.application import Receive, Response, Scope, Send
-from impl.http.limits import PAGE_DEFAULT_ITEMS
-from impl.http.problems import Problem
-from impl.node.service import NotDone
-from impl.runtime.byte_limit import take_bytes
+from telegraft.impl.api import costs, error_mapping, schemas
+from telegraft.impl.api.auth.sessions import session_id_of
+from telegraft.impl.api.endpoints.base import EndpointGroup, Expected
+from telegraft.impl.api.parameters import Caller, ChatId
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat import commands
+from telegraft.impl.http import problems
+from telegraft.impl.http.application import Receive, Response, Scope, Send
+from telegraft.impl.http.limits import PAGE_DEFAULT_ITEMS
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.runtime.byte_limit import take_bytes
 
 MEDIA_TYPE: Final = "application/x-ndjson"
 

@@ -2,8 +2,8 @@
 
 A file travels in chunks, each with a command or a query of its own. A transfer therefore outlasts a change of leader,
 and ends once the caller loses access. It holds one chunk in memory, apart from those in the node's window for uploads
-(``impl.chat.chunk_window``). Chunks have their own quotas (``impl.api.quotas``), so they never hold up the caller's
-other requests.
+(``telegraft.impl.chat.chunk_window``). Chunks have their own quotas (``telegraft.impl.api.quotas``), so they never hold
+up the caller's other requests.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from typing import Final
 import structlog
 import trio
 
-from impl.api import costs, error_mapping, schemas
-from impl.api.endpoints.base import EndpointGroup, Expected, cut
-from impl.api.parameters import (
+from telegraft.impl.api import costs, error_mapping, schemas
+from telegraft.impl.api.endpoints.base import EndpointGroup, Expected, cut
+from telegraft.impl.api.parameters import (
     AnyCaller,
     Caller,
     ChatId,
@@ -36,19 +36,19 @@ from impl.api.parameters import (
     RequestedRange,
     WantsSend,
 )
-from impl.api.request_body import BodyStream
-from impl.api.routing import Operation
-from impl.chat import commands
-from impl.chat.chunk_window import Slot
-from impl.chat.commands import CHUNK_BYTES
-from impl.chat.service import FileQuotas
-from impl.http import problems
-from impl.http.application import Receive, Response, Scope, Send
-from impl.http.downloads import ByteRange, describe_download
-from impl.http.header_formats import BINARY_MEDIA_TYPE, ID_MAX
-from impl.http.limits import CHUNK_TIMEOUT_S
-from impl.http.problems import Problem
-from impl.node.service import Consistency, NotDone, OutcomeUnknown
+from telegraft.impl.api.request_body import BodyStream
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.chunk_window import Slot
+from telegraft.impl.chat.commands import CHUNK_BYTES
+from telegraft.impl.chat.service import FileQuotas
+from telegraft.impl.http import problems
+from telegraft.impl.http.application import Receive, Response, Scope, Send
+from telegraft.impl.http.downloads import ByteRange, describe_download
+from telegraft.impl.http.header_formats import BINARY_MEDIA_TYPE, ID_MAX
+from telegraft.impl.http.limits import CHUNK_TIMEOUT_S
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.node.service import Consistency, NotDone, OutcomeUnknown
 
 log = structlog.get_logger("telegraft.http")
 

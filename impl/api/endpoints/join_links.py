@@ -6,15 +6,15 @@ sees only its digest.
 
 from __future__ import annotations
 
-from impl.api import costs, schemas
-from impl.api.endpoints.base import EndpointGroup
-from impl.api.parameters import Caller, ClientAddress, LinkId
-from impl.api.routing import Operation
-from impl.chat import commands
-from impl.chat.secrets import digest_of, new_secret
-from impl.chat.snowflake import EPOCH_MS
-from impl.http import problems
-from impl.http.header_formats import ID_MAX, JOIN_FRAGMENT
+from telegraft.impl.api import costs, schemas
+from telegraft.impl.api.endpoints.base import EndpointGroup
+from telegraft.impl.api.parameters import Caller, ClientAddress, LinkId
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.secrets import digest_of, new_secret
+from telegraft.impl.chat.snowflake import EPOCH_MS
+from telegraft.impl.http import problems
+from telegraft.impl.http.header_formats import ID_MAX, JOIN_FRAGMENT
 
 
 class JoinLinkEndpoints(EndpointGroup):

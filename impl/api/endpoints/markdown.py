@@ -9,17 +9,17 @@ import msgspec
 import trio
 from pydantic import Field
 
-from impl.api import costs
-from impl.api.endpoints.base import EndpointGroup
-from impl.api.parameters import Caller
-from impl.api.routing import Operation
-from impl.api.schemas import Body
-from impl.chat import commands, markdown
-from impl.chat.store.mentions import BROADCAST_NAMES
-from impl.chat.text import names_in
-from impl.http import limits
-from impl.node import reasons
-from impl.node.service import NotDone
+from telegraft.impl.api import costs
+from telegraft.impl.api.endpoints.base import EndpointGroup
+from telegraft.impl.api.parameters import Caller
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.api.schemas import Body
+from telegraft.impl.chat import commands, markdown
+from telegraft.impl.chat.store.mentions import BROADCAST_NAMES
+from telegraft.impl.chat.text import names_in
+from telegraft.impl.http import limits
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone
 
 STEPS_PER_UNIT: Final = 2
 """The parser's steps that cost one unit. At the default rate limit, a client gets about a tenth of a core."""

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from impl.api import costs, schemas
-from impl.api.endpoints.base import EndpointGroup
-from impl.api.routing import Operation
-from impl.http import problems
-from impl.http.application import Response
-from impl.http.problems import Problem
-from impl.node.alarms import LONG_ROUND_TRIP
+from telegraft.impl.api import costs, schemas
+from telegraft.impl.api.endpoints.base import EndpointGroup
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.http import problems
+from telegraft.impl.http.application import Response
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.node.alarms import LONG_ROUND_TRIP
 
 METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 """The text format of Prometheus."""

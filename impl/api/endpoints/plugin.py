@@ -5,14 +5,14 @@ from __future__ import annotations
 import json
 from typing import Annotated, Any
 
-from impl.api import costs, schemas
-from impl.api.endpoints.base import EndpointGroup, cut
-from impl.api.parameters import AnyCaller, ConsistencyParameter, HeaderTxnId, IndexPage
-from impl.api.routing import Operation
-from impl.chat import commands
-from impl.http import problems
-from impl.http.problems import Problem
-from impl.node.service import Consistency
+from telegraft.impl.api import costs, schemas
+from telegraft.impl.api.endpoints.base import EndpointGroup, cut
+from telegraft.impl.api.parameters import AnyCaller, ConsistencyParameter, HeaderTxnId, IndexPage
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat import commands
+from telegraft.impl.http import problems
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.node.service import Consistency
 
 PLUGIN_PROBLEMS = (problems.NO_STATE_MACHINE, problems.REFUSED_BY_STATE_MACHINE)
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from impl.api import schemas
-from impl.api.endpoints.base import EndpointGroup
-from impl.api.parameters import Caller
-from impl.api.routing import Operation
-from impl.chat import commands
-from impl.http import problems
-from impl.http.problems import Problem
-from impl.runtime.push_hosts import destination_of
+from telegraft.impl.api import schemas
+from telegraft.impl.api.endpoints.base import EndpointGroup
+from telegraft.impl.api.parameters import Caller
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat import commands
+from telegraft.impl.http import problems
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.runtime.push_hosts import destination_of
 
 
 class PushEndpoints(EndpointGroup):

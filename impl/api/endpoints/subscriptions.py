@@ -8,12 +8,12 @@ from typing import Annotated, TypeVar
 
 import trio
 
-from impl.api import costs, error_mapping, schemas
-from impl.api.auth.sessions import session_id_of
-from impl.api.endpoints.base import EndpointGroup
-from impl.api.endpoints.chats import ChatEndpoints
-from impl.api.event_stream import MEDIA_TYPE, EventStream
-from impl.api.parameters import (
+from telegraft.impl.api import costs, error_mapping, schemas
+from telegraft.impl.api.auth.sessions import session_id_of
+from telegraft.impl.api.endpoints.base import EndpointGroup
+from telegraft.impl.api.endpoints.chats import ChatEndpoints
+from telegraft.impl.api.event_stream import MEDIA_TYPE, EventStream
+from telegraft.impl.api.parameters import (
     Caller,
     ChatFilter,
     ChatId,
@@ -27,20 +27,20 @@ from impl.api.parameters import (
     WantsPresence,
     WantsProgress,
 )
-from impl.api.routing import Operation
-from impl.api.websocket import WebSocket, accept_of
-from impl.chat import commands
-from impl.chat.commands import CatchUp, ListMembers, Missed, Rejected, Reply
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
-from impl.http import problems
-from impl.http.application import Receive, Response, Scope, Send
-from impl.http.asgi import HANDOVER, StreamHandler
-from impl.http.header_formats import ID_MAX
-from impl.http.problems import Problem
-from impl.node import reasons
-from impl.node.service import NotDone
-from impl.runtime.event_loop import next_turn
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.api.websocket import WebSocket, accept_of
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import CatchUp, ListMembers, Missed, Rejected, Reply
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
+from telegraft.impl.http import problems
+from telegraft.impl.http.application import Receive, Response, Scope, Send
+from telegraft.impl.http.asgi import HANDOVER, StreamHandler
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.runtime.event_loop import next_turn
 
 T = TypeVar("T")
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import Annotated
 
-from impl.api import costs, schemas
-from impl.api.endpoints.base import EndpointGroup, cut
-from impl.api.parameters import Caller, ChatId, ConsistencyParameter, MessageSeq, Page, Seqs, TimelinePage
-from impl.api.routing import Operation
-from impl.chat import commands
-from impl.http import problems
+from telegraft.impl.api import costs, schemas
+from telegraft.impl.api.endpoints.base import EndpointGroup, cut
+from telegraft.impl.api.parameters import Caller, ChatId, ConsistencyParameter, MessageSeq, Page, Seqs, TimelinePage
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat import commands
+from telegraft.impl.http import problems
 
 
 class TimelineEndpoints(EndpointGroup):

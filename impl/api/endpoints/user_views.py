@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from impl.api import costs, schemas
-from impl.api.endpoints.base import EndpointGroup, cut, one_more
-from impl.api.parameters import Caller, ChatId, ConsistencyParameter, ListPage, NewestFirst, SearchTerms
-from impl.api.routing import Operation
-from impl.chat import commands
-from impl.chat.search_index import SearchQuery
-from impl.chat.service import search
-from impl.http import problems
-from impl.runtime.steps import join_in_steps
+from telegraft.impl.api import costs, schemas
+from telegraft.impl.api.endpoints.base import EndpointGroup, cut, one_more
+from telegraft.impl.api.parameters import Caller, ChatId, ConsistencyParameter, ListPage, NewestFirst, SearchTerms
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.search_index import SearchQuery
+from telegraft.impl.chat.service import search
+from telegraft.impl.http import problems
+from telegraft.impl.runtime.steps import join_in_steps
 
 
 class UserViewEndpoints(EndpointGroup):

@@ -8,19 +8,19 @@ from typing import Annotated, Final
 
 import trio
 
-from impl.api import costs
-from impl.api.endpoints.base import EndpointGroup
-from impl.api.parameters import HeaderTxnId, RequestHead, Webhook
-from impl.api.routing import Operation
-from impl.api.slack.messages import texts_of
-from impl.api.slack.mrkdwn import count_markers
-from impl.api.slack.payload import SlackPayload, parse_payload
-from impl.chat import commands
-from impl.http import problems
-from impl.http.limits import BATCH_MAX_BYTES
-from impl.http.parser import Head
-from impl.node import reasons
-from impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.api import costs
+from telegraft.impl.api.endpoints.base import EndpointGroup
+from telegraft.impl.api.parameters import HeaderTxnId, RequestHead, Webhook
+from telegraft.impl.api.routing import Operation
+from telegraft.impl.api.slack.messages import texts_of
+from telegraft.impl.api.slack.mrkdwn import count_markers
+from telegraft.impl.api.slack.payload import SlackPayload, parse_payload
+from telegraft.impl.chat import commands
+from telegraft.impl.http import problems
+from telegraft.impl.http.limits import BATCH_MAX_BYTES
+from telegraft.impl.http.parser import Head
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
 
 MARKERS_PER_UNIT: Final = 4
 """The emphasis markers or lines whose translation costs one unit."""

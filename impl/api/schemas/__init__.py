@@ -1,7 +1,7 @@
 """Models of the JSON request and response bodies, from which the OpenAPI schemas are generated."""
 
-from impl.api.schemas.fields import *  # noqa: F403
-from impl.api.schemas.push import *  # noqa: F403
-from impl.api.schemas.requests import *  # noqa: F403
-from impl.api.schemas.response_builders import *  # noqa: F403
-from impl.api.schemas.responses import *  # noqa: F403
+from telegraft.impl.api.schemas.fields import *  # noqa: F403
+from telegraft.impl.api.schemas.push import *  # noqa: F403
+from telegraft.impl.api.schemas.requests import *  # noqa: F403
+from telegraft.impl.api.schemas.response_builders import *  # noqa: F403
+from telegraft.impl.api.schemas.responses import *  # noqa: F403

@@ -11,9 +11,9 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
-from impl.chat.text import clean_line, clean_paragraph, normalize_reaction
-from impl.http.header_formats import ID_MAX, TXN_ID_PATTERN
-from impl.http.limits import ADDRESS_MAX_CHARACTERS, ADDRESS_PATTERN, REACTION_MAX_CHARACTERS
+from telegraft.impl.chat.text import clean_line, clean_paragraph, normalize_reaction
+from telegraft.impl.http.header_formats import ID_MAX, TXN_ID_PATTERN
+from telegraft.impl.http.limits import ADDRESS_MAX_CHARACTERS, ADDRESS_PATTERN, REACTION_MAX_CHARACTERS
 
 ID_PATTERN = r"^[1-9][0-9]{0,18}$"
 TXN_PATTERN = f"^{TXN_ID_PATTERN}$"

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from pydantic import BaseModel
 
-from impl.api.schemas.fields import Body
+from telegraft.impl.api.schemas.fields import Body
 
 _SCALARS: Final = {"str": str, "int": int}
 _BOUNDS: Final = frozenset({"min_length", "max_length", "ge", "le"})

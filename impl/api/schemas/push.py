@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from impl.api.schemas.fields import Body
-from impl.runtime.push_hosts import MAX_ENDPOINT_CHARACTERS
+from telegraft.impl.api.schemas.fields import Body
+from telegraft.impl.runtime.push_hosts import MAX_ENDPOINT_CHARACTERS
 
 
 class PushKeys(Body):

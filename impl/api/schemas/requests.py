@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, Field
 
-from impl.api.schemas.fields import (
+from telegraft.impl.api.schemas.fields import (
     CLEAN_LINE,
     CLEAN_PARAGRAPH,
     TXN_PATTERN,
@@ -17,11 +17,11 @@ from impl.api.schemas.fields import (
     NotificationLevel,
     Seq,
 )
-from impl.chat.commands import MAX_FILES, MAX_LINK_CHATS, MAX_LINK_MS
-from impl.chat.text import clean_file_name
-from impl.http import limits
-from impl.http.header_formats import ID_MAX
-from impl.runtime.node_ids import MAX_NODE_ID
+from telegraft.impl.chat.commands import MAX_FILES, MAX_LINK_CHATS, MAX_LINK_MS
+from telegraft.impl.chat.text import clean_file_name
+from telegraft.impl.http import limits
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.runtime.node_ids import MAX_NODE_ID
 
 Password = Annotated[str, Field(min_length=limits.PASSWORD_MIN_CHARACTERS, max_length=limits.PASSWORD_MAX_CHARACTERS)]
 AnyPassword = Annotated[str, Field(max_length=limits.TYPED_PASSWORD_MAX_CHARACTERS)]

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from impl.api.schemas.responses import (
+from telegraft.impl.api.schemas.responses import (
     Activity,
     Cluster,
     ClusterHealth,
@@ -27,11 +27,11 @@ from impl.api.schemas.responses import (
     Upload,
     UserItem,
 )
-from impl.chat import commands
-from impl.chat.snowflake import EPOCH_MS, unix_ms
-from impl.chat.text import CLEANERS, clean_line, clean_paragraph
-from impl.node.service import ClusterView, MemberView, NodeStatus, cluster_status
-from impl.runtime.steps import join_in_steps
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.snowflake import EPOCH_MS, unix_ms
+from telegraft.impl.chat.text import CLEANERS, clean_line, clean_paragraph
+from telegraft.impl.node.service import ClusterView, MemberView, NodeStatus, cluster_status
+from telegraft.impl.runtime.steps import join_in_steps
 
 PAGE_CACHE_SIZE = 256
 """Size of the cache of encoded pages. The state machine returns the same tuple to all readers of a page, so the tuple's

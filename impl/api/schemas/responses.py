@@ -6,12 +6,12 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, Field
 
-from impl.api.schemas.fields import AsOf, Body, Id, Line, NextId, NotificationLevel, Paragraph, Seq
-from impl.chat.commands import MessageKind
-from impl.chat.rules.timeline import MAX_OWN_SPELLINGS, MAX_REACTIONS, QUOTE_CHARACTERS
-from impl.chat.store.reactions import MAX_USERS
-from impl.chat.store.unread import UNREAD_WINDOW
-from impl.node.service import ComparisonResult
+from telegraft.impl.api.schemas.fields import AsOf, Body, Id, Line, NextId, NotificationLevel, Paragraph, Seq
+from telegraft.impl.chat.commands import MessageKind
+from telegraft.impl.chat.rules.timeline import MAX_OWN_SPELLINGS, MAX_REACTIONS, QUOTE_CHARACTERS
+from telegraft.impl.chat.store.reactions import MAX_USERS
+from telegraft.impl.chat.store.unread import UNREAD_WINDOW
+from telegraft.impl.node.service import ComparisonResult
 
 
 class SessionOpened(Body):

@@ -15,9 +15,9 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
-from impl.api.slack import charsets, colors, mrkdwn
-from impl.api.slack.mentions import Mentions
-from impl.api.slack.visible_fields import visible_part
+from telegraft.impl.api.slack import charsets, colors, mrkdwn
+from telegraft.impl.api.slack.mentions import Mentions
+from telegraft.impl.api.slack.visible_fields import visible_part
 
 Element: TypeAlias = dict[str, Any]
 

@@ -1,8 +1,8 @@
 """Translates the mentions and broadcasts of a payload, and makes sure that they notify.
 
 Slack's ``<!channel>`` and ``<@ann>`` work anywhere outside code. The chat's ``@channel`` depends on its surroundings
-(``impl.chat.text``): italics, indentation, or a stray backtick in another field can hide it. So the names are collected
-during the translation, and those that the finished messages do not mention are put on a line above them.
+(``telegraft.impl.chat.text``): italics, indentation, or a stray backtick in another field can hide it. So the names are
+collected during the translation, and those that the finished messages do not mention are put on a line above them.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from impl.chat.store.mentions import BROADCAST_NAMES
-from impl.chat.text import MAX_MENTIONS, names_in
-from impl.http.limits import TEXT_MAX_CHARACTERS, USERNAME_MAX_CHARACTERS, USERNAME_PATTERN
+from telegraft.impl.chat.store.mentions import BROADCAST_NAMES
+from telegraft.impl.chat.text import MAX_MENTIONS, names_in
+from telegraft.impl.http.limits import TEXT_MAX_CHARACTERS, USERNAME_MAX_CHARACTERS, USERNAME_PATTERN
 
 MAX_MARGIN_CHARACTERS: Final = 16
 

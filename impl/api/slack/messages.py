@@ -10,12 +10,12 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from impl.api.slack.field_names import describe_fields
-from impl.api.slack.layout import message_text
-from impl.api.slack.mentions import Mentions
-from impl.api.slack.silencing import Silencing
-from impl.api.slack.splitting import split
-from impl.chat.text import escape_mentions, names_in
+from telegraft.impl.api.slack.field_names import describe_fields
+from telegraft.impl.api.slack.layout import message_text
+from telegraft.impl.api.slack.mentions import Mentions
+from telegraft.impl.api.slack.silencing import Silencing
+from telegraft.impl.api.slack.splitting import split
+from telegraft.impl.chat.text import escape_mentions, names_in
 
 
 def texts_of(payload: dict[str, Any]) -> list[str]:

@@ -1,4 +1,4 @@
-"""Translates Slack's text formats, mrkdwn and plain text, into the Markdown of ``impl.chat.markdown``."""
+"""Translates Slack's text formats, mrkdwn and plain text, into the Markdown of ``telegraft.impl.chat.markdown``."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from itertools import pairwise
 from typing import Final
 from urllib.parse import quote
 
-from impl.chat import emphasis
-from impl.chat.markdown import EMPHASIS, SAFE_URL
+from telegraft.impl.chat import emphasis
+from telegraft.impl.chat.markdown import EMPHASIS, SAFE_URL
 
 _ENTITIES: Final = {"&amp;": "&", "&lt;": "<", "&gt;": ">"}  # Slack decodes no others
 _ENTITY: Final = re.compile("|".join(_ENTITIES))

@@ -13,11 +13,11 @@ from xml.etree import ElementTree
 
 from pydantic import ConfigDict, Field
 
-from impl.api.request_body import parse_body
-from impl.api.schemas import Body
-from impl.api.slack import charsets
-from impl.http.parser import Head
-from impl.http.problems import MALFORMED_JSON, Problem
+from telegraft.impl.api.request_body import parse_body
+from telegraft.impl.api.schemas import Body
+from telegraft.impl.api.slack import charsets
+from telegraft.impl.http.parser import Head
+from telegraft.impl.http.problems import MALFORMED_JSON, Problem
 
 Pair: TypeAlias = tuple[str, Any]
 

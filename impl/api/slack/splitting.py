@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from impl.http.limits import TEXT_MAX_CHARACTERS
+from telegraft.impl.http.limits import TEXT_MAX_CHARACTERS
 
 MAX_FENCE_CHARACTERS: Final = 20
 

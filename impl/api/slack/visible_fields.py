@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeAlias
 
-from impl.api.slack import colors
-from impl.api.slack.field_names import has_content
+from telegraft.impl.api.slack import colors
+from telegraft.impl.api.slack.field_names import has_content
 
 Fields: TypeAlias = dict[str, str]
 """The visible keys of an object, each with the kind of its value. A list may stand for any value."""

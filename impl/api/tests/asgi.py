@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from pydantic import TypeAdapter, ValidationError
 
-from impl.api import schemas
-from impl.api.dispatcher import ROUTES
-from impl.http import header_formats
-from impl.http.problems import HEADERS, KINDS
+from telegraft.impl.api import schemas
+from telegraft.impl.api.dispatcher import ROUTES
+from telegraft.impl.http import header_formats
+from telegraft.impl.http.problems import HEADERS, KINDS
 
 UNIVERSAL_STATUSES = {403, 404, 405}
 """What is answered for anything that is no operation: 403 to a page of another site, the others by the router."""
@@ -131,5 +131,5 @@ def _check_problem(operation, answer):
         if answer.status not in UNIVERSAL_STATUSES:
             raise NotDescribed(f"{answer.status} for something that is no operation")
     elif kinds[0] not in operation.problems:
-        file = operation.function.__module__.replace(".", "/") + ".py"
+        file = operation.function.__module__.removeprefix("telegraft.").replace(".", "/") + ".py"
         raise NotDescribed(f"{file}: add {problem.type} to the problems of {operation.endpoint}")

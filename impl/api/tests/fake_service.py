@@ -7,10 +7,10 @@ from typing import get_args
 import msgspec
 import trio
 
-from impl.chat import commands
-from impl.chat.secrets import digest_of
-from impl.http.header_formats import token_of
-from impl.node.service import BackupView, ClusterView, ComparisonView, MemberView, NodeStatus, NotDone
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.http.header_formats import token_of
+from telegraft.impl.node.service import BackupView, ClusterView, ComparisonView, MemberView, NodeStatus, NotDone
 
 STATUS = NodeStatus(
     cluster="test",

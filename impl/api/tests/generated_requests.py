@@ -5,10 +5,10 @@ import zlib
 from dataclasses import dataclass, field, replace
 from random import Random
 
-from impl.api.openapi import OPERATIONS
-from impl.api.tests.fake_service import STATUS, WEBHOOK_TOKEN
-from impl.api.tests.minimal_requests import minimal_request
-from impl.http.header_formats import token_of
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.tests.fake_service import STATUS, WEBHOOK_TOKEN
+from telegraft.impl.api.tests.minimal_requests import minimal_request
+from telegraft.impl.http.header_formats import token_of
 
 SECRET = "s" * 43
 TOKEN = token_of(3, SECRET)

@@ -2,11 +2,11 @@
 
 import json
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.subscription_server import SubscribableService
-from impl.http.header_formats import PROBLEM_PREFIX
-from impl.node.environment import Environment
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.subscription_server import SubscribableService
+from telegraft.impl.http.header_formats import PROBLEM_PREFIX
+from telegraft.impl.node.environment import Environment
 
 PASSWORD = "correct horse"
 

@@ -4,8 +4,8 @@ from contextlib import closing
 
 import msgspec
 
-from impl.api.tests.fake_service import STATUS
-from impl.chat.commands import (
+from telegraft.impl.api.tests.fake_service import STATUS
+from telegraft.impl.chat.commands import (
     RULES_V10,
     BeginUpload,
     Write,
@@ -15,12 +15,12 @@ from impl.chat.commands import (
     stamped,
     with_step_limit,
 )
-from impl.chat.search_index import SearchIndex
-from impl.chat.snowflake import TIME_SHIFT
-from impl.chat.state_machine import ChatStateMachine
-from impl.raft.messages import Entry
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.tests.cleanup import closed_after_test
+from telegraft.impl.chat.search_index import SearchIndex
+from telegraft.impl.chat.snowflake import TIME_SHIFT
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.tests.cleanup import closed_after_test
 
 
 class InMemoryService:

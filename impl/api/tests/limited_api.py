@@ -1,9 +1,9 @@
 """An API with quotas, and requests to it."""
 
-from impl.api.quotas import Quotas
-from impl.api.rate_limiter import RateLimiter
-from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES
-from impl.runtime.config import DEFAULT_WRITES_PER_S
+from telegraft.impl.api.quotas import Quotas
+from telegraft.impl.api.rate_limiter import RateLimiter
+from telegraft.impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES
+from telegraft.impl.runtime.config import DEFAULT_WRITES_PER_S
 
 SEND, TEXT = "/v1/chats/9/messages/t", b'{"text":"a"}'
 ANN, BOB = "7", "8"

@@ -3,9 +3,9 @@
 import json
 from urllib.parse import urlencode
 
-from harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS
-from impl.api import openapi
-from impl.api.tests.fake_service import WEBHOOK_TOKEN
+from telegraft.harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS
+from telegraft.impl.api import openapi
+from telegraft.impl.api.tests.fake_service import WEBHOOK_TOKEN
 
 DOCUMENT = json.loads(openapi.document())
 

@@ -6,16 +6,16 @@ from functools import partial
 
 import trio
 
-from impl.api.app import create_app
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat import commands
-from impl.chat.secrets import digest_of
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.http.header_formats import token_of
-from impl.http.parser import ChunkedBody
-from impl.http.server import serve_on
-from impl.http.tests.memory_net import MemoryListener, request_bytes
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.http.header_formats import token_of
+from telegraft.impl.http.parser import ChunkedBody
+from telegraft.impl.http.server import serve_on
+from telegraft.impl.http.tests.memory_net import MemoryListener, request_bytes
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 
 class SubscribableService(InMemoryService):

@@ -3,16 +3,16 @@
 import pytest
 import trio
 
-from impl.api import rate_limiter
-from impl.api.app import create_app
-from impl.api.auth import passwords, sessions
-from impl.api.tests.asgi import call
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import is_write
-from impl.chat.rules import erasure
-from impl.http import limits
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.api import rate_limiter
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.auth import passwords, sessions
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat.commands import is_write
+from telegraft.impl.chat.rules import erasure
+from telegraft.impl.http import limits
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 ANN = b'{"username":"ann","password":"correct horse"}'
 PHRASES = "correct horse", "battery staple"

@@ -5,20 +5,20 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from impl.api.app import create_app
-from impl.api.openapi import OPERATIONS
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import WEBHOOK_TOKEN
-from impl.api.tests.minimal_requests import minimal_request
-from impl.chat.commands import LogIn, Register
-from impl.chat.push.settings import PushSettings
-from impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser
-from impl.chat.secrets import digest_of
-from impl.chat.store.database import read_pragma
-from impl.chat.tests.custom import KV
-from impl.http.header_formats import token_of
-from impl.node.tests.chatting import BEFORE_ADOPTION, SESSION_SECRET, chatting
-from impl.runtime.formats import CHAT_VERSIONS
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import WEBHOOK_TOKEN
+from telegraft.impl.api.tests.minimal_requests import minimal_request
+from telegraft.impl.chat.commands import LogIn, Register
+from telegraft.impl.chat.push.settings import PushSettings
+from telegraft.impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.chat.store.database import read_pragma
+from telegraft.impl.chat.tests.custom import KV
+from telegraft.impl.http.header_formats import token_of
+from telegraft.impl.node.tests.chatting import BEFORE_ADOPTION, SESSION_SECRET, chatting
+from telegraft.impl.runtime.formats import CHAT_VERSIONS
 
 pytestmark = pytest.mark.long
 

@@ -5,13 +5,13 @@ import json
 import pytest
 import trio
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import MESSAGE_ID, FakeService
-from impl.chat import commands
-from impl.chat.commands import Posted, Rejected, Send
-from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
-from impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import MESSAGE_ID, FakeService
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Posted, Rejected, Send
+from telegraft.impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
 
 
 def message(txn_id, chat_id="9", text="a"):

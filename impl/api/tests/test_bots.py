@@ -2,10 +2,10 @@
 
 import pytest
 
-from impl.api.tests.in_memory_api import InMemoryApi
-from impl.chat.commands import SendAsBot, in_session
-from impl.node import reasons
-from impl.node.service import NotDone
+from telegraft.impl.api.tests.in_memory_api import InMemoryApi
+from telegraft.impl.chat.commands import SendAsBot, in_session
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone
 
 
 class Team(InMemoryApi):

@@ -18,34 +18,34 @@ from typing import NamedTuple
 import pytest
 import trio
 
-from harness.chat.workloads.websocket_client import Socket
-from harness.cluster.network.ports import free_ports
-from impl.api import openapi
-from impl.api.auth.passwords import Passwords
-from impl.api.schemas import response_builders
-from impl.api.tests.minimal_requests import minimal_request
-from impl.api.tests.subscription_server import Events
-from impl.api.tests.work_meter import Meter
-from impl.chat import commands
-from impl.chat.commands.batch_entry import can_batch
-from impl.chat.node import large_queries
-from impl.chat.node.node import ChatNode
-from impl.chat.push.settings import PushSettings
-from impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser
-from impl.chat.rules import dispatch, erasure, user_views
-from impl.chat.secrets import digest_of
-from impl.chat.store.unread import MAX_SEGMENTS
-from impl.chat.subscriptions import presence
-from impl.cli.init import format_node
-from impl.cli.node_process import NodeServer
-from impl.http import limits
-from impl.http.header_formats import ID_MAX, read_token, token_of
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.node.environment import Environment
-from impl.node.threads import disk_io
-from impl.runtime import event_loop, steps
-from impl.runtime.config import NodeConfig, parse_address
-from impl.runtime.limits import Limits
+from telegraft.harness.chat.workloads.websocket_client import Socket
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.impl.api import openapi
+from telegraft.impl.api.auth.passwords import Passwords
+from telegraft.impl.api.schemas import response_builders
+from telegraft.impl.api.tests.minimal_requests import minimal_request
+from telegraft.impl.api.tests.subscription_server import Events
+from telegraft.impl.api.tests.work_meter import Meter
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands.batch_entry import can_batch
+from telegraft.impl.chat.node import large_queries
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.push.settings import PushSettings
+from telegraft.impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser
+from telegraft.impl.chat.rules import dispatch, erasure, user_views
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.chat.store.unread import MAX_SEGMENTS
+from telegraft.impl.chat.subscriptions import presence
+from telegraft.impl.cli.init import format_node
+from telegraft.impl.cli.node_process import NodeServer
+from telegraft.impl.http import limits
+from telegraft.impl.http.header_formats import ID_MAX, read_token, token_of
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.threads import disk_io
+from telegraft.impl.runtime import event_loop, steps
+from telegraft.impl.runtime.config import NodeConfig, parse_address
+from telegraft.impl.runtime.limits import Limits
 
 SIZES = (260, 2600)
 """The smaller one fills a page, and exceeds the steps of ``LIMITS``."""
@@ -69,7 +69,7 @@ LIMITS = Limits(
 GROWTH, NOISE = 1.5, 800
 """A count may grow by this factor, as a binary search does, plus the work of background tasks in the same turn."""
 
-KEY_VALUE_STORE = Path(__file__).parents[3] / "docs/examples/kv.py"
+KEY_VALUE_STORE = Path(__file__).resolve().parents[3] / "docs/examples/kv.py"
 PASSWORD = "plum-orbit-kettle-47"
 HINT = "give the route its most expensive request in chat_cases of impl/api/tests/test_bounded_work.py"
 CHUNK = bytes(commands.CHUNK_BYTES)

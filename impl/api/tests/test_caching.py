@@ -4,16 +4,16 @@ import json
 
 import pytest
 
-from harness.chat.workloads.websocket_client import Socket
-from impl.api import openapi
-from impl.api.app import create_app
-from impl.api.auth import passwords
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeCluster, FakeService
-from impl.api.tests.minimal_requests import minimal_request
-from impl.api.tests.subscription_server import SubscribableService, subscription_server
-from impl.chat.push.settings import PushSettings
-from impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser
+from telegraft.harness.chat.workloads.websocket_client import Socket
+from telegraft.impl.api import openapi
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.auth import passwords
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeCluster, FakeService
+from telegraft.impl.api.tests.minimal_requests import minimal_request
+from telegraft.impl.api.tests.subscription_server import SubscribableService, subscription_server
+from telegraft.impl.chat.push.settings import PushSettings
+from telegraft.impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser
 
 KEPT = ("/v1/openapi.json", "/openapi.json", "/", "/page/main.js")
 """The same for everybody, until the node is of another release: a cache stores them, and asks each time."""

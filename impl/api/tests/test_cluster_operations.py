@@ -5,11 +5,11 @@ import json
 import pytest
 from structlog.testing import capture_logs
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import CLUSTER, FakeCluster, FakeService
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.raft.messages import Member
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import CLUSTER, FakeCluster, FakeService
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.raft.messages import Member
 
 CHANGE = {
     "expected_index": 5,

@@ -7,12 +7,12 @@ import trio
 from msgspec import structs
 from structlog.testing import capture_logs
 
-from impl.api.app import create_app
-from impl.api.common_headers import CommonHeaders, request_ids
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeCluster, FakeService, default_reply
-from impl.http.responses import FirstLines, first_lines
-from impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.common_headers import CommonHeaders, request_ids
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeCluster, FakeService, default_reply
+from telegraft.impl.http.responses import FirstLines, first_lines
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
 
 SEND = "/v1/chats/9/messages/t"
 TEXT = b'{"text":"a"}'

@@ -5,9 +5,9 @@ import json
 import pytest
 import trio
 
-from impl.api.openapi import OPERATIONS, template
-from impl.api.tests.subscription_server import HANDSHAKE, Events, subscription_server
-from impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.api.openapi import OPERATIONS, template
+from telegraft.impl.api.tests.subscription_server import HANDSHAKE, Events, subscription_server
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
 
 pytestmark = pytest.mark.long
 

@@ -1,4 +1,4 @@
-"""Each request is charged its price in ``impl.api.costs``, and counts as in flight while it runs."""
+"""Each request is charged its price in ``telegraft.impl.api.costs``, and counts as in flight while it runs."""
 
 import json
 from collections import Counter
@@ -7,19 +7,19 @@ from dataclasses import replace
 import pytest
 import trio
 
-from impl.api import costs
-from impl.api.app import create_app
-from impl.api.openapi import OPERATIONS
-from impl.api.quotas import Quotas
-from impl.api.rate_limiter import RateLimiter
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService, default_reply
-from impl.api.tests.in_memory_api import InMemoryApi, inline_environment
-from impl.api.tests.limited_api import SEND, TEXT, limited, weight_in_flight
-from impl.api.tests.subscription_server import message
-from impl.chat import commands, markdown
-from impl.runtime.config import DEFAULT_WRITES_PER_S
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.api import costs
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.quotas import Quotas
+from telegraft.impl.api.rate_limiter import RateLimiter
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService, default_reply
+from telegraft.impl.api.tests.in_memory_api import InMemoryApi, inline_environment
+from telegraft.impl.api.tests.limited_api import SEND, TEXT, limited, weight_in_flight
+from telegraft.impl.api.tests.subscription_server import message
+from telegraft.impl.chat import commands, markdown
+from telegraft.impl.runtime.config import DEFAULT_WRITES_PER_S
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 KIB = 1024
 WEBHOOK = f"/v1/webhooks/{WEBHOOK_TOKEN}"

@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
-from impl.api.app import create_app
-from impl.api.openapi import OPERATIONS
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import STATUS, FakeCluster, FakeService
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import STATUS, FakeCluster, FakeService
 
 HERE = "127.0.0.1:8102"
 BY_NAME = "chat.example.org"

@@ -4,11 +4,11 @@ from itertools import product
 
 import pytest
 
-from impl.api.openapi import OPERATIONS
-from impl.api.tests.asgi import call
-from impl.api.tests.in_memory_api import InMemoryApi
-from impl.api.tests.minimal_requests import minimal_request
-from impl.chat import commands
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.in_memory_api import InMemoryApi
+from telegraft.impl.api.tests.minimal_requests import minimal_request
+from telegraft.impl.chat import commands
 
 UNKNOWN = 999
 

@@ -8,18 +8,18 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from impl.api import schemas
-from impl.api.event_stream import EventStream
-from impl.chat import commands
-from impl.chat.commands.batch_entry import BatchEntry, encode_batch
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.subscriptions import dispatcher as dispatcher_module
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.http.header_formats import ID_MAX
-from impl.http.stream import ClientStream
-from impl.raft.messages import Entry
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.tests.cleanup import closed_after_test
+from telegraft.impl.api import schemas
+from telegraft.impl.api.event_stream import EventStream
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands.batch_entry import BatchEntry, encode_batch
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.subscriptions import dispatcher as dispatcher_module
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.http.stream import ClientStream
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.tests.cleanup import closed_after_test
 
 
 class Connection(ClientStream):

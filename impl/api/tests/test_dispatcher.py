@@ -7,19 +7,19 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from impl.api import binding
-from impl.api.app import create_app
-from impl.api.dispatcher import ROUTES
-from impl.api.openapi import OPERATIONS, template
-from impl.api.quotas import Quotas
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import STATUS, WEBHOOK_TOKEN, FakeService, default_reply
-from impl.chat.commands import in_session
-from impl.http.header_formats import TXN_ID_PATTERN
-from impl.http.parser import Head
-from impl.node.service import Leadership, NotDone
-from impl.node.tests.counting import counted_calls
-from impl.runtime.config import DEFAULT_WRITES_PER_S
+from telegraft.impl.api import binding
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.dispatcher import ROUTES
+from telegraft.impl.api.openapi import OPERATIONS, template
+from telegraft.impl.api.quotas import Quotas
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import STATUS, WEBHOOK_TOKEN, FakeService, default_reply
+from telegraft.impl.chat.commands import in_session
+from telegraft.impl.http.header_formats import TXN_ID_PATTERN
+from telegraft.impl.http.parser import Head
+from telegraft.impl.node.service import Leadership, NotDone
+from telegraft.impl.node.tests.counting import counted_calls
+from telegraft.impl.runtime.config import DEFAULT_WRITES_PER_S
 
 SEND = "PUT /v1/chats/9/messages/{key}"
 TEXT = b'{"text":"a"}'

@@ -8,14 +8,14 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from impl.api import error_mapping
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import STATUS, FakeService
-from impl.chat import commands
-from impl.chat.commands import ACCOUNT_REASONS, CUSTOM_REASONS, REASONS, Rejected
-from impl.http import limits
-from impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.api import error_mapping
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import STATUS, FakeService
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import ACCOUNT_REASONS, CUSTOM_REASONS, REASONS, Rejected
+from telegraft.impl.http import limits
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
 
 SEND = "/v1/chats/9/messages/t"
 USERS = "/v1/users"

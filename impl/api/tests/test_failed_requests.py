@@ -8,13 +8,13 @@ import trio
 from structlog.processors import format_exc_info
 from structlog.testing import capture_logs
 
-from impl.api.tests.subscription_server import subscription_server
-from impl.chat.commands import CHUNK_BYTES, BeginUpload, PutChunk
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import QUIET, ask
-from impl.runtime.tests.garbage import leaving_no_cycles
+from telegraft.impl.api.tests.subscription_server import subscription_server
+from telegraft.impl.chat.commands import CHUNK_BYTES, BeginUpload, PutChunk
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import QUIET, ask
+from telegraft.impl.runtime.tests.garbage import leaving_no_cycles
 
 pytestmark = pytest.mark.long
 

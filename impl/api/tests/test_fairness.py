@@ -7,22 +7,22 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from harness.chat.workloads.websocket_client import Socket
-from impl.api.app import create_app
-from impl.api.costs import CATCH_UP_STEP, JOB_STEP, READ, text_cost
-from impl.api.quotas import LONG_WAIT_S, REJECTION_PAUSE_S, Quotas
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeService, default_reply
-from impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited
-from impl.api.tests.subscription_server import Events, heard, subscription_server
-from impl.chat.commands import Done, DoneInPart
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.real_sockets import connect as connect_to
-from impl.http.tests.real_sockets import serve
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.runtime import steps as bulk_steps
-from impl.runtime.config import DEFAULT_WRITES_PER_S as RATE
-from impl.runtime.limits import DEFAULT_LIMITS as LIMITS
+from telegraft.harness.chat.workloads.websocket_client import Socket
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.costs import CATCH_UP_STEP, JOB_STEP, READ, text_cost
+from telegraft.impl.api.quotas import LONG_WAIT_S, REJECTION_PAUSE_S, Quotas
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeService, default_reply
+from telegraft.impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited
+from telegraft.impl.api.tests.subscription_server import Events, heard, subscription_server
+from telegraft.impl.chat.commands import Done, DoneInPart
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.http.tests.real_sockets import connect as connect_to
+from telegraft.impl.http.tests.real_sockets import serve
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.runtime import steps as bulk_steps
+from telegraft.impl.runtime.config import DEFAULT_WRITES_PER_S as RATE
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS as LIMITS
 
 MENTIONS = "@a " * 50
 

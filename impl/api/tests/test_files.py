@@ -13,20 +13,20 @@ import trio
 from structlog.testing import capture_logs
 from trio.testing import lockstep_stream_pair
 
-from harness.chat.workloads.websocket_client import Socket
-from impl.api.app import create_app
-from impl.api.quotas import Quotas
-from impl.api.tests.asgi import call, check_described, operation_of
-from impl.api.tests.fake_service import STATUS
-from impl.api.tests.in_memory_api import problem_of
-from impl.api.tests.limited_api import limited
-from impl.api.tests.subscription_server import Events, heard, message, subscription_server
-from impl.chat import commands
-from impl.chat.commands import CHUNK_BYTES, BeginUpload, PutChunk, ReadChunk, SendFiles
-from impl.http.header_formats import read_token
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.runtime.config import DEFAULT_WRITES_PER_S
+from telegraft.harness.chat.workloads.websocket_client import Socket
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.quotas import Quotas
+from telegraft.impl.api.tests.asgi import call, check_described, operation_of
+from telegraft.impl.api.tests.fake_service import STATUS
+from telegraft.impl.api.tests.in_memory_api import problem_of
+from telegraft.impl.api.tests.limited_api import limited
+from telegraft.impl.api.tests.subscription_server import Events, heard, message, subscription_server
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import CHUNK_BYTES, BeginUpload, PutChunk, ReadChunk, SendFiles
+from telegraft.impl.http.header_formats import read_token
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.runtime.config import DEFAULT_WRITES_PER_S
 
 pytestmark = pytest.mark.long
 
@@ -185,7 +185,7 @@ async def test_client_that_reads_only_after_sending_slowly_gets_the_refusal(auto
 
 @pytest.mark.parametrize(("piece_bytes", "pause_s"), [(1, 1), (CHUNK_BYTES, 0.001)], ids=["slow", "fast"])
 async def test_refused_body_that_never_ends_loses_its_connection(autojump_clock, piece_bytes, pause_s, monkeypatch):
-    monkeypatch.setattr("impl.transport.stream.LINGER_MAX_BYTES", MIB)
+    monkeypatch.setattr("telegraft.impl.transport.stream.LINGER_MAX_BYTES", MIB)
     async with serving() as chat:
         stream = chat.connect()
         await stream.send_all(chat.request("PUT", UPLOAD_AND_SEND, Content_Length=11 * MIB))

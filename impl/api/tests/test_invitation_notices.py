@@ -5,11 +5,11 @@ import json
 import pytest
 import trio
 
-from harness.chat.workloads.websocket_client import Socket, SocketClosed
-from impl.api.tests.subscription_server import Events, subscription_server
-from impl.chat import commands
-from impl.client.client import Client
-from impl.client.tests.nodes import serving
+from telegraft.harness.chat.workloads.websocket_client import Socket, SocketClosed
+from telegraft.impl.api.tests.subscription_server import Events, subscription_server
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.tests.nodes import serving
 
 NOTICE = ("invitations", 0, {})
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from impl.api.auth import passwords
-from impl.api.tests.in_memory_api import PASSWORD, InMemoryApi, problem_of
-from impl.http.limits import JOIN_LINK_DEFAULT_S, LOGIN_LIMIT_PER_ADDRESS
+from telegraft.impl.api.auth import passwords
+from telegraft.impl.api.tests.in_memory_api import PASSWORD, InMemoryApi, problem_of
+from telegraft.impl.http.limits import JOIN_LINK_DEFAULT_S, LOGIN_LIMIT_PER_ADDRESS
 
 
 class Team(InMemoryApi):

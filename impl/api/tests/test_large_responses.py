@@ -6,18 +6,18 @@ import pytest
 import trio
 import trio.testing
 
-from impl.api.schemas import response_builders
-from impl.api.tests.subscription_server import subscription_server
-from impl.chat import commands
-from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
-from impl.http import connection, etags
-from impl.http.header_formats import ID_MAX
-from impl.http.limits import TEXT_MAX_CHARACTERS
-from impl.http.stream import ClientStream
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.runtime import steps
-from impl.runtime.byte_limit import STEP_BYTES
-from impl.runtime.steps import JOINED_ITEMS, join_in_steps
+from telegraft.impl.api.schemas import response_builders
+from telegraft.impl.api.tests.subscription_server import subscription_server
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
+from telegraft.impl.http import connection, etags
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.http.limits import TEXT_MAX_CHARACTERS
+from telegraft.impl.http.stream import ClientStream
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.runtime import steps
+from telegraft.impl.runtime.byte_limit import STEP_BYTES
+from telegraft.impl.runtime.steps import JOINED_ITEMS, join_in_steps
 
 TEXT = "@bob ".ljust(TEXT_MAX_CHARACTERS, "\a")
 WIDE_TEXT = "\N{TEACUP WITHOUT HANDLE}" * TEXT_MAX_CHARACTERS

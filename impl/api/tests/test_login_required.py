@@ -2,13 +2,13 @@
 
 import pytest
 
-from impl.api.app import create_app
-from impl.api.openapi import OPERATIONS
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeCluster
-from impl.api.tests.minimal_requests import minimal_request
-from impl.api.tests.subscription_server import SubscribableService
-from impl.chat import commands
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeCluster
+from telegraft.impl.api.tests.minimal_requests import minimal_request
+from telegraft.impl.api.tests.subscription_server import SubscribableService
+from telegraft.impl.chat import commands
 
 OPEN = {"registration", "status", "metrics", "livez", "readyz", "cluster_health", "openapi", "openapi_at_the_root"}
 """What anybody may ask."""

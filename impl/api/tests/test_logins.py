@@ -8,12 +8,12 @@ import trio
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.api.auth.sessions import Authenticator
-from impl.api.tests.in_memory_api import PASSWORD, InMemoryApi, problem_of
-from impl.api.tests.token_bucket import TokenBucket
-from impl.api.tests.virtual_time import in_virtual_time
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.tests.budget import examples
+from telegraft.impl.api.auth.sessions import Authenticator
+from telegraft.impl.api.tests.in_memory_api import PASSWORD, InMemoryApi, problem_of
+from telegraft.impl.api.tests.token_bucket import TokenBucket
+from telegraft.impl.api.tests.virtual_time import in_virtual_time
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.tests.budget import examples
 
 pytestmark = pytest.mark.long
 

@@ -6,14 +6,14 @@ import threading
 import pytest
 import trio
 
-from impl.api.app import create_app
-from impl.api.endpoints.markdown import MarkdownTrees
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeService
-from impl.api.tests.limited_api import limited
-from impl.chat import markdown
-from impl.http import limits
-from impl.node.environment import Environment
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.endpoints.markdown import MarkdownTrees
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.api.tests.limited_api import limited
+from telegraft.impl.chat import markdown
+from telegraft.impl.http import limits
+from telegraft.impl.node.environment import Environment
 
 LONG_URL = "http://a/" + "\u8336" * 1000
 

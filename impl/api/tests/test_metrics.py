@@ -9,15 +9,15 @@ import trio
 from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
-from impl.api.metrics import metrics_of
-from impl.chat.store.snapshots import remove_database
-from impl.http.counters import HttpCounters
-from impl.node.membership.changes import MembershipStatistics
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import OFTEN, chatting
-from impl.runtime.version import version
-from impl.storage.disk import RealDisk
-from impl.transport.tcp import LinkStatistics, NetworkStatistics
+from telegraft.impl.api.metrics import metrics_of
+from telegraft.impl.chat.store.snapshots import remove_database
+from telegraft.impl.http.counters import HttpCounters
+from telegraft.impl.node.membership.changes import MembershipStatistics
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import OFTEN, chatting
+from telegraft.impl.runtime.version import version
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.transport.tcp import LinkStatistics, NetworkStatistics
 
 
 @pytest.mark.long

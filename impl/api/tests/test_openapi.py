@@ -7,15 +7,15 @@ from typing import get_origin
 
 import pytest
 
-from harness.simulation.checks.api_contract import conforms, resolved
-from impl.api import openapi
-from impl.api.app import create_app
-from impl.api.cross_site import UNSAFE_GET_PATHS
-from impl.api.openapi import OPERATIONS
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import STATUS, FakeService
-from impl.chat.commands import MESSAGE_KINDS, SendAbout
-from impl.http import problems
+from telegraft.harness.simulation.checks.api_contract import conforms, resolved
+from telegraft.impl.api import openapi
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.cross_site import UNSAFE_GET_PATHS
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import STATUS, FakeService
+from telegraft.impl.chat.commands import MESSAGE_KINDS, SendAbout
+from telegraft.impl.http import problems
 
 DOCUMENT = json.loads(openapi.document())
 

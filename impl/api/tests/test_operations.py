@@ -6,12 +6,12 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import MESSAGE_ID, STATUS, FakeService
-from impl.chat import commands
-from impl.http.limits import PAGE_DEFAULT_ITEMS, TEXT_MAX_CHARACTERS
-from impl.tests.budget import examples
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import MESSAGE_ID, STATUS, FakeService
+from telegraft.impl.chat import commands
+from telegraft.impl.http.limits import PAGE_DEFAULT_ITEMS, TEXT_MAX_CHARACTERS
+from telegraft.impl.tests.budget import examples
 
 BIG = 2**63 - 1
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from impl.api.schemas import response_builders
-from impl.chat.commands import Message, Messages
+from telegraft.impl.api.schemas import response_builders
+from telegraft.impl.chat.commands import Message, Messages
 
 
 @pytest.fixture(autouse=True)

@@ -2,10 +2,10 @@
 
 import pytest
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeService
-from impl.chat import commands
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.chat import commands
 
 IDS = (3, 5, 2**63 - 2)
 

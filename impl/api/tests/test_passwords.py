@@ -10,14 +10,14 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.api.auth import passwords
-from impl.api.auth.password_strength import guessable_pieces
-from impl.api.auth.passwords import MAX_WAITING, Passwords
-from impl.api.tests.in_memory_api import PASSWORD, InMemoryApi
-from impl.node.environment import Environment
-from impl.node.service import NotDone
-from impl.node.threads.low_priority_thread import NICENESS
-from impl.tests.budget import examples
+from telegraft.impl.api.auth import passwords
+from telegraft.impl.api.auth.password_strength import guessable_pieces
+from telegraft.impl.api.auth.passwords import MAX_WAITING, Passwords
+from telegraft.impl.api.tests.in_memory_api import PASSWORD, InMemoryApi
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.threads.low_priority_thread import NICENESS
+from telegraft.impl.tests.budget import examples
 
 
 @pytest.mark.parametrize("ask", [lambda room: room.hashed("x"), lambda room: room.is_right("x", "")])

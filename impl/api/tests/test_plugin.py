@@ -5,16 +5,16 @@ import json
 import httpx2
 import pytest
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeService
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat import commands
-from impl.chat.tests.custom import KV
-from impl.client.client import Client
-from impl.client.errors import RequestInvalid, RequestRejected
-from impl.node.service import NotDone
-from impl.plugin.process import PluginProcess
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.tests.custom import KV
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import RequestInvalid, RequestRejected
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.plugin.process import PluginProcess
 
 COMMANDS, QUERIES = "/v1/state-machine/commands", "/v1/state-machine/queries"
 

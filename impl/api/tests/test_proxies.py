@@ -7,12 +7,12 @@ from functools import partial
 import pytest
 import trio
 
-from impl.api.app import create_app
-from impl.api.tests.subscription_server import SubscribableService
-from impl.http.server import parse_bind, serve
-from impl.http.tests.memory_net import request_bytes
-from impl.runtime.config import ConfigError, load_config
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.subscription_server import SubscribableService
+from telegraft.impl.http.server import parse_bind, serve
+from telegraft.impl.http.tests.memory_net import request_bytes
+from telegraft.impl.runtime.config import ConfigError, load_config
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 
 async def statuses_of(clients, proxies, limits, method, path, **headers):
@@ -36,7 +36,7 @@ async def statuses_of(clients, proxies, limits, method, path, **headers):
 @pytest.fixture(autouse=True)
 def no_login(monkeypatch):
     """Let a forwarded request name its user in a header."""
-    monkeypatch.setattr("impl.api.auth.loopback_guard.PROXY_HEADERS", frozenset())
+    monkeypatch.setattr("telegraft.impl.api.auth.loopback_guard.PROXY_HEADERS", frozenset())
 
 
 @pytest.mark.parametrize(("proxies", "last"), [(["127.0.0.0/8"], 200), (["10.0.0.0/8"], 503), ([], 503)])

@@ -2,11 +2,11 @@
 
 import pytest
 
-from impl.api.app import create_app
-from impl.api.tests.in_memory_api import InMemoryApi, inline_environment, problem_of
-from impl.chat.commands import ListPushSubscriptions, Page
-from impl.chat.push.settings import PushSettings
-from impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser, base64url
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.in_memory_api import InMemoryApi, inline_environment, problem_of
+from telegraft.impl.chat.commands import ListPushSubscriptions, Page
+from telegraft.impl.chat.push.settings import PushSettings
+from telegraft.impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser, base64url
 
 PATH = "/v1/push/subscription"
 

@@ -9,18 +9,18 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.api.costs import FREE, WEBHOOK, Cost
-from impl.api.quotas import LONG_WAIT_S, Quota, Quotas
-from impl.api.rate_limiter import RateLimiter
-from impl.api.tests.limited_api import limited, weight_in_flight
-from impl.api.tests.token_bucket import TokenBucket
-from impl.api.tests.virtual_time import in_virtual_time
-from impl.http.limits import BATCH_MAX_MESSAGES
-from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES, Problem
-from impl.node.service import NotDone
-from impl.runtime.config import DEFAULT_WRITES_PER_S
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.tests.budget import examples
+from telegraft.impl.api.costs import FREE, WEBHOOK, Cost
+from telegraft.impl.api.quotas import LONG_WAIT_S, Quota, Quotas
+from telegraft.impl.api.rate_limiter import RateLimiter
+from telegraft.impl.api.tests.limited_api import limited, weight_in_flight
+from telegraft.impl.api.tests.token_bucket import TokenBucket
+from telegraft.impl.api.tests.virtual_time import in_virtual_time
+from telegraft.impl.http.limits import BATCH_MAX_MESSAGES
+from telegraft.impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES, Problem
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.runtime.config import DEFAULT_WRITES_PER_S
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.tests.budget import examples
 
 CLIENTS = (1, "address")
 IDLE = (0, 0, 0)

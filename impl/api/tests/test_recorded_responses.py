@@ -16,20 +16,20 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 from trio.testing import MockClock
 
-from harness.tests.new_commands import unless_commands_are_new
-from impl.api.app import create_app
-from impl.api.tests.fake_service import MESSAGE_ID, STATUS, WEBHOOK, FakeCluster, FakeService, default_reply
-from impl.api.tests.generated_requests import SECRET, generate
-from impl.api.tests.limited_api import limited
-from impl.api.tests.subscription_server import SubscribableService
-from impl.chat import commands
-from impl.chat.secrets import digest_of
-from impl.http.limits import CHUNK_TIMEOUT_S
-from impl.http.server import serve_on
-from impl.http.tests.memory_net import MemoryListener
-from impl.node.environment import Environment
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.transport.stream import READ_BYTES
+from telegraft.harness.tests.new_commands import unless_commands_are_new
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.fake_service import MESSAGE_ID, STATUS, WEBHOOK, FakeCluster, FakeService, default_reply
+from telegraft.impl.api.tests.generated_requests import SECRET, generate
+from telegraft.impl.api.tests.limited_api import limited
+from telegraft.impl.api.tests.subscription_server import SubscribableService
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.http.limits import CHUNK_TIMEOUT_S
+from telegraft.impl.http.server import serve_on
+from telegraft.impl.http.tests.memory_net import MemoryListener
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.transport.stream import READ_BYTES
 
 RECORD = Path(__file__).with_name("recorded_responses.txt")
 

@@ -6,11 +6,11 @@ import msgspec
 import pytest
 from pydantic import Field, ValidationError, model_validator
 
-from impl.api import schemas
-from impl.api.request_body import parse_body
-from impl.api.schemas.flat_decoders import flat_decoder
-from impl.http.parser import Head
-from impl.http.problems import Problem
+from telegraft.impl.api import schemas
+from telegraft.impl.api.request_body import parse_body
+from telegraft.impl.api.schemas.flat_decoders import flat_decoder
+from telegraft.impl.http.parser import Head
+from telegraft.impl.http.problems import Problem
 
 HEAD = Head(b"PUT / HTTP/1.0")
 

@@ -5,11 +5,11 @@ from base64 import urlsafe_b64decode
 
 import pytest
 
-from impl.api.app import create_app
-from impl.api.auth import passwords
-from impl.api.tests.asgi import call
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.node.environment import Environment
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.auth import passwords
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.node.environment import Environment
 
 PASSWORD = "Ünter den \N{SNOWMAN} 9 " + "x" * 240 + "Y"
 

@@ -6,13 +6,13 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.api.slack import colors, layout, mrkdwn
-from impl.api.slack.mentions import Mentions
-from impl.api.slack.splitting import split
-from impl.chat.markdown import MarkdownNode, parse
-from impl.chat.tests.formatting import AS_TYPED, WORDS
-from impl.http.limits import TEXT_MAX_CHARACTERS
-from impl.tests.budget import examples
+from telegraft.impl.api.slack import colors, layout, mrkdwn
+from telegraft.impl.api.slack.mentions import Mentions
+from telegraft.impl.api.slack.splitting import split
+from telegraft.impl.chat.markdown import MarkdownNode, parse
+from telegraft.impl.chat.tests.formatting import AS_TYPED, WORDS
+from telegraft.impl.http.limits import TEXT_MAX_CHARACTERS
+from telegraft.impl.tests.budget import examples
 
 
 def text_of(**payload):

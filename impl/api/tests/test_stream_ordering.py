@@ -13,14 +13,14 @@ from structlog.testing import capture_logs
 from trio.testing import MockClock, lockstep_stream_pair
 from wsproto.events import BytesMessage, CloseConnection, Ping, Pong, TextMessage
 
-from harness.chat.workloads.websocket_client import Socket, SocketClosed
-from impl.api.tests.subscription_server import message, subscription_server
-from impl.client.requests import event_of, missed_of
-from impl.client.subscriptions import _Stream
-from impl.http.limits import CREDITS_MAX
-from impl.http.parser import ChunkedBody
-from impl.http.tests.memory_net import request_bytes
-from impl.tests.budget import examples
+from telegraft.harness.chat.workloads.websocket_client import Socket, SocketClosed
+from telegraft.impl.api.tests.subscription_server import message, subscription_server
+from telegraft.impl.client.requests import event_of, missed_of
+from telegraft.impl.client.subscriptions import _Stream
+from telegraft.impl.http.limits import CREDITS_MAX
+from telegraft.impl.http.parser import ChunkedBody
+from telegraft.impl.http.tests.memory_net import request_bytes
+from telegraft.impl.tests.budget import examples
 
 pytestmark = pytest.mark.long
 

@@ -6,16 +6,16 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from impl.api.app import create_app
-from impl.api.tests.subscription_server import Events, SubscribableService, subscription_server
-from impl.chat import commands
-from impl.chat.subscriptions import subscriber
-from impl.http.https import Https
-from impl.http.server import parse_bind, serve
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.tls import encrypted
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.transport.tls.tests.authority import files
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.subscription_server import Events, SubscribableService, subscription_server
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.subscriptions import subscriber
+from telegraft.impl.http.https import Https
+from telegraft.impl.http.server import parse_bind, serve
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.http.tests.tls import encrypted
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.transport.tls.tests.authority import files
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""The API applies the rules of ``impl.chat.text`` to requests, and to what earlier releases stored."""
+"""The API applies the rules of ``telegraft.impl.chat.text`` to requests, and to what earlier releases stored."""
 
 import json
 import unicodedata
@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from impl.api.app import create_app
-from impl.api.auth import passwords
-from impl.api.costs import batch_cost, text_cost
-from impl.api.tests.asgi import call
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat import commands
-from impl.node.environment import Environment
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.auth import passwords
+from telegraft.impl.api.costs import batch_cost, text_cost
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat import commands
+from telegraft.impl.node.environment import Environment
 
 COST = (1, 8)
 PASSWORD = "gr\u00fcne M\u00f6we am K\u00e4fig"

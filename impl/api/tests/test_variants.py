@@ -8,14 +8,14 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeService
-from impl.api.tests.in_memory_api import InMemoryApi, problem_of
-from impl.api.tests.subscription_server import message, subscription_server
-from impl.api.tests.virtual_time import in_virtual_time
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.tests.budget import examples
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.api.tests.in_memory_api import InMemoryApi, problem_of
+from telegraft.impl.api.tests.subscription_server import message, subscription_server
+from telegraft.impl.api.tests.virtual_time import in_virtual_time
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.tests.budget import examples
 
 pytestmark = pytest.mark.long
 

@@ -10,13 +10,13 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.api.app import create_app
-from impl.api.slack.colors import GREEN, RED
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService
-from impl.chat.commands import WriteInSession, in_session
-from impl.http.limits import TEXT_MAX_CHARACTERS
-from impl.tests.budget import examples
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.slack.colors import GREEN, RED
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService
+from telegraft.impl.chat.commands import WriteInSession, in_session
+from telegraft.impl.http.limits import TEXT_MAX_CHARACTERS
+from telegraft.impl.tests.budget import examples
 
 KEYS = (
     *("text", "title", "title_link", "pretext", "fallback", "footer", "fields", "value", "name", "color", "url"),

@@ -10,11 +10,11 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.api.slack.field_names import MAX_NAME_CHARACTERS, MAX_NAMES
-from impl.api.tests.test_webhook_content import any_members, post
-from impl.api.tests.test_webhooks import multipart
-from impl.tests.budget import examples
-from spec.chat import mentions
+from telegraft.impl.api.slack.field_names import MAX_NAME_CHARACTERS, MAX_NAMES
+from telegraft.impl.api.tests.test_webhook_content import any_members, post
+from telegraft.impl.api.tests.test_webhooks import multipart
+from telegraft.impl.tests.budget import examples
+from telegraft.spec.chat import mentions
 
 
 async def listed_for(body):

@@ -6,13 +6,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.api.tests.test_bots import HERE, in_every_field, rich_text
-from impl.api.tests.test_webhook_content import post
-from impl.chat.markdown import parse
-from impl.chat.text import escape_mentions, names_in
-from impl.http.limits import TEXT_MAX_CHARACTERS
-from impl.tests.budget import examples
-from spec.chat import mentions
+from telegraft.impl.api.tests.test_bots import HERE, in_every_field, rich_text
+from telegraft.impl.api.tests.test_webhook_content import post
+from telegraft.impl.chat.markdown import parse
+from telegraft.impl.chat.text import escape_mentions, names_in
+from telegraft.impl.http.limits import TEXT_MAX_CHARACTERS
+from telegraft.impl.tests.budget import examples
+from telegraft.spec.chat import mentions
 
 OFF = {"link_names": 0}
 ALL_FORMS = "@here @ann <!channel> <@bob>"

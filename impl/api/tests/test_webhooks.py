@@ -10,15 +10,15 @@ import structlog
 import trio
 from structlog.testing import capture_logs
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.http.redaction import redacted_target
-from impl.node import reasons
-from impl.node.environment import Environment
-from impl.node.service import NotDone
-from impl.runtime import log_config
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.http.redaction import redacted_target
+from telegraft.impl.node import reasons
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.runtime import log_config
 
 TEXT = b'{"text":"up"}'
 SECRET = WEBHOOK_TOKEN[-20:]

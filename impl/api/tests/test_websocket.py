@@ -11,21 +11,27 @@ from hypothesis import strategies as st
 from wsproto.events import CloseConnection, Ping, Pong, TextMessage
 from wsproto.frame_protocol import Opcode
 
-from harness.chat.workloads.websocket_client import Socket, SocketClosed
-from impl.api.app import create_app
-from impl.api.tests.subscription_server import HANDSHAKE, SubscribableService, heard, message, subscription_server
-from impl.api.tests.virtual_time import in_virtual_time
-from impl.chat import commands
-from impl.chat.secrets import digest_of
-from impl.http.header_formats import token_of
-from impl.http.https import Https
-from impl.http.limits import BATCH_MAX_BYTES
-from impl.http.server import parse_bind, serve
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.tls import encrypted
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.tests.budget import examples
-from impl.transport.tls.tests.authority import files
+from telegraft.harness.chat.workloads.websocket_client import Socket, SocketClosed
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.subscription_server import (
+    HANDSHAKE,
+    SubscribableService,
+    heard,
+    message,
+    subscription_server,
+)
+from telegraft.impl.api.tests.virtual_time import in_virtual_time
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.http.header_formats import token_of
+from telegraft.impl.http.https import Https
+from telegraft.impl.http.limits import BATCH_MAX_BYTES
+from telegraft.impl.http.server import parse_bind, serve
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.http.tests.tls import encrypted
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.tests.budget import examples
+from telegraft.impl.transport.tls.tests.authority import files
 
 
 @pytest.mark.long

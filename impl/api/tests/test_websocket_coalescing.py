@@ -8,11 +8,11 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 from wsproto.events import CloseConnection, Ping, Pong, TextMessage
 
-from harness.chat.workloads.websocket_client import Socket
-from impl.api.tests.subscription_server import message, subscription_server
-from impl.chat.service import execute_each
-from impl.http.limits import BATCH_MAX_MESSAGES
-from impl.node.service import NotDone
+from telegraft.harness.chat.workloads.websocket_client import Socket
+from telegraft.impl.api.tests.subscription_server import message, subscription_server
+from telegraft.impl.chat.service import execute_each
+from telegraft.impl.http.limits import BATCH_MAX_MESSAGES
+from telegraft.impl.node.service import NotDone
 
 
 def counted_batches(service, before=None):

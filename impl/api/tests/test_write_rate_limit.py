@@ -5,18 +5,18 @@ import json
 import pytest
 import trio
 
-from impl.api.app import create_app
-from impl.api.openapi import OPERATIONS
-from impl.api.quotas import Quotas
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeCluster, FakeService
-from impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited
-from impl.api.tests.minimal_requests import minimal_request
-from impl.api.tests.subscription_server import SubscribableService, message
-from impl.chat import commands
-from impl.http import limits
-from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES
-from impl.runtime.config import DEFAULT_WRITES_PER_S
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.quotas import Quotas
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeCluster, FakeService
+from telegraft.impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited
+from telegraft.impl.api.tests.minimal_requests import minimal_request
+from telegraft.impl.api.tests.subscription_server import SubscribableService, message
+from telegraft.impl.chat import commands
+from telegraft.impl.http import limits
+from telegraft.impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES
+from telegraft.impl.runtime.config import DEFAULT_WRITES_PER_S
 
 LIMITED = [operation for operation in OPERATIONS if {TOO_MANY_WRITES, TOO_MANY_REQUESTS} & {*operation.problems}]
 

@@ -11,8 +11,8 @@ from collections import Counter, defaultdict
 from contextlib import contextmanager
 from pathlib import Path
 
-from impl.node.tests.counting import SOURCES
-from impl.node.threads.worker_thread import WorkerThread
+from telegraft.impl.node.tests.counting import SOURCES
+from telegraft.impl.node.threads.worker_thread import WorkerThread
 
 INSTRUCTIONS_PER_COUNT = 25
 """Counting more often only costs time: each count is a call into Python, which the profiler then sees too."""

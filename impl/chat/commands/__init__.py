@@ -15,8 +15,8 @@ from typing import TypeAlias, TypeGuard, TypeVar, get_args, overload
 
 import msgspec
 
-from impl.chat.commands.declarations import *
-from impl.chat.commands.replies import *
+from telegraft.impl.chat.commands.declarations import *
+from telegraft.impl.chat.commands.replies import *
 
 Transaction: TypeAlias = ChatWrite | FileTransaction | CustomCommand
 """Commands with a transaction id, whose response is stored for retries."""
@@ -42,7 +42,7 @@ class WriteInSession(msgspec.Struct, frozen=True, array_like=True, tag=22):
 
 
 class WriteInSteps(WriteInSession, frozen=True, array_like=True, omit_defaults=True, tag=42):
-    """Wraps a write so that it does at most ``step_limit`` units of work (``impl.chat.rules.steps``). If more remains,
+    """Limits a write to ``step_limit`` units of work (``impl/chat/rules/steps.py``). If more remains,
     the reply is ``DoneInPart``. Only a leader adds this wrapper, with ``session_id`` 0 if there is no session."""
 
     step_limit: int
@@ -162,7 +162,7 @@ def schema_of(command: Command) -> int:
 _ESCAPED_SINCE = 8
 _MAGIC_PREFIX = b"\xf5T"
 _ESCAPED_PREFIX = b"\xf5T_"
-"""The repair of a log searches it for ``impl.storage.codec.FRAME_MAGIC``. No text has those bytes, but a file could
+"""The repair of a log searches it for the codec's ``FRAME_MAGIC``. No text has those bytes, but a file could
 imitate a whole frame. So they are broken up in the commands of this schema version and later ones."""
 
 

@@ -20,8 +20,8 @@ from typing import Final
 
 import msgspec
 
-from impl.chat.commands import MoveMarker, Reply, Send, SendAbout, SendAsBot, Write, WriteInSession, schema_of
-from impl.runtime.formats import CHAT_VERSIONS
+from telegraft.impl.chat.commands import MoveMarker, Reply, Send, SendAbout, SendAsBot, Write, WriteInSession, schema_of
+from telegraft.impl.runtime.formats import CHAT_VERSIONS
 
 BATCH_SCHEMA: Final = 3
 """The schema version of batch entries."""

@@ -1,4 +1,4 @@
-"""Defines the replies of the chat service and the records in them. Import them from ``impl.chat.commands``."""
+"""Defines the replies of the chat service and the records in them. Import them from ``impl/chat/commands``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
-from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
+from telegraft.impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
 
 ABOUT = ("reply", "edit", "delete", "react")
 """The kinds of messages that refer to another message. Only its author may edit it; higher roles may delete it too."""
@@ -410,7 +410,7 @@ class Event(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Cursor(msgspec.Struct, frozen=True, array_like=True):
-    """The state of a ``CatchUp`` between two steps; see ``impl.chat.store.catch_up``."""
+    """The state of a ``CatchUp`` between two steps; see ``telegraft.impl.chat.store.catch_up``."""
 
     phase: Literal["scan", "search", "tail"] = "scan"  # "tail": scan what arrived during a search
     horizon: int = 0  # the last id that the search covers; for "tail", the last id at the previous step

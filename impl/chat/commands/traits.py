@@ -1,4 +1,4 @@
-"""The terms in which ``impl.chat.commands.declarations`` describes who may send a command, and what it does."""
+"""The terms in which ``impl/chat/commands/declarations`` describes who may send a command, and what it does."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Reads(Flag):
     ANYTHING = 0
     """The query runs on a thread, within a budget, and after all buffered rows are written."""
     BOUNDED = auto()
-    """Its work does not grow with the data, so it needs no budget (``impl.chat.node.large_queries``)."""
+    """Its work does not grow with the data, so it needs no budget (``telegraft.impl.chat.node.large_queries``)."""
     ALWAYS_SHORT = auto()
     """It may run on the event loop, whatever its arguments."""
     PAGED = auto()

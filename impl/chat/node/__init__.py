@@ -1,1 +1,1 @@
-"""Runs the chat service on the application-independent Raft node of ``impl.node``."""
+"""Runs the chat service on the application-independent Raft node of ``telegraft.impl.node``."""

@@ -1,7 +1,8 @@
 """Admits the chunks of uploads to the log a few at a time, so that messages and heartbeats never queue behind many.
 
-A chunk passes two windows (``impl.chat.chunk_window``), outside the queue of writes. That of the API which received it
-keeps the link to the leader free. That of the leader, here, keeps the log and the links to the followers free.
+A chunk passes two windows (``telegraft.impl.chat.chunk_window``), outside the queue of writes. That of the API which
+received it keeps the link to the leader free. That of the leader, here, keeps the log and the links to the followers
+free.
 
 On fast links a window never stays full for long, and chunks would take all of the nodes' CPU and disk time. So
 while the leader serves other requests, it also *paces* the chunks. Long links are exempt, because there that time is a
@@ -19,11 +20,11 @@ from typing import Any, Final
 import trio
 from msgspec.structs import replace
 
-from impl.chat import commands
-from impl.chat.chunk_window import ChunkWindow
-from impl.chat.commands import PutChunk, Reply, Write, in_session
-from impl.node.node import Node
-from impl.node.requests.request_routing import RequestKind
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.chunk_window import ChunkWindow
+from telegraft.impl.chat.commands import PutChunk, Reply, Write, in_session
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.requests.request_routing import RequestKind
 
 PACING_S: Final = 0.2
 """How long chunks are paced after another request has begun. That covers its commit on any link that is paced, and the

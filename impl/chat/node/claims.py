@@ -2,7 +2,7 @@
 
 Until there is an administrator, every node that requires logins has its own, so no single disk is needed. Afterward a
 node creates one only if ``CLAIM_REQUEST_FILE`` appears in its data directory. No HTTP request can cause that, and only
-the secret's digest leaves the node. ``spec.chat.administrators`` defines what a claim allows.
+the secret's digest leaves the node. ``telegraft.spec.chat.administrators`` defines what a claim allows.
 
 A used secret may have become known, so it must never work again. A node therefore offers only secrets that it has just
 drawn. One from its file may have come back with a rolled-back disk, and an earlier attempt may still commit late.
@@ -19,17 +19,17 @@ from typing import TYPE_CHECKING, Final
 import structlog
 import trio
 
-from impl.chat.commands import DECLARATIONS, RULES_V10, Done, FindRegistration, OfferClaim
-from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of, new_secret
-from impl.node.environment import Environment
-from impl.node.node import Node
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.storage.checksummed_file import read_if_exists, replace_file
-from impl.storage.errors import DiskFull, disk_operation
-from impl.storage.segments import sync_directory
+from telegraft.impl.chat.commands import DECLARATIONS, RULES_V10, Done, FindRegistration, OfferClaim
+from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of, new_secret
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.storage.checksummed_file import read_if_exists, replace_file
+from telegraft.impl.storage.errors import DiskFull, disk_operation
+from telegraft.impl.storage.segments import sync_directory
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 POLL_S: Final = 1.0
 OFFER_TIMEOUT_S: Final = 5.0

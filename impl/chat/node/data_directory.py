@@ -1,7 +1,7 @@
 """Opens a data directory with the chat's state machine, in this process or in a separate one.
 
 If ``chat.db`` does not match the log, it is set aside and rebuilt from the newest snapshot. A separate process
-(``impl.chat.out_of_process``) leaves the file to the node until that is done. ``is_disk_full`` classifies the
+(``telegraft.impl.chat.out_of_process``) leaves the file to the node until that is done. ``is_disk_full`` classifies the
 database's errors for the node.
 """
 
@@ -19,11 +19,11 @@ from typing import TYPE_CHECKING, cast
 import msgspec
 import structlog
 
-from impl.chat.node.startup_check import differences
-from impl.chat.node.write_times import time_of_copy
-from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild, position_of, replayed, retire
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import (
+from telegraft.impl.chat.node.startup_check import differences
+from telegraft.impl.chat.node.write_times import time_of_copy
+from telegraft.impl.chat.recovery import LogExtent, applied_in, open_or_rebuild, position_of, replayed, retire
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import (
     Connect,
     Origin,
     StateDamaged,
@@ -32,23 +32,29 @@ from impl.chat.store.database import (
     open_database,
     open_read_only,
 )
-from impl.chat.store.snapshots import NEW_SUFFIX, SnapshotUnusable, remove_database
-from impl.node.disk.copies import StateUnreadable, StoredState
-from impl.node.disk.data_directory import OpenDirectory, last_index, open_directory, set_damaged_snapshot_aside, term_at
-from impl.node.disk.state_marker import UNVERIFIED, create_marker
-from impl.raft.log import RaftLog
-from impl.raft.messages import Base, Entry
-from impl.runtime import log_events
-from impl.runtime.config import ConfigError, NodeConfig
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.disk import Disk, RealDisk, full_sync
-from impl.storage.errors import DiskFull, SnapshotDamaged, is_out_of_space
-from impl.storage.identity import Identity, read_identity_file
-from impl.storage.initialization import STATE_FILE
-from impl.storage.safety_copies import SET_ASIDE_SUFFIX, copies_of
+from telegraft.impl.chat.store.snapshots import NEW_SUFFIX, SnapshotUnusable, remove_database
+from telegraft.impl.node.disk.copies import StateUnreadable, StoredState
+from telegraft.impl.node.disk.data_directory import (
+    OpenDirectory,
+    last_index,
+    open_directory,
+    set_damaged_snapshot_aside,
+    term_at,
+)
+from telegraft.impl.node.disk.state_marker import UNVERIFIED, create_marker
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.config import ConfigError, NodeConfig
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.storage.disk import Disk, RealDisk, full_sync
+from telegraft.impl.storage.errors import DiskFull, SnapshotDamaged, is_out_of_space
+from telegraft.impl.storage.identity import Identity, read_identity_file
+from telegraft.impl.storage.initialization import STATE_FILE
+from telegraft.impl.storage.safety_copies import SET_ASIDE_SUFFIX, copies_of
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine, Process
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine, Process
 
 DATABASE = STATE_FILE
 
@@ -190,7 +196,7 @@ def open_configured(
     """Open the data directory, with an in-process or a separate-process state machine per ``config.chat_process``."""
     if config.chat_process == "none":
         return cast("OpenDirectory[AnyMachine]", open_chat_directory(disk, config, database, limits, connect))
-    from impl.chat.out_of_process.proxy import Process, StateMachineProxy  # deferred: rarely used
+    from telegraft.impl.chat.out_of_process.proxy import Process, StateMachineProxy  # deferred: rarely used
 
     path = Path(database)
     new_process = new_process or partial(Process, is_child=config.chat_process == "child")
@@ -209,7 +215,7 @@ def open_configured(
 
 def _start_plugin(machine: ChatStateMachine, program: Path) -> None:
     """Start the plug-in process. On failure, close the machine and raise ``ConfigError``."""
-    from impl.plugin.process import PluginProcess, ProcessFailed  # deferred: rarely used
+    from telegraft.impl.plugin.process import PluginProcess, ProcessFailed  # deferred: rarely used
 
     machine.plugin = PluginProcess(program)
     try:

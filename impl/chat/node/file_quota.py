@@ -14,16 +14,16 @@ import trio
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from impl.chat.commands import BeginUpload, Write, WriteInSession, in_session
-from impl.chat.service import FileQuotas
-from impl.node.node import Node
-from impl.node.replication.futures import LeaderChanged
-from impl.node.requests.request_routing import RequestKind
-from impl.node.service import Consistency, NotDone, OutcomeUnknown
-from impl.runtime.free_space import FreeBytes
+from telegraft.impl.chat.commands import BeginUpload, Write, WriteInSession, in_session
+from telegraft.impl.chat.service import FileQuotas
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.replication.futures import LeaderChanged
+from telegraft.impl.node.requests.request_routing import RequestKind
+from telegraft.impl.node.service import Consistency, NotDone, OutcomeUnknown
+from telegraft.impl.runtime.free_space import FreeBytes
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 RESERVED_BYTES: Final = 256 * 1024 * 1024
 """The disk space that files leave to messages, the -wal file and the search index."""

@@ -8,17 +8,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from impl.chat.node.log_sizes import LogSize
-from impl.chat.node.startup_check import abridged_bytes
-from impl.chat.store.logical_state import ADDED_TABLES
-from impl.chat.store.snapshots import SnapshotUnusable, read_rows
-from impl.node.node import Node
-from impl.raft.messages import Entry
-from impl.storage.errors import StorageError
-from impl.storage.snapshots import Snapshot, SnapshotStore
+from telegraft.impl.chat.node.log_sizes import LogSize
+from telegraft.impl.chat.node.startup_check import abridged_bytes
+from telegraft.impl.chat.store.logical_state import ADDED_TABLES
+from telegraft.impl.chat.store.snapshots import SnapshotUnusable, read_rows
+from telegraft.impl.node.node import Node
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.storage.errors import StorageError
+from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 FILES: Final = next(table for table in ADDED_TABLES if table.name == "files")
 

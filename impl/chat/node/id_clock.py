@@ -1,8 +1,9 @@
 """Provides the time in ids, which must keep advancing when the cluster's clock is set back.
 
-*Id time* is the cluster time (``impl.node.membership.cluster_clock``) plus a replicated offset, normally 0. Log time,
-and with it all expiry, advances only while id time does. So if the log is ahead of the id time, the leader commits a
-``CorrectClock`` that raises the offset, and stamps nothing else meanwhile. Messages are dated without the offset.
+*Id time* is the cluster time (``telegraft.impl.node.membership.cluster_clock``) plus a replicated offset, normally 0.
+Log time, and with it all expiry, advances only while id time does. So if the log is ahead of the id time, the leader
+commits a ``CorrectClock`` that raises the offset, and stamps nothing else meanwhile. Messages are dated without the
+offset.
 
 When the clock jumps forward, the leader lowers the offset again, as far as it can. Otherwise a clock that goes back and
 forth would use up the range of ids. Id time *skips* the rest of the jump: log time does not count it, so that stored
@@ -24,20 +25,20 @@ from typing import TYPE_CHECKING, Final
 import structlog
 import trio
 
-from impl.chat.commands import DECLARATIONS, CorrectClock
-from impl.chat.node.version_gate import VersionGate
-from impl.chat.snowflake import EPOCH_MS, TIME_MAX_MS, TIME_SHIFT
-from impl.chat.state_machine import writes_of
-from impl.chat.store.logical_state import LOG_TIME_STEP_MS
-from impl.node import reasons
-from impl.node.membership.cluster_clock import CHECK_INTERVAL_MS, MAX_SKEW_MS
-from impl.node.node import Node
-from impl.node.replication.futures import LeaderChanged
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.raft.messages import NORMAL, Entry
+from telegraft.impl.chat.commands import DECLARATIONS, CorrectClock
+from telegraft.impl.chat.node.version_gate import VersionGate
+from telegraft.impl.chat.snowflake import EPOCH_MS, TIME_MAX_MS, TIME_SHIFT
+from telegraft.impl.chat.state_machine import writes_of
+from telegraft.impl.chat.store.logical_state import LOG_TIME_STEP_MS
+from telegraft.impl.node import reasons
+from telegraft.impl.node.membership.cluster_clock import CHECK_INTERVAL_MS, MAX_SKEW_MS
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.replication.futures import LeaderChanged
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.raft.messages import NORMAL, Entry
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 CORRECTIONS_SINCE: Final = DECLARATIONS[CorrectClock].since
 

@@ -15,18 +15,18 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from impl.chat.commands import Query, Reply, commands_where
-from impl.chat.commands.traits import Reads
-from impl.chat.node.maintenance import try_commit
-from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
-from impl.chat.state_machine import ChatStateMachine, query_reader
-from impl.node import reasons
-from impl.node.node import Node
-from impl.node.service import Consistency, NotDone
-from impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.chat.commands import Query, Reply, commands_where
+from telegraft.impl.chat.commands.traits import Reads
+from telegraft.impl.chat.node.maintenance import try_commit
+from telegraft.impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
+from telegraft.impl.chat.state_machine import ChatStateMachine, query_reader
+from telegraft.impl.node import reasons
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.service import Consistency, NotDone
+from telegraft.impl.node.threads.disk_io import RunBlocking
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 MAY_BE_LARGE: Final = commands_where(lambda declared: not declared.is_write and Reads.BOUNDED not in declared.reads)
 

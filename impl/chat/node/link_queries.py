@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from impl.chat.commands import FindJoinLink, JoinLinks, JoinOffer, ListJoinLinks, Query, Reply, UseSession
-from impl.chat.snowflake import EPOCH_MS
-from impl.chat.store.logical_state import NEVER_AN_ID
-from impl.node import reasons
-from impl.node.node import Node
-from impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.chat.commands import FindJoinLink, JoinLinks, JoinOffer, ListJoinLinks, Query, Reply, UseSession
+from telegraft.impl.chat.snowflake import EPOCH_MS
+from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
+from telegraft.impl.node import reasons
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 LINK_QUERIES: Final = frozenset({FindJoinLink, ListJoinLinks})
 

@@ -3,13 +3,13 @@
 Files make a snapshot large, and a large snapshot is replaced only after a log of twice its size. Two things cannot wait
 for that.
 
-*The check at startup* (``impl.chat.node.startup_check``). A node whose abridged state fits the limit of that check also
-takes a snapshot when its log, without the chunks, exceeds the limit. That is rare: new messages enlarge the state
-faster than the log, so it takes many other writes, such as read markers.
+*The check at startup* (``telegraft.impl.chat.node.startup_check``). A node whose abridged state fits the limit of that
+check also takes a snapshot when its log, without the chunks, exceeds the limit. That is rare: new messages enlarge the
+state faster than the log, so it takes many other writes, such as read markers.
 
 *A low disk.* Removed files stay in the log and the snapshot, and a log that gets no new files hardly grows. So a node
-whose disk lowers its quota (``impl.chat.node.file_quota``) takes a snapshot once they hold enough space, and discards
-the whole log before it. They then hold none, so only further removals cause another.
+whose disk lowers its quota (``telegraft.impl.chat.node.file_quota``) takes a snapshot once they hold enough space, and
+discards the whole log before it. They then hold none, so only further removals cause another.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from typing import TYPE_CHECKING, Final
 import structlog
 import trio
 
-from impl.chat.node.file_quota import FileQuota
-from impl.chat.node.file_space import FileSpaceMeter
-from impl.chat.node.log_sizes import LogSize
-from impl.chat.node.startup_check import abridged_bytes, export_fits
-from impl.node.node import Node
-from impl.node.state_machine import SnapshotAbandoned, SnapshotSource
-from impl.runtime.event_loop import Wakeup
-from impl.storage.codec import FRAME_HEADER_BYTES
+from telegraft.impl.chat.node.file_quota import FileQuota
+from telegraft.impl.chat.node.file_space import FileSpaceMeter
+from telegraft.impl.chat.node.log_sizes import LogSize
+from telegraft.impl.chat.node.startup_check import abridged_bytes, export_fits
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.state_machine import SnapshotAbandoned, SnapshotSource
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.storage.codec import FRAME_HEADER_BYTES
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 LARGE_STATE_PAUSE_S: Final = 600.0
 """A state that was too large is measured again after this time. Deletions and expiry can shrink it."""

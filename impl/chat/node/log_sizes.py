@@ -8,8 +8,8 @@ from typing import Final
 
 import trio
 
-from impl.node.disk.log_reader import LogReader
-from impl.raft.messages import Entry
+from telegraft.impl.node.disk.log_reader import LogReader
+from telegraft.impl.raft.messages import Entry
 
 STEP_ENTRIES: Final = 512
 """The entries that are measured in one turn of the event loop."""

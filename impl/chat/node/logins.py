@@ -1,9 +1,9 @@
 """Makes a node require logins, unless its option ``trust_user_header`` is set.
 
 The replicated state trusts the user id in a command until the cluster has an administrator. Until then, a node that
-requires logins refuses by itself whatever the state would grant only because of that trust, as ``spec.chat.logins``
-specifies. This logs nothing that outlasts a change of the option. The first administrator then needs a secret from a
-node's disk (``impl.chat.node.claims``).
+requires logins refuses by itself whatever the state would grant only because of that trust, as
+``telegraft.spec.chat.logins`` specifies. This logs nothing that outlasts a change of the option. The first
+administrator then needs a secret from a node's disk (``telegraft.impl.chat.node.claims``).
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ import msgspec
 import structlog
 import trio
 
-from impl.chat import commands
-from impl.chat.commands import RULES_V10, Command, Registration, Rejected, Reply, in_session
-from impl.chat.node.maintenance import PROPOSAL_TIMEOUT_S
-from impl.chat.rules import join_links, registration
-from impl.chat.rules.accounts import SESSIONLESS
-from impl.chat.store.logical_state import NEVER_AN_ID
-from impl.node.node import Node
-from impl.node.service import Consistency, NotDone, OutcomeUnknown
-from impl.raft.messages import Entry
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import RULES_V10, Command, Registration, Rejected, Reply, in_session
+from telegraft.impl.chat.node.maintenance import PROPOSAL_TIMEOUT_S
+from telegraft.impl.chat.rules import join_links, registration
+from telegraft.impl.chat.rules.accounts import SESSIONLESS
+from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.service import Consistency, NotDone, OutcomeUnknown
+from telegraft.impl.raft.messages import Entry
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 Execute: TypeAlias = Callable[[Command, Consistency], Awaitable[Reply]]
 

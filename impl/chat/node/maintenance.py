@@ -12,20 +12,20 @@ from typing import TYPE_CHECKING, Final
 import structlog
 import trio
 
-from impl.chat.commands import UPLOAD_LIFETIME_MS, DoneInPart, ExpireUploads, UseSession
-from impl.chat.snowflake import TIME_SHIFT
-from impl.chat.state_machine import writes_of
-from impl.chat.store.epochs import current_epoch
-from impl.chat.store.logical_state import LOG_TIME_STEP_MS, NEVER_AN_ID
-from impl.node import reasons
-from impl.node.node import Node
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.raft.messages import NORMAL
-from impl.runtime.event_loop import Wakeup
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.chat.commands import UPLOAD_LIFETIME_MS, DoneInPart, ExpireUploads, UseSession
+from telegraft.impl.chat.snowflake import TIME_SHIFT
+from telegraft.impl.chat.state_machine import writes_of
+from telegraft.impl.chat.store.epochs import current_epoch
+from telegraft.impl.chat.store.logical_state import LOG_TIME_STEP_MS, NEVER_AN_ID
+from telegraft.impl.node import reasons
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.raft.messages import NORMAL
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 HOUR_MS: Final = 3_600_000
 
@@ -125,7 +125,7 @@ async def purge_files(node: Node[AnyMachine], wakeup: Wakeup) -> None:
 
 
 def awaits_epoch(machine: AnyMachine) -> bool:
-    """Return whether the cluster was restored and has applied no command since. See ``impl.chat.store.epochs``."""
+    """Return whether the cluster was restored and has applied no command since. See ``impl/chat/store/epochs.py``."""
     return bool(machine.progress.epochs) and not current_epoch(machine.progress.epochs)
 
 
@@ -171,8 +171,8 @@ class LogEraser:
     correction of the clock, gives no age, and its entry is erased at the next check. An idle cluster ends up with an
     empty log, and a member that was away for longer needs a snapshot.
 
-    The database is scrubbed (``impl.chat.store.scrubber``) every ``age_ms``. It stores the time of the last pass, so
-    restarts neither delay nor repeat one.
+    The database is scrubbed (``telegraft.impl.chat.store.scrubber``) every ``age_ms``. It stores the time of the last
+    pass, so restarts neither delay nor repeat one.
     """
 
     def __init__(self, node: Node[AnyMachine], id_time_ms: Callable[[], int], on_check: Callable[[int], None]) -> None:

@@ -11,7 +11,7 @@ import msgspec
 import structlog
 import trio
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     IN_SESSION,
     SCHEMA_VERSION,
     STEPS_SINCE,
@@ -45,19 +45,19 @@ from impl.chat.commands import (
     stamped,
     with_step_limit,
 )
-from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
-from impl.chat.commands.replies import hides_outcome, masks_stored_response
-from impl.chat.node import logins
-from impl.chat.node.chunk_writes import CAUSE_NO_PACING, ChunkWrites
-from impl.chat.node.claims import Claims
-from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
-from impl.chat.node.file_quota import FileQuota
-from impl.chat.node.file_space import FileSpaceMeter
-from impl.chat.node.id_clock import IdClock
-from impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
-from impl.chat.node.link_queries import LINK_QUERIES, query_links
-from impl.chat.node.log_shortener import LogShortener
-from impl.chat.node.maintenance import (
+from telegraft.impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
+from telegraft.impl.chat.commands.replies import hides_outcome, masks_stored_response
+from telegraft.impl.chat.node import logins
+from telegraft.impl.chat.node.chunk_writes import CAUSE_NO_PACING, ChunkWrites
+from telegraft.impl.chat.node.claims import Claims
+from telegraft.impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
+from telegraft.impl.chat.node.file_quota import FileQuota
+from telegraft.impl.chat.node.file_space import FileSpaceMeter
+from telegraft.impl.chat.node.id_clock import IdClock
+from telegraft.impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
+from telegraft.impl.chat.node.link_queries import LINK_QUERIES, query_links
+from telegraft.impl.chat.node.log_shortener import LogShortener
+from telegraft.impl.chat.node.maintenance import (
     LogEraser,
     advance_log_time,
     announce_restore,
@@ -66,32 +66,32 @@ from impl.chat.node.maintenance import (
     purge_files,
     run_checkpoints,
 )
-from impl.chat.node.search_worker import SearchWorker
-from impl.chat.node.snapshot_replay import recorded_effects, replay
-from impl.chat.node.stamps import Stamper
-from impl.chat.node.version_gate import VersionGate
-from impl.chat.push.sender import PushSender
-from impl.chat.push.settings import load_push_settings
-from impl.chat.push.statistics import PushStatistics
-from impl.chat.rules.dispatch import is_short
-from impl.chat.search_index import SearchQuery
-from impl.chat.service import ChatService, Outcome, execute_each
-from impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
-from impl.chat.store.database import is_corruption
-from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
-from impl.node import reasons
-from impl.node.environment import Environment
-from impl.node.node import Network, Node, NodeStatistics
-from impl.node.requests.request_routing import RequestKind
-from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown, detached
-from impl.node.state_machine import Application, Bulk
-from impl.raft.messages import NOBODY
-from impl.runtime.config import NodeConfig
-from impl.runtime.event_loop import Wakeup, current_time
-from impl.storage.disk import Disk
-from impl.storage.identity import note_accounts
-from impl.storage.snapshots import SnapshotStore
-from impl.transport.framing import Hello
+from telegraft.impl.chat.node.search_worker import SearchWorker
+from telegraft.impl.chat.node.snapshot_replay import recorded_effects, replay
+from telegraft.impl.chat.node.stamps import Stamper
+from telegraft.impl.chat.node.version_gate import VersionGate
+from telegraft.impl.chat.push.sender import PushSender
+from telegraft.impl.chat.push.settings import load_push_settings
+from telegraft.impl.chat.push.statistics import PushStatistics
+from telegraft.impl.chat.rules.dispatch import is_short
+from telegraft.impl.chat.search_index import SearchQuery
+from telegraft.impl.chat.service import ChatService, Outcome, execute_each
+from telegraft.impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
+from telegraft.impl.chat.store.database import is_corruption
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
+from telegraft.impl.node import reasons
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.node import Network, Node, NodeStatistics
+from telegraft.impl.node.requests.request_routing import RequestKind
+from telegraft.impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown, detached
+from telegraft.impl.node.state_machine import Application, Bulk
+from telegraft.impl.raft.messages import NOBODY
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.event_loop import Wakeup, current_time
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.identity import note_accounts
+from telegraft.impl.storage.snapshots import SnapshotStore
+from telegraft.impl.transport.framing import Hello
 
 BATCH_KIND = 4
 CHUNK_KIND = 5
@@ -375,7 +375,7 @@ class ChatNode:
         return self._versions.supports(schema)
 
     async def search(self, query: SearchQuery, *, timeout_s: float) -> FoundMessages:
-        """Search a user's chats; see ``impl.chat.service.search``."""
+        """Search a user's chats; see ``telegraft.impl.chat.service.search``."""
         self.raft.alarms.check_in_service()
         return await self._search.search(query, trio.current_time() + timeout_s)
 

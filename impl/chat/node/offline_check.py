@@ -9,11 +9,11 @@ from enum import Enum, auto
 from itertools import groupby
 from pathlib import Path
 
-from impl.chat.commands import CustomDigest
-from impl.chat.node.snapshot_replay import scratch_state
-from impl.chat.store.database import Origin, open_read_only
-from impl.chat.store.logical_state import UnusableEntry
-from impl.node.disk.copies import Copy, StateUnreadable, StoredState
+from telegraft.impl.chat.commands import CustomDigest
+from telegraft.impl.chat.node.snapshot_replay import scratch_state
+from telegraft.impl.chat.store.database import Origin, open_read_only
+from telegraft.impl.chat.store.logical_state import UnusableEntry
+from telegraft.impl.node.disk.copies import Copy, StateUnreadable, StoredState
 
 
 class Agreement(Enum):

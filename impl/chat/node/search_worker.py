@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, Final
 import structlog
 import trio
 
-from impl.chat.commands import FoundMessages
-from impl.chat.node.maintenance import try_commit
-from impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery
-from impl.chat.state_machine import ChatStateMachine
-from impl.node import reasons
-from impl.node.environment import Environment
-from impl.node.replication.applier import Applier
-from impl.node.service import NotDone
+from telegraft.impl.chat.commands import FoundMessages
+from telegraft.impl.chat.node.maintenance import try_commit
+from telegraft.impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.node import reasons
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.service import NotDone
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 MAX_PAUSE_S: Final = 600.0
 """The pause after a failed step doubles up to this."""

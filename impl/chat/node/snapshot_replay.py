@@ -1,7 +1,7 @@
 """Implements ``Application.replay`` for the chat, with a scratch database next to ``chat.db``.
 
 A second process of the plug-in applies its commands. The program may have changed since it first did, so the digests
-of their effects (``impl.chat.rules.plugin``) say whether the replay can be trusted over ``chat.db``.
+of their effects (``telegraft.impl.chat.rules.plugin``) say whether the replay can be trusted over ``chat.db``.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from impl.chat.commands import CustomDigests, ListCustomDigests
-from impl.chat.recovery import replayed
-from impl.chat.store.database import Connect, Origin, StateUnusable
-from impl.chat.store.logical_state import UnusableEntry
-from impl.chat.store.snapshots import SnapshotUnusable
-from impl.node.state_machine import CannotReplay, NotVerified, ReplayDisputed, Replayed
-from impl.raft.messages import Entry
+from telegraft.impl.chat.commands import CustomDigests, ListCustomDigests
+from telegraft.impl.chat.recovery import replayed
+from telegraft.impl.chat.store.database import Connect, Origin, StateUnusable
+from telegraft.impl.chat.store.logical_state import UnusableEntry
+from telegraft.impl.chat.store.snapshots import SnapshotUnusable
+from telegraft.impl.node.state_machine import CannotReplay, NotVerified, ReplayDisputed, Replayed
+from telegraft.impl.raft.messages import Entry
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 STEP_INSTRUCTIONS: Final = 1_000_000
 """The SQLite instructions per step of a long statement, such as one that creates an index. Each step takes the GIL."""
@@ -63,7 +63,7 @@ def scratch_state(
     with ExitStack() as stack:
         plugin = None
         if program is not None:
-            from impl.plugin.process import PluginProcess  # deferred: rarely used
+            from telegraft.impl.plugin.process import PluginProcess  # deferred: rarely used
 
             plugin = stack.enter_context(closing(PluginProcess(program)))  # its first command starts it
             plugin.on_request = on_request

@@ -4,7 +4,8 @@ The state machine assigns ``max(last id + 1, stamp)``, which would carry into th
 number of a millisecond. So each stamp is above all ids of earlier entries, and is followed by enough unused sequence
 numbers for its own entry.
 
-The first leader after a restore draws new group bits, and later leaders keep them (see ``impl.chat.store.epochs``).
+The first leader after a restore draws new group bits, and later leaders keep them (see
+``telegraft.impl.chat.store.epochs``).
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     MAX_LINK_CHATS,
     CloseAccount,
     CorrectClock,
@@ -23,16 +24,24 @@ from impl.chat.commands import (
     Write,
     in_session,
 )
-from impl.chat.commands.batch_entry import BatchEntry
-from impl.chat.node.id_clock import IdClock, unapplied_commands
-from impl.chat.snowflake import EPOCH_MS, GROUP_MAX, SEQUENCE_MAX, TIME_SHIFT, SnowflakeOutOfRange, Snowflakes, decode
-from impl.chat.state_machine import writes_of
-from impl.node import reasons
-from impl.node.node import Node
-from impl.node.service import NotDone
+from telegraft.impl.chat.commands.batch_entry import BatchEntry
+from telegraft.impl.chat.node.id_clock import IdClock, unapplied_commands
+from telegraft.impl.chat.snowflake import (
+    EPOCH_MS,
+    GROUP_MAX,
+    SEQUENCE_MAX,
+    TIME_SHIFT,
+    SnowflakeOutOfRange,
+    Snowflakes,
+    decode,
+)
+from telegraft.impl.chat.state_machine import writes_of
+from telegraft.impl.node import reasons
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.service import NotDone
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 
 class Stamper:

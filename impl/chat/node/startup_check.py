@@ -1,8 +1,8 @@
 """Compares a small ``chat.db`` with the node's own snapshot and log, before the node serves from it.
 
 Those files have checksums, so this needs no peer. A larger database is compared with the peers once the node runs.
-The bytes of files do not count: beyond the limit, only the abridged state (``impl.chat.store.abridged``) is compared.
-``impl.chat.node.log_shortener`` keeps the log short enough although files postpone snapshots.
+The bytes of files do not count: beyond the limit, only the abridged state (``telegraft.impl.chat.store.abridged``) is
+compared. ``telegraft.impl.chat.node.log_shortener`` keeps the log short enough although files postpone snapshots.
 """
 
 from __future__ import annotations
@@ -12,20 +12,20 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Final, TypeVar
 
-from impl.chat.commands import PutChunk, in_session
-from impl.chat.commands.batch_entry import is_batch_entry
-from impl.chat.recovery import verify
-from impl.chat.state_machine import ChatStateMachine, writes_of
-from impl.chat.store import abridged
-from impl.chat.store.database import is_corruption, used_bytes
-from impl.chat.store.logical_state import UnusableEntry
-from impl.chat.store.snapshots import SnapshotUnusable, abridge
-from impl.node.disk.data_directory import OpenDirectory
-from impl.node.state_machine import SnapshotSource
-from impl.raft.messages import NORMAL, Entry
-from impl.storage.codec import FRAME_HEADER_BYTES
-from impl.storage.errors import LogDamaged
-from impl.storage.wal import Wal
+from telegraft.impl.chat.commands import PutChunk, in_session
+from telegraft.impl.chat.commands.batch_entry import is_batch_entry
+from telegraft.impl.chat.recovery import verify
+from telegraft.impl.chat.state_machine import ChatStateMachine, writes_of
+from telegraft.impl.chat.store import abridged
+from telegraft.impl.chat.store.database import is_corruption, used_bytes
+from telegraft.impl.chat.store.logical_state import UnusableEntry
+from telegraft.impl.chat.store.snapshots import SnapshotUnusable, abridge
+from telegraft.impl.node.disk.data_directory import OpenDirectory
+from telegraft.impl.node.state_machine import SnapshotSource
+from telegraft.impl.raft.messages import NORMAL, Entry
+from telegraft.impl.storage.codec import FRAME_HEADER_BYTES
+from telegraft.impl.storage.errors import LogDamaged
+from telegraft.impl.storage.wal import Wal
 
 LOG_MARGIN: Final = 2
 """The log may reach this multiple of the limit, because it grows further while a snapshot is taken."""

@@ -1,8 +1,8 @@
 """Keeps commands out of the log until every member can apply them, during a rolling upgrade.
 
 A node stops at a committed entry that its release does not know, and at a plug-in command if it has no plug-in.
-``impl.node.membership.member_versions`` knows each member's schema version (``impl.chat.commands``), and whether it has
-a plug-in.
+``telegraft.impl.node.membership.member_versions`` knows each member's schema version
+(``telegraft.impl.chat.commands``), and whether it has a plug-in.
 
 Once the log has an entry under new rules, a member of an earlier release can only stop there. It then holds nothing
 back, or adding one would bring back rules that let strangers in.
@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, get_args
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     RULES_VERSIONS,
     SCHEMA_VERSION,
     STEPS_SINCE,
@@ -25,11 +25,11 @@ from impl.chat.commands import (
     in_session,
     schema_of,
 )
-from impl.chat.commands.batch_entry import BatchEntry, schema_of_batch
-from impl.node import reasons
-from impl.node.membership.member_versions import MemberVersions
-from impl.node.service import NotDone
-from impl.raft.messages import NodeId
+from telegraft.impl.chat.commands.batch_entry import BatchEntry, schema_of_batch
+from telegraft.impl.node import reasons
+from telegraft.impl.node.membership.member_versions import MemberVersions
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.raft.messages import NodeId
 
 _FILE_WRITES: Final = frozenset(get_args(FileTransaction | FileWrite))
 
@@ -83,7 +83,7 @@ class VersionGate:
     def check_schema(self, schema: int, feature: str = "this command") -> None:
         """Raise ``NotDone`` if some member, or this release, does not support the schema version of a feature."""
         if schema > SCHEMA_VERSION:
-            raise NotDone(reasons.EARLIER_RELEASE, "this command has no schema version in impl.chat.commands")
+            raise NotDone(reasons.EARLIER_RELEASE, "this command has no schema version in impl/chat/commands")
         if (node_id := self._member_without(schema)) is not None:
             raise NotDone(
                 reasons.EARLIER_RELEASE,

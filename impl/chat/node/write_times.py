@@ -13,18 +13,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from impl.chat.commands import CorrectClock
-from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
-from impl.chat.state_machine import writes_of
-from impl.chat.store.corrections import Correction, read_last_correction
-from impl.chat.store.database import open_read_only
-from impl.chat.store.logical_state import UnusableEntry
-from impl.chat.store.snapshots import SnapshotUnusable, decode_header, read_blocks, rows_in
-from impl.node.disk.copies import Copy
-from impl.raft.messages import NORMAL, Entry
-from impl.storage.disk import RealDisk
-from impl.storage.errors import StorageError
-from impl.storage.snapshot_file import payload
+from telegraft.impl.chat.commands import CorrectClock
+from telegraft.impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
+from telegraft.impl.chat.state_machine import writes_of
+from telegraft.impl.chat.store.corrections import Correction, read_last_correction
+from telegraft.impl.chat.store.database import open_read_only
+from telegraft.impl.chat.store.logical_state import UnusableEntry
+from telegraft.impl.chat.store.snapshots import SnapshotUnusable, decode_header, read_blocks, rows_in
+from telegraft.impl.node.disk.copies import Copy
+from telegraft.impl.raft.messages import NORMAL, Entry
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import StorageError
+from telegraft.impl.storage.snapshot_file import payload
 
 UNREADABLE: Final = (sqlite3.Error, SnapshotUnusable, UnusableEntry, StorageError, OSError, UnicodeDecodeError)
 

@@ -17,17 +17,17 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar
 
 import msgspec
 
-from impl.chat.commands import FoundMessages, Query, Reply
-from impl.chat.rules.dispatch import WithinBudget
-from impl.chat.search_index import IndexStatus, SearchQuery
-from impl.chat.state_machine import OutOfOrder, StateMachineStatistics
-from impl.chat.store.cache import AuthMode
-from impl.chat.store.change_log import Change
-from impl.chat.store.database import Origin, StateDamaged, StateUnusable
-from impl.chat.store.logical_state import UnusableEntry
-from impl.node.state_machine import SnapshotAbandoned
-from impl.raft.messages import Entry
-from impl.runtime import formats
+from telegraft.impl.chat.commands import FoundMessages, Query, Reply
+from telegraft.impl.chat.rules.dispatch import WithinBudget
+from telegraft.impl.chat.search_index import IndexStatus, SearchQuery
+from telegraft.impl.chat.state_machine import OutOfOrder, StateMachineStatistics
+from telegraft.impl.chat.store.cache import AuthMode
+from telegraft.impl.chat.store.change_log import Change
+from telegraft.impl.chat.store.database import Origin, StateDamaged, StateUnusable
+from telegraft.impl.chat.store.logical_state import UnusableEntry
+from telegraft.impl.node.state_machine import SnapshotAbandoned
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.runtime import formats
 
 VERSION: Final = formats.STATE_MACHINE_PROTOCOL
 """Version of the frames and of the state machine's semantics. Both sides must match."""

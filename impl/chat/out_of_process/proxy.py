@@ -27,21 +27,27 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import structlog
 
-from impl.chat.commands import FoundMessages, Query, Reply
-from impl.chat.commands.batch_entry import is_batch_entry
-from impl.chat.out_of_process import protocol
-from impl.chat.out_of_process.protocol import Channel, Disconnected, Request, Response
-from impl.chat.out_of_process.server import address_of
-from impl.chat.rules.dispatch import WithinBudget
-from impl.chat.search_index import IndexStatus, SearchQuery
-from impl.chat.state_machine import BaseStateMachine, ChatStateMachine, EntryReply, OutOfOrder, StateMachineStatistics
-from impl.chat.store.cache import AuthMode
-from impl.chat.store.change_log import ChangeLog
-from impl.chat.store.database import Origin, StateUnusable
-from impl.chat.store.snapshots import PreparedState, decode_footer, place_database, read_blocks, set_aside
-from impl.node.state_machine import SnapshotAbandoned
-from impl.raft.messages import Entry
-from impl.storage.disk import RealDisk
+from telegraft.impl.chat.commands import FoundMessages, Query, Reply
+from telegraft.impl.chat.commands.batch_entry import is_batch_entry
+from telegraft.impl.chat.out_of_process import protocol
+from telegraft.impl.chat.out_of_process.protocol import Channel, Disconnected, Request, Response
+from telegraft.impl.chat.out_of_process.server import address_of
+from telegraft.impl.chat.rules.dispatch import WithinBudget
+from telegraft.impl.chat.search_index import IndexStatus, SearchQuery
+from telegraft.impl.chat.state_machine import (
+    BaseStateMachine,
+    ChatStateMachine,
+    EntryReply,
+    OutOfOrder,
+    StateMachineStatistics,
+)
+from telegraft.impl.chat.store.cache import AuthMode
+from telegraft.impl.chat.store.change_log import ChangeLog
+from telegraft.impl.chat.store.database import Origin, StateUnusable
+from telegraft.impl.chat.store.snapshots import PreparedState, decode_footer, place_database, read_blocks, set_aside
+from telegraft.impl.node.state_machine import SnapshotAbandoned
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.storage.disk import RealDisk
 
 FRAME_BYTES: Final = 16 * 1024
 """Payload per ``Apply`` frame, which holds at least one entry. The next frame is sent while one is being applied."""
@@ -52,7 +58,7 @@ POLL_S: Final = 0.05
 SHUTDOWN_TIMEOUT_S: Final = 5.0
 """How long shutdown waits for the process; the same as for a log write."""
 
-COMMAND: Final = [sys.executable, "-P", "-m", "impl", "statemachine", "--data-dir"]
+COMMAND: Final = [sys.executable, "-P", "-m", "telegraft.impl", "statemachine", "--data-dir"]
 
 STANDARD_ERROR: Final = 2
 

@@ -5,7 +5,7 @@ and the node resends from there. On disconnect the open transaction is *rolled b
 the last responses. So no entry is lost or applied twice, and the file never holds an entry whose response the node
 lacks.
 
-No other process can read the open database (``impl.chat.store.database``), so snapshots, large queries
+No other process can read the open database (``telegraft.impl.chat.store.database``), so snapshots, large queries
 and searches use additional connections.
 """
 
@@ -25,17 +25,17 @@ from typing import Final, NoReturn
 
 import structlog
 
-from impl.chat.commands import Reply
-from impl.chat.out_of_process import protocol
-from impl.chat.out_of_process.protocol import Channel, Disconnected, Request, Response
-from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import ChatStateMachine, EntryReply, query_reader
-from impl.chat.store.database import StateUnusable
-from impl.chat.store.snapshots import StateSnapshot
-from impl.runtime.accept import ACCEPT_RETRY_S
-from impl.runtime.log_config import configure_logging
-from impl.runtime.output import report_errors
-from impl.storage.initialization import STATE_FILE
+from telegraft.impl.chat.commands import Reply
+from telegraft.impl.chat.out_of_process import protocol
+from telegraft.impl.chat.out_of_process.protocol import Channel, Disconnected, Request, Response
+from telegraft.impl.chat.search_index import SearchIndex
+from telegraft.impl.chat.state_machine import ChatStateMachine, EntryReply, query_reader
+from telegraft.impl.chat.store.database import StateUnusable
+from telegraft.impl.chat.store.snapshots import StateSnapshot
+from telegraft.impl.runtime.accept import ACCEPT_RETRY_S
+from telegraft.impl.runtime.log_config import configure_logging
+from telegraft.impl.runtime.output import report_errors
+from telegraft.impl.storage.initialization import STATE_FILE
 
 SOCKET_SUFFIX: Final = ".socket"
 """``chat.db.socket`` is where the process listens."""
@@ -177,7 +177,7 @@ class StateMachineServer:
         self.machine = self._machine_class.open(self._database, request.origin)
         self.machine.auto_checkpoint = False
         if request.program:
-            from impl.plugin.process import PluginProcess, ProcessFailed  # few nodes have one
+            from telegraft.impl.plugin.process import PluginProcess, ProcessFailed  # few nodes have one
 
             self.machine.plugin = PluginProcess(Path(request.program))
             with suppress(ProcessFailed):  # the first command retries and reports the error
@@ -250,7 +250,7 @@ def listen(database: Path) -> NoReturn:
 
 
 def accept_forever(listener: socket.socket, serve: Callable[[socket.socket], None]) -> NoReturn:
-    """Serve each connection in its own thread. Like ``impl.runtime.accept``, retry after errors and log the first."""
+    """Give each connection a thread. Like ``impl/runtime/accept.py``, retry after errors and log the first."""
     has_failed = False
     while True:
         try:

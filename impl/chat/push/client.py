@@ -9,13 +9,13 @@ from typing import Final, Protocol
 import structlog
 import trio
 
-from impl.chat.commands import PushSubscription
-from impl.chat.push.payload import Notification, encode_payload
-from impl.chat.push.responses import Response
-from impl.chat.push.settings import PushSettings
-from impl.chat.push.statistics import PushStatistics
-from impl.node.environment import Environment
-from impl.runtime.push_hosts import Destination, destination_of
+from telegraft.impl.chat.commands import PushSubscription
+from telegraft.impl.chat.push.payload import Notification, encode_payload
+from telegraft.impl.chat.push.responses import Response
+from telegraft.impl.chat.push.settings import PushSettings
+from telegraft.impl.chat.push.statistics import PushStatistics
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.runtime.push_hosts import Destination, destination_of
 
 REQUESTS_PER_SERVICE: Final = 8
 """The requests to one entry of ``push_hosts`` that may be open at once."""
@@ -32,14 +32,14 @@ log = structlog.get_logger()
 
 
 class Transport(Protocol):
-    """The way to one push service; see ``impl.chat.push.transport``."""
+    """The way to one push service; see ``telegraft.impl.chat.push.transport``."""
 
     async def post(self, destination: Destination, headers: Mapping[str, str], body: bytes) -> Response: ...
     async def aclose(self) -> None: ...
 
 
 def _http_transports() -> Callable[[], Transport]:
-    from impl.chat.push.transport import HttpTransport, tls_context  # other nodes need no HTTP client
+    from telegraft.impl.chat.push.transport import HttpTransport, tls_context  # other nodes need no HTTP client
 
     tls = tls_context()
     return lambda: HttpTransport(tls, REQUESTS_PER_SERVICE)

@@ -10,9 +10,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.chat import markdown
-from impl.chat.commands import Activity, Invitation, Message, OwnChat, User
-from impl.chat.text import clean_line
+from telegraft.impl.chat import markdown
+from telegraft.impl.chat.commands import Activity, Invitation, Message, OwnChat, User
+from telegraft.impl.chat.text import clean_line
 
 MAX_PAYLOAD_BYTES: Final = 2048 - 103
 """Encryption adds 103 bytes. RFC 8030 promises room for 4,096, but Mozilla's service relays under 3,000 to phones."""

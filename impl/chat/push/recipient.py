@@ -20,15 +20,15 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.chat import commands
-from impl.chat.commands import Activity, Invitation, OwnChat, Page, PushSubscription, User
-from impl.chat.push.client import TTL_S, PushClient
-from impl.chat.push.payload import Notification
-from impl.chat.push.responses import MAX_ATTEMPTS, Response
-from impl.chat.push.state import PushState
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.chat.subscriptions.subscriber import Ended
-from impl.runtime.event_loop import current_time
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Activity, Invitation, OwnChat, Page, PushSubscription, User
+from telegraft.impl.chat.push.client import TTL_S, PushClient
+from telegraft.impl.chat.push.payload import Notification
+from telegraft.impl.chat.push.responses import MAX_ATTEMPTS, Response
+from telegraft.impl.chat.push.state import PushState
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.chat.subscriptions.subscriber import Ended
+from telegraft.impl.runtime.event_loop import current_time
 
 GRACE_S: Final = 3.0
 

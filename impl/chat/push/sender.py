@@ -15,25 +15,25 @@ from typing import TYPE_CHECKING, Final
 import structlog
 import trio
 
-from impl.chat.commands import Page, PushSubscription
-from impl.chat.push.client import PushClient
-from impl.chat.push.recipient import Recipient
-from impl.chat.push.service_queue import ServiceQueue
-from impl.chat.push.settings import PushSettings
-from impl.chat.push.state import PushState
-from impl.chat.push.statistics import PushStatistics
-from impl.chat.service import ChatService
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.chat.subscriptions.subscriber import Ended
-from impl.node.environment import Environment
-from impl.node.node import Node
-from impl.node.service import NotDone
-from impl.runtime.event_loop import next_turn
-from impl.runtime.push_hosts import destination_of
-from impl.runtime.steps import in_steps
+from telegraft.impl.chat.commands import Page, PushSubscription
+from telegraft.impl.chat.push.client import PushClient
+from telegraft.impl.chat.push.recipient import Recipient
+from telegraft.impl.chat.push.service_queue import ServiceQueue
+from telegraft.impl.chat.push.settings import PushSettings
+from telegraft.impl.chat.push.state import PushState
+from telegraft.impl.chat.push.statistics import PushStatistics
+from telegraft.impl.chat.service import ChatService
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.chat.subscriptions.subscriber import Ended
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.runtime.event_loop import next_turn
+from telegraft.impl.runtime.push_hosts import destination_of
+from telegraft.impl.runtime.steps import in_steps
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 PAGE: Final = 50
 """The subscriptions that are loaded or closed in one turn of the event loop."""

@@ -10,8 +10,8 @@ from typing import Final
 
 import trio
 
-from impl.chat.push.client import REQUESTS_PER_SERVICE
-from impl.chat.push.recipient import Recipient
+from telegraft.impl.chat.push.client import REQUESTS_PER_SERVICE
+from telegraft.impl.chat.push.recipient import Recipient
 
 REQUESTS_PER_USER: Final = 2
 """One user's share of a service's requests. Users choose their endpoints, which may all hang."""

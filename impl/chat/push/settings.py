@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from impl.runtime.config import ConfigError, NodeConfig, decode_text
-from impl.runtime.extras import missing_for_push
+from telegraft.impl.runtime.config import ConfigError, NodeConfig, decode_text
+from telegraft.impl.runtime.extras import missing_for_push
 
 if TYPE_CHECKING:
-    from impl.chat.push.keys import ServerKey
+    from telegraft.impl.chat.push.keys import ServerKey
 
 MAX_KEY_FILE_BYTES: Final = 64 * 1024
 
@@ -25,7 +25,7 @@ def load_push_settings(config: NodeConfig) -> PushSettings | None:
         return None
     if missing := missing_for_push():
         raise ConfigError(f"push_key_file: {missing}")
-    from impl.chat.push.keys import ServerKey
+    from telegraft.impl.chat.push.keys import ServerKey
 
     remedy = "copy the key of the other nodes, or create the cluster's key with `telegraft push-key`"
     try:

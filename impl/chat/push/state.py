@@ -8,12 +8,12 @@ from typing import Final, TypeVar
 
 import trio
 
-from impl.chat import commands
-from impl.chat.commands import MAX_RECORDED_PUSHES, Page, PlainQuery, PushSubscription, Rejected, Reply
-from impl.chat.service import ChatService
-from impl.chat.subscriptions.subscriber import Ended
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.runtime.event_loop import next_turn
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import MAX_RECORDED_PUSHES, Page, PlainQuery, PushSubscription, Rejected, Reply
+from telegraft.impl.chat.service import ChatService
+from telegraft.impl.chat.subscriptions.subscriber import Ended
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.runtime.event_loop import next_turn
 
 RECORD_INTERVAL_S: Final = 1.0
 TIMEOUT_S: Final = 5.0

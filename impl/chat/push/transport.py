@@ -13,9 +13,9 @@ from typing import Any, Final
 import httpcore2
 import trio
 
-from impl.chat.push.responses import Response, refusal_reason
-from impl.runtime.config import ConfigError
-from impl.runtime.push_hosts import Destination
+from telegraft.impl.chat.push.responses import Response, refusal_reason
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.runtime.push_hosts import Destination
 
 MAX_BODY_BYTES: Final = 8192
 """A response's body is read up to this size. The library limits the headers."""

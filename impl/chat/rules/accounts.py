@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from impl.chat import commands
-from impl.chat.commands import Done, Rejected, Reply, Session, SessionOpened, commands_where
-from impl.chat.commands.traits import Access
-from impl.chat.rules import reset_codes
-from impl.chat.rules.context import Handlers, State, user_exists
-from impl.chat.snowflake import ID_MAX, TIME_MAX_MS
-from impl.chat.store.cache import AuthMode
-from impl.chat.store.corrections import Correction, save_correction
-from impl.chat.store.database import update_user_version
-from impl.chat.store.logical_state import Progress, storable
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Done, Rejected, Reply, Session, SessionOpened, commands_where
+from telegraft.impl.chat.commands.traits import Access
+from telegraft.impl.chat.rules import reset_codes
+from telegraft.impl.chat.rules.context import Handlers, State, user_exists
+from telegraft.impl.chat.snowflake import ID_MAX, TIME_MAX_MS
+from telegraft.impl.chat.store.cache import AuthMode
+from telegraft.impl.chat.store.corrections import Correction, save_correction
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.logical_state import Progress, storable
 
 REVOKED_CLAIM: Final = "revoked"
 """The first claim of an unclaimed cluster after a restore. It is the digest of no secret."""

@@ -1,15 +1,15 @@
-"""Keeps track of who may join a chat: its guests, pending invitations and bans. ``spec.chat`` defines them."""
+"""Keeps track of who may join a chat: its guests, pending invitations and bans. ``spec/chat`` defines them."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import Final
 
-from impl.chat import commands
-from impl.chat.rules.context import Handlers, Membership, State
-from impl.chat.store.corrections import ID_AHEAD_MS
-from impl.chat.store.database import update_user_version
-from impl.chat.store.logical_state import bounds_of
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.rules.context import Handlers, Membership, State
+from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.logical_state import bounds_of
 
 OWN_RIGHT: Final = 0
 """Stands for the inviter in ``replaced_invitations`` if the user was a guest before being invited."""

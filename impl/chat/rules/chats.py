@@ -1,7 +1,7 @@
 """Implements the commands for users, chats, messages, membership and roles.
 
 The owner of a chat is the author of its first message, unless the table ``roles`` names another user. A direct chat has
-no owner. ``impl.chat.rules.dispatch`` describes how handlers are called.
+no owner. ``telegraft.impl.chat.rules.dispatch`` describes how handlers are called.
 """
 
 from __future__ import annotations
@@ -10,20 +10,20 @@ from typing import Final
 
 import msgspec
 
-from impl.chat import commands
-from impl.chat.commands import Message, Posted, Rejected, Reply, Unchanged
-from impl.chat.rules import accounts, admission, steps
-from impl.chat.rules.context import Handlers, Membership, State, user_exists
-from impl.chat.secrets import digest_of
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store import message_details
-from impl.chat.store.catch_up import read_missed
-from impl.chat.store.corrections import ID_AHEAD_MS
-from impl.chat.store.database import update_user_version
-from impl.chat.store.epochs import is_in_history
-from impl.chat.store.logical_state import Progress, bounds_of, storable
-from impl.chat.store.mentions import BROADCAST_NAMES
-from impl.chat.store.migration import HAS_TEXT
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Message, Posted, Rejected, Reply, Unchanged
+from telegraft.impl.chat.rules import accounts, admission, steps
+from telegraft.impl.chat.rules.context import Handlers, Membership, State, user_exists
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store import message_details
+from telegraft.impl.chat.store.catch_up import read_missed
+from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.epochs import is_in_history
+from telegraft.impl.chat.store.logical_state import Progress, bounds_of, storable
+from telegraft.impl.chat.store.mentions import BROADCAST_NAMES
+from telegraft.impl.chat.store.migration import HAS_TEXT
 
 EDITS_OF: Final = f"""
     INDEXED BY edits_with_text WHERE chat_id = ? AND CAST(text AS INTEGER) = ? AND kind = 'edit' AND {HAS_TEXT}

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeAlias, TypeGuard, get_arg
 import msgspec
 from sqlite_utils import Database
 
-from impl.chat.commands import Command, Reply, Transaction, WriteInSession, WriteInSteps
-from impl.chat.store.cache import TableCache
-from impl.chat.store.change_log import ChangeLog
-from impl.chat.store.logical_state import Progress, storable
+from telegraft.impl.chat.commands import Command, Reply, Transaction, WriteInSession, WriteInSteps
+from telegraft.impl.chat.store.cache import TableCache
+from telegraft.impl.chat.store.change_log import ChangeLog
+from telegraft.impl.chat.store.logical_state import Progress, storable
 
 if TYPE_CHECKING:
-    from impl.plugin.process import PluginProcess  # few nodes have a plug-in
+    from telegraft.impl.plugin.process import PluginProcess  # few nodes have a plug-in
 
 
 class State(Protocol):
@@ -32,7 +32,7 @@ class State(Protocol):
     session_id: int
     """The session of the write that is being applied; 0 for none."""
     step_limit: int
-    """The limit on the work of the write that is being applied (``impl.chat.rules.steps``); 0 for none."""
+    """The limit on the work of the write that is being applied (``telegraft.impl.chat.rules.steps``); 0 for none."""
     rules_version: int
     """The version of the rules for the write that is being applied; see ``commands.WriteInSteps``."""
     push_change_index: int
@@ -42,7 +42,7 @@ class State(Protocol):
 
 
 Handlers: TypeAlias = dict[type, Callable[..., Reply]]
-"""A table of handlers by command type. ``impl.chat.rules.dispatch`` describes their signatures."""
+"""A table of handlers by command type. ``telegraft.impl.chat.rules.dispatch`` describes their signatures."""
 
 # A set lookup is ten times as fast as ``isinstance`` with a union, and each command is checked often.
 TRANSACTIONS: Final = frozenset(get_args(Transaction))

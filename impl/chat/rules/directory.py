@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
-from impl.chat import commands
-from impl.chat.rules.context import Handlers, State
-from impl.chat.store.logical_state import bounds_of, storable
-from impl.chat.store.statements import MultiRow
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.rules.context import Handlers, State
+from telegraft.impl.chat.store.logical_state import bounds_of, storable
+from telegraft.impl.chat.store.statements import MultiRow
 
 SELECT_USERS: Final = """
     SELECT user_id, username, coalesce(name, ''), coalesce(about, ''), user_id IN administrators

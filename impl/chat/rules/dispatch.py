@@ -34,10 +34,10 @@ from typing import Any, Final
 
 import msgspec
 
-from impl.chat import commands
-from impl.chat.commands import Rejected, Reply, Transaction, Write, commands_where, decode_reply, in_session
-from impl.chat.commands.traits import Access, Reads
-from impl.chat.rules import (
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Rejected, Reply, Transaction, Write, commands_where, decode_reply, in_session
+from telegraft.impl.chat.commands.traits import Access, Reads
+from telegraft.impl.chat.rules import (
     accounts,
     admission,
     chats,
@@ -52,7 +52,7 @@ from impl.chat.rules import (
     timeline,
     user_views,
 )
-from impl.chat.rules.context import (
+from telegraft.impl.chat.rules.context import (
     ON_CHAT,
     TRANSACTIONS,
     WRITE_WRAPPERS,
@@ -63,10 +63,10 @@ from impl.chat.rules.context import (
     membership_of,
     user_exists,
 )
-from impl.chat.rules.idempotency import body_of, scope_of
-from impl.chat.snowflake import TIME_SHIFT
-from impl.chat.store.logical_state import LOG_TIME_STEP_MS, Progress, storable
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.chat.rules.idempotency import body_of, scope_of
+from telegraft.impl.chat.snowflake import TIME_SHIFT
+from telegraft.impl.chat.store.logical_state import LOG_TIME_STEP_MS, Progress, storable
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 REGISTRATIONS: Final = frozenset({commands.CreateUser, commands.Register, commands.RegisterByLink})
 """Commands that create a user."""

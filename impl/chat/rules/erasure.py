@@ -1,7 +1,7 @@
 """Implements the commands that close an account, delete a chat, or erase a user's messages.
 
-Each works in steps (``impl.chat.rules.steps``), so that no log entry blocks a node for long. Without a step limit they
-do what earlier releases did.
+Each works in steps (``telegraft.impl.chat.rules.steps``), so that no log entry blocks a node for long. Without a step
+limit they do what earlier releases did.
 
 No chat message announces these deletions, so each step that erases texts calls ``steps.record_erasure``.
 """
@@ -10,17 +10,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from impl.chat import commands
-from impl.chat.commands import Done, Rejected, Reply
-from impl.chat.rules import accounts, admission, chats, files, steps
-from impl.chat.rules.context import Handlers, State, membership_of, user_exists
-from impl.chat.rules.idempotency import horizon_ms, scope_of
-from impl.chat.secrets import digest_of
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store import bots, derived
-from impl.chat.store.database import update_user_version
-from impl.chat.store.logical_state import Progress, storable
-from impl.chat.store.migration import HAS_TEXT, IS_REACTION, IS_REGISTRATION, PERIOD_SHIFT
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Done, Rejected, Reply
+from telegraft.impl.chat.rules import accounts, admission, chats, files, steps
+from telegraft.impl.chat.rules.context import Handlers, State, membership_of, user_exists
+from telegraft.impl.chat.rules.idempotency import horizon_ms, scope_of
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store import bots, derived
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.logical_state import Progress, storable
+from telegraft.impl.chat.store.migration import HAS_TEXT, IS_REACTION, IS_REGISTRATION, PERIOD_SHIFT
 
 DELETE_LIMIT: Final = 1000
 """The number of messages that one ``DeleteChat`` without a step limit deletes."""

@@ -1,4 +1,4 @@
-"""Implements the commands that upload, send, read and remove files. ``impl.chat.store.files`` describes the tables.
+"""Implements the commands that upload, send, read and remove files. ``impl/chat/store/files.py`` describes the tables.
 
 A file's chunks precede its message in the log, so the acknowledgment of the message covers them. A file that was sent
 is deleted together with its message's text.
@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from impl.chat import commands
-from impl.chat.commands import CHUNK_BYTES, Done, File, Granted, Rejected, Reply
-from impl.chat.rules import accounts, chats, steps
-from impl.chat.rules.context import Handlers, Membership, State
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store import files
-from impl.chat.store.corrections import id_ahead_ms_of
-from impl.chat.store.database import update_user_version
-from impl.chat.store.logical_state import Progress, bounds_of, storable
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import CHUNK_BYTES, Done, File, Granted, Rejected, Reply
+from telegraft.impl.chat.rules import accounts, chats, steps
+from telegraft.impl.chat.rules.context import Handlers, Membership, State
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store import files
+from telegraft.impl.chat.store.corrections import id_ahead_ms_of
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.logical_state import Progress, bounds_of, storable
 
 PURGED_PER_CHUNK: Final = 2
 """The number of deleted chunks that are purged for each new one, so that the database does not outgrow the quota."""

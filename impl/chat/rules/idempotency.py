@@ -16,11 +16,11 @@ from typing import Any, Final, get_args
 
 import msgspec
 
-from impl.chat import commands
-from impl.chat.commands import Command, Reply, Transaction, Write, encode_reply
-from impl.chat.rules.context import ON_CHAT, TRANSACTIONS, WRITE_WRAPPERS, State
-from impl.chat.store.cache import BATCH_INDEX_BASE, StoredResponse
-from impl.chat.store.logical_state import DIGEST_BYTES, RETENTION_MS, Progress
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Command, Reply, Transaction, Write, encode_reply
+from telegraft.impl.chat.rules.context import ON_CHAT, TRANSACTIONS, WRITE_WRAPPERS, State
+from telegraft.impl.chat.store.cache import BATCH_INDEX_BASE, StoredResponse
+from telegraft.impl.chat.store.logical_state import DIGEST_BYTES, RETENTION_MS, Progress
 
 NAMES: Final = {kind: re.sub(r"(?<!^)(?=[A-Z])", "_", kind.__name__).lower() for kind in get_args(Command)}
 """The snake-case name of each command. Stored digests include it, so a renamed struct must keep its old name here."""

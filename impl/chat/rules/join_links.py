@@ -1,4 +1,4 @@
-"""Implements the commands for join links. ``impl.chat.rules.dispatch`` registers the user of a link.
+"""Implements the commands for join links. ``telegraft.impl.chat.rules.dispatch`` registers the user of a link.
 
 Creating a link deletes the expired ones, so the table never has more than ``MAX_JOIN_LINKS`` rows, and may be scanned.
 """
@@ -9,13 +9,13 @@ from typing import Final
 
 import msgspec
 
-from impl.chat import commands
-from impl.chat.commands import Done, JoinLink, LinkedChat, Rejected, Reply
-from impl.chat.rules import accounts, admission, chats
-from impl.chat.rules.context import Handlers, State, membership_of
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store.database import update_user_version
-from impl.chat.store.logical_state import Progress, storable
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Done, JoinLink, LinkedChat, Rejected, Reply
+from telegraft.impl.chat.rules import accounts, admission, chats
+from telegraft.impl.chat.rules.context import Handlers, State, membership_of
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.logical_state import Progress, storable
 
 INVALID: Final = Rejected("invalid-join-link", 0)
 """The reply to a wrong secret, and to that of a link which has ended."""

@@ -1,8 +1,8 @@
 """Passes commands and queries to the plug-in state machine.
 
-The plug-in's process (``impl.plugin.process``) decides what a command does. Stamps, stored responses and authorization
-work as for any chat command. The process receives the entry's index and the leader's time, which are equal on all
-replicas.
+The plug-in's process (``telegraft.impl.plugin.process``) decides what a command does. Stamps, stored responses and
+authorization work as for any chat command. The process receives the entry's index and the leader's time, which are
+equal on all replicas.
 
 *Failures.* If the process fails during a command, its changes are rolled back and the command is retried. After
 ``ATTEMPTS`` failures the node must stop, because it cannot know the command's effect. A failed query only returns an
@@ -18,16 +18,16 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from impl.chat import commands
-from impl.chat.commands import Rejected
-from impl.chat.rules.context import Handlers, State, user_exists
-from impl.chat.snowflake import EPOCH_MS
-from impl.chat.store.database import update_user_version
-from impl.chat.store.logical_state import Progress, UnusableEntry
-from impl.plugin.rows import Rows
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Rejected
+from telegraft.impl.chat.rules.context import Handlers, State, user_exists
+from telegraft.impl.chat.snowflake import EPOCH_MS
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.logical_state import Progress, UnusableEntry
+from telegraft.impl.plugin.rows import Rows
 
 if TYPE_CHECKING:
-    from impl.plugin.process import Outcome, PluginProcess  # few nodes have a plug-in
+    from telegraft.impl.plugin.process import Outcome, PluginProcess  # few nodes have a plug-in
 
 ATTEMPTS: Final = 3
 """The number of attempts to apply one command."""
@@ -115,7 +115,7 @@ def call_plugin(
     Return the ``Rows`` through which the last attempt accessed the data, the outcome (None if every attempt failed),
     and the reason for the failure. With ``may_change``, the caller must have opened the savepoint ``custom``.
     """
-    from impl.plugin.process import ProcessFailed, ProcessTimedOut
+    from telegraft.impl.plugin.process import ProcessFailed, ProcessTimedOut
 
     connection = state.database.conn
     reason = ""

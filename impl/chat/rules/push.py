@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from impl.chat import commands
-from impl.chat.commands import Done, Rejected, Reply
-from impl.chat.rules.context import Handlers, State
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store.database import update_user_version
-from impl.chat.store.logical_state import Progress, bounds_of, storable, stored_progress
-from impl.chat.store.statements import MultiRow
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Done, Rejected, Reply
+from telegraft.impl.chat.rules.context import Handlers, State
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.logical_state import Progress, bounds_of, storable, stored_progress
+from telegraft.impl.chat.store.statements import MultiRow
 
 raise_positions: Final = MultiRow(
     "UPDATE push_subscriptions SET position = column2 FROM ({rows}) WHERE session_id = column1 AND position < column2",

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from impl.chat import commands
-from impl.chat.commands import Done, Registration, Rejected, Reply
-from impl.chat.rules import accounts
-from impl.chat.rules.context import Handlers, State
-from impl.chat.store.database import update_user_version
-from impl.chat.store.logical_state import Progress
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Done, Registration, Rejected, Reply
+from telegraft.impl.chat.rules import accounts
+from telegraft.impl.chat.rules.context import Handlers, State
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.logical_state import Progress
 
 EVERY_NAME: Final = "*"
 """The row of the table ``closed_names`` that means registration is closed. Its other rows are digests of names."""

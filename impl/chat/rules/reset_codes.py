@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from impl.chat.commands import RULES_V7
-from impl.chat.rules.context import State
-from impl.chat.store.database import update_user_version
+from telegraft.impl.chat.commands import RULES_V7
+from telegraft.impl.chat.rules.context import State
+from telegraft.impl.chat.store.database import update_user_version
 
 UNKNOWN_ISSUER: Final = 0
 

@@ -12,12 +12,12 @@ from __future__ import annotations
 from contextlib import closing
 from typing import Final
 
-from impl.chat.rules.context import State
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store.database import update_user_version
-from impl.chat.store.files import FILE_COUNT
-from impl.chat.store.logical_state import Progress
-from impl.chat.store.mentions import MAX_MENTIONS
+from telegraft.impl.chat.rules.context import State
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.files import FILE_COUNT
+from telegraft.impl.chat.store.logical_state import Progress
+from telegraft.impl.chat.store.mentions import MAX_MENTIONS
 
 LEAVE_UNITS: Final = 5
 """The work of leaving one chat, which may post two messages."""

@@ -13,14 +13,14 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.chat import commands
-from impl.chat.commands import Quote, Reaction, Rejected, Timeline, TimelineItem
-from impl.chat.rules.context import Handlers, Membership, State
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store import change_runs, files
-from impl.chat.store.corrections import ID_AHEAD_MS
-from impl.chat.store.logical_state import bounds_of, storable
-from impl.chat.store.reactions import displayed_spelling, same_reaction
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Quote, Reaction, Rejected, Timeline, TimelineItem
+from telegraft.impl.chat.rules.context import Handlers, Membership, State
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store import change_runs, files
+from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
+from telegraft.impl.chat.store.logical_state import bounds_of, storable
+from telegraft.impl.chat.store.reactions import displayed_spelling, same_reaction
 
 MAX_REACTIONS: Final = 20
 """The most reactions in one item."""

@@ -11,19 +11,19 @@ from typing import Final
 
 import msgspec
 
-from impl.chat import commands
-from impl.chat.commands import Message, Rejected, Reply
-from impl.chat.rules.chats import OTHER_USER, TOPIC
-from impl.chat.rules.context import Handlers, Membership, OnChat, State, user_exists
-from impl.chat.rules.timeline import LAST_EDIT
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store import mentions, message_details, notifications
-from impl.chat.store.change_runs import NEWEST_ITEM
-from impl.chat.store.corrections import ID_AHEAD_MS
-from impl.chat.store.database import update_user_version
-from impl.chat.store.logical_state import Progress, bounds_of
-from impl.chat.store.migration import HAS_TEXT, IS_REACTION
-from impl.chat.store.unread import COUNT_UNREAD, UNREAD_WINDOW
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Message, Rejected, Reply
+from telegraft.impl.chat.rules.chats import OTHER_USER, TOPIC
+from telegraft.impl.chat.rules.context import Handlers, Membership, OnChat, State, user_exists
+from telegraft.impl.chat.rules.timeline import LAST_EDIT
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store import mentions, message_details, notifications
+from telegraft.impl.chat.store.change_runs import NEWEST_ITEM
+from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.logical_state import Progress, bounds_of
+from telegraft.impl.chat.store.migration import HAS_TEXT, IS_REACTION
+from telegraft.impl.chat.store.unread import COUNT_UNREAD, UNREAD_WINDOW
 
 MENTION_SCAN_LIMIT: Final = 1000
 """The number of mentions scanned for one page, including those in chats that the user has left."""

@@ -15,8 +15,8 @@ from typing import Final
 
 import msgspec
 
-from impl.chat.store import files
-from impl.chat.store.logical_state import BEFORE_CHUNKS, CHUNKS, rows_of
+from telegraft.impl.chat.store import files
+from telegraft.impl.chat.store.logical_state import BEFORE_CHUNKS, CHUNKS, rows_of
 
 CHUNK_KEYS: Final = CHUNKS._replace(
     columns=("file_id", "number"), rows=msgspec.msgpack.Decoder(list[tuple[int, int]]), rows_per_fetch=1024

@@ -9,8 +9,8 @@ import sqlite3
 from collections.abc import Sequence
 from typing import Final
 
-from impl.chat.commands import DEFAULT_BOT
-from impl.chat.store.statements import Insert
+from telegraft.impl.chat.commands import DEFAULT_BOT
+from telegraft.impl.chat.store.statements import Insert
 
 SCHEMA: Final = """
     CREATE TABLE bot_messages (

@@ -24,15 +24,15 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.chat.commands import File, Message, Session, TimelineItem, User
-from impl.chat.store import bots, derived, mentions
-from impl.chat.store.change_log import ChangeLog, MessageRow
-from impl.chat.store.database import update_user_version
-from impl.chat.store.files import listed_bytes
-from impl.chat.store.logical_state import storable
-from impl.chat.store.statements import Insert, MultiRow
-from impl.chat.store.timeline_cache import TimelineCache
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.chat.commands import File, Message, Session, TimelineItem, User
+from telegraft.impl.chat.store import bots, derived, mentions
+from telegraft.impl.chat.store.change_log import ChangeLog, MessageRow
+from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.files import listed_bytes
+from telegraft.impl.chat.store.logical_state import storable
+from telegraft.impl.chat.store.statements import Insert, MultiRow
+from telegraft.impl.chat.store.timeline_cache import TimelineCache
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 MESSAGE_CHARACTERS: Final = 500
 """The memory overhead of a cached message, reaction or user, in characters."""

@@ -26,13 +26,13 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from impl.chat.commands import CatchUp, Cursor, Event, Message, Missed
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store import files, message_details
-from impl.chat.store.corrections import ID_AHEAD_MS
-from impl.chat.store.logical_state import Progress, storable
-from impl.runtime.byte_limit import take_bytes
-from impl.runtime.limits import Limits
+from telegraft.impl.chat.commands import CatchUp, Cursor, Event, Message, Missed
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store import files, message_details
+from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
+from telegraft.impl.chat.store.logical_state import Progress, storable
+from telegraft.impl.runtime.byte_limit import take_bytes
+from telegraft.impl.runtime.limits import Limits
 
 _COLUMNS: Final = f"chat_id, seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}"
 

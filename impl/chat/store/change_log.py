@@ -1,6 +1,6 @@
 """Records the changes that concern subscribers while entries are applied, but only if there are subscribers.
 
-A subscriber that has missed changes reads them from the tables instead (``impl.chat.store.catch_up``).
+A subscriber that has missed changes reads them from the tables instead (``telegraft.impl.chat.store.catch_up``).
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from impl.chat.commands import Event, File, Message
+from telegraft.impl.chat.commands import Event, File, Message
 
 MessageRow: TypeAlias = tuple[int, int, int, str, int, str, str]
 """The columns of the table ``messages``."""

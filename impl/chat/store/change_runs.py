@@ -1,7 +1,7 @@
 """Maintains the runs of consecutive edits, deletions and reactions, which a timeline skips in one step each.
 
 Sequence numbers have no gaps, so every number outside the runs is an item of the timeline. An index of the items would
-serve as well, but every plain message would pay for it. See ``impl.chat.store.derived``.
+serve as well, but every plain message would pay for it. See ``telegraft.impl.chat.store.derived``.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ import sqlite3
 from collections.abc import Iterable
 from typing import Final
 
-from impl.chat.commands import CHANGES
-from impl.chat.store.change_log import MessageRow
-from impl.chat.store.statements import MultiRow
+from telegraft.impl.chat.commands import CHANGES
+from telegraft.impl.chat.store.change_log import MessageRow
+from telegraft.impl.chat.store.statements import MultiRow
 
 SCHEMA: Final = """
     CREATE TABLE change_runs (

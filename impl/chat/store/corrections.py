@@ -1,6 +1,7 @@
 """Records how far the time in ids is ahead of the true time, after a clock was set back.
 
-Each ``CorrectClock`` adds a row to the replicated table ``clock_corrections``. See ``impl.chat.node.id_clock``.
+Each ``CorrectClock`` adds a row to the replicated table ``clock_corrections``. See
+``telegraft.impl.chat.node.id_clock``.
 """
 
 from __future__ import annotations

@@ -21,7 +21,8 @@ cluster, raises ``StateDamaged`` and can be rebuilt.
 
 SQLite has no page checksums, so opening a file detects only structural damage, and only up to ``CHECKED_BYTES``: with a
 million messages the check would take ten seconds. Free pages and the bytes of files do not count. Any other damage
-shows in a comparison with the log (``impl.chat.recovery``) or with the peers (``impl.node.comparison.rounds``).
+shows in a comparison with the log (``telegraft.impl.chat.recovery``) or with the peers
+(``telegraft.impl.node.comparison.rounds``).
 
 Tables are STRICT. The replicated ones have no counters that could disagree with their rows: a chat's length is
 ``max(seq)``, an index lookup. The connection uses the legacy transaction mode, which sqlite-utils requires.
@@ -40,12 +41,12 @@ from typing import Final, NamedTuple, TypeAlias
 
 from sqlite_utils import Database
 
-from impl.chat.store import abridged, derived, epochs, files, mentions
-from impl.chat.store.logical_state import CHUNKS
-from impl.chat.store.migration import ADDITIONS, migrate
-from impl.runtime import formats
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock, file_exists
+from telegraft.impl.chat.store import abridged, derived, epochs, files, mentions
+from telegraft.impl.chat.store.logical_state import CHUNKS
+from telegraft.impl.chat.store.migration import ADDITIONS, migrate
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock, file_exists
 
 Connect: TypeAlias = Callable[..., sqlite3.Connection]
 """A function like ``sqlite3.connect``."""
@@ -248,7 +249,7 @@ FORMAT_2_SCHEMA: Final = (
 
 TABLES: Final = (
     # The node that the state belongs to; not replicated. ``syncs``, which earlier releases ignore, is the time at
-    # which ``impl.chat.store.scrubber`` last finished.
+    # which ``telegraft.impl.chat.store.scrubber`` last finished.
     """
     CREATE TABLE origin (
         only_row     INTEGER PRIMARY KEY CHECK (only_row = 1),

@@ -16,10 +16,10 @@ from functools import reduce
 from operator import xor
 from typing import Final
 
-from impl.chat.commands import ABOUT, CHANGES
-from impl.chat.store import change_runs, mentions, reactions
-from impl.chat.store.change_log import MessageRow
-from impl.chat.store.statements import Insert
+from telegraft.impl.chat.commands import ABOUT, CHANGES
+from telegraft.impl.chat.store import change_runs, mentions, reactions
+from telegraft.impl.chat.store.change_log import MessageRow
+from telegraft.impl.chat.store.statements import Insert
 
 RULES_OFFSET: Final = 1 << 50
 """Is added to the index in ``follows``. Double it when a table is added or its rules change, to have it rebuilt."""

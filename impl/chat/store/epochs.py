@@ -7,7 +7,7 @@ cluster that was never restored has no rows.
 ``telegraft restore`` adds the row with the backup's last id, on which all members agree. They cannot agree on anything
 that tells two restores of one backup apart, so the first leader completes the row: the stamp of its first entry becomes
 the epoch's first id, and names the epoch. That leader also draws new group bits, which all ids of the epoch share
-(``impl.chat.node.stamps``).
+(``telegraft.impl.chat.node.stamps``).
 
 An id from another branch of the history is thus outside every epoch, or has the wrong group bits if that branch was
 still running when the epoch began. Ids up to the first backup are common to all branches and stay valid positions.
@@ -19,7 +19,7 @@ import sqlite3
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from impl.chat.snowflake import decode
+from telegraft.impl.chat.snowflake import decode
 
 SCHEMA: Final = "CREATE TABLE IF NOT EXISTS epochs (after_id INTEGER PRIMARY KEY, first_id INTEGER NOT NULL) STRICT"
 

@@ -6,7 +6,7 @@ size. A trigger then queues it in ``dropped_files``, and each node deletes the c
 a chunk without looking up its file first.
 
 The table ``messages`` does not say which messages have files, so that the others pay nothing when they are sent. A
-query looks up the files of all its messages with one statement (``impl.chat.store.message_details``).
+query looks up the files of all its messages with one statement (``telegraft.impl.chat.store.message_details``).
 
 A node purges a few chunks per step in the background, more for each new chunk, and all of them before it overwrites the
 unused space of the database.
@@ -21,8 +21,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.chat.commands import CHUNK_BYTES, File
-from impl.runtime.checksum import crc32c, extend_crc32c
+from telegraft.impl.chat.commands import CHUNK_BYTES, File
+from telegraft.impl.runtime.checksum import crc32c, extend_crc32c
 
 _COUNT_NEW: Final = """
     UPDATE file_totals

@@ -18,11 +18,11 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from impl.chat.commands import Page
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store.corrections import NO_CORRECTION, Correction, read_last_correction
-from impl.chat.store.epochs import Epoch, read_epochs
-from impl.chat.store.files import IS_LIVE_CHUNK, NO_FILES, FileTotals, read_totals
+from telegraft.impl.chat.commands import Page
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store.corrections import NO_CORRECTION, Correction, read_last_correction
+from telegraft.impl.chat.store.epochs import Epoch, read_epochs
+from telegraft.impl.chat.store.files import IS_LIVE_CHUNK, NO_FILES, FileTotals, read_totals
 
 RETENTION_MS: Final = 24 * 60 * 60 * 1000
 """The log time for which a transaction's response is stored: longer than any client retries."""

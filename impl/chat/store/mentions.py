@@ -9,7 +9,8 @@ Until its text is erased, a message has a row for each of these *addressees*, in
 
 No username has a "#". The table is not part of the logical state: nodes may differ in the rows of closed accounts.
 
-Rows are written together with their messages (``impl.chat.store.derived``), because every chat list counts mentions.
+Rows are written together with their messages (``telegraft.impl.chat.store.derived``), because every chat list counts
+mentions.
 """
 
 from __future__ import annotations
@@ -20,10 +21,10 @@ from typing import Any, Final
 
 import msgspec
 
-from impl.chat.store.bots import is_from_bot
-from impl.chat.store.statements import MultiRow
-from impl.chat.text import MAX_MENTIONS as MAX_MENTIONS
-from impl.chat.text import names_in as names_in
+from telegraft.impl.chat.store.bots import is_from_bot
+from telegraft.impl.chat.store.statements import MultiRow
+from telegraft.impl.chat.text import MAX_MENTIONS as MAX_MENTIONS
+from telegraft.impl.chat.text import names_in as names_in
 
 WITH_MENTIONS: Final = ("text", "reply")
 """The kinds of messages that can mention users."""

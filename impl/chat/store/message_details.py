@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from impl.chat.commands import Event, File, Found, Message
+from telegraft.impl.chat.commands import Event, File, Found, Message
 
 _InChat = TypeVar("_InChat", Event, Found)
 

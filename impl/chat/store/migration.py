@@ -14,9 +14,9 @@ from typing import Final
 
 import structlog
 
-from impl.chat.store import bots, change_runs, corrections, files, reactions
-from impl.chat.store.sorting import sort_in
-from impl.chat.store.unread import TEXTS_BY_SEGMENT
+from telegraft.impl.chat.store import bots, change_runs, corrections, files, reactions
+from telegraft.impl.chat.store.sorting import sort_in
+from telegraft.impl.chat.store.unread import TEXTS_BY_SEGMENT
 
 HAS_TEXT: Final = """
     CASE WHEN kind = 'text' THEN text != ''
@@ -132,7 +132,7 @@ FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     # The digests of the nodes' claim secrets, besides that in ``claims``.
     "offered_claims": ("CREATE TABLE offered_claims (claim TEXT NOT NULL PRIMARY KEY) STRICT, WITHOUT ROWID",),
     "clock_corrections": (corrections.SCHEMA,),
-    # ``impl.chat.store.derived`` fills these two.
+    # ``telegraft.impl.chat.store.derived`` fills these two.
     "change_runs": (change_runs.SCHEMA,),
     "reaction_entries": reactions.SCHEMA,
     # Overrides the scope in ``programs``. Earlier releases would let a token with any scope in that table read.
@@ -144,7 +144,7 @@ FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
         """,
     ),
     "invitations_by_inviter": ("CREATE INDEX invitations_by_inviter ON invitations (chat_id, invited_by, user_id)",),
-    # What each pending invitation replaced; see ``impl.chat.rules.admission``.
+    # What each pending invitation replaced; see ``telegraft.impl.chat.rules.admission``.
     "replaced_invitations": (
         """
         CREATE TABLE replaced_invitations (
@@ -160,7 +160,7 @@ FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
         BEGIN DELETE FROM replaced_invitations WHERE chat_id = old.chat_id AND user_id = old.user_id; END
         """,
     ),
-    # These two end a reset code with its issuer's role; see ``impl.chat.rules.reset_codes``.
+    # These two end a reset code with its issuer's role; see ``telegraft.impl.chat.rules.reset_codes``.
     "reset_code_issuers": (
         """
         CREATE TABLE reset_code_issuers (

@@ -1,4 +1,4 @@
-"""Defines the SQL that finds the messages which notify a member. ``spec.chat.notifications`` states the rule.
+"""Defines the SQL that finds the messages which notify a member. ``telegraft.spec.chat.notifications`` states the rule.
 
 Each source of such messages is an index that is read from its newest row up to a limit, so the work for one chat does
 not depend on its history. The outer query provides ``:user``, the row ``mine`` with the columns ``chat_id``,
@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from impl.chat.store import mentions, unread
-from impl.chat.store.bots import is_from_bot
-from impl.chat.store.corrections import ID_AHEAD_MS
-from impl.chat.store.unread import UNREAD_WINDOW
+from telegraft.impl.chat.store import mentions, unread
+from telegraft.impl.chat.store.bots import is_from_bot
+from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
+from telegraft.impl.chat.store.unread import UNREAD_WINDOW
 
 MAX_BROADCASTS: Final = 200
 """Only this many of a chat's newest undeleted broadcasts address its members, whose own ones must be skipped."""

@@ -2,7 +2,7 @@
 
 ``reaction_entries`` has the undeleted entries. Adding or deleting one toggles its author's spelling in
 ``given_reactions`` and updates one row of ``reaction_totals``. Triggers do that, so that erasing many entries is one
-statement. See ``impl.chat.store.derived``.
+statement. See ``telegraft.impl.chat.store.derived``.
 
 In all three tables, ``about`` is the number of the message, and ``reaction`` is what the spellings share.
 """
@@ -13,9 +13,9 @@ import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from impl.chat.store.change_log import MessageRow
-from impl.chat.store.statements import Insert
-from impl.chat.text import normalize_reaction, reaction_key
+from telegraft.impl.chat.store.change_log import MessageRow
+from telegraft.impl.chat.store.statements import Insert
+from telegraft.impl.chat.text import normalize_reaction, reaction_key
 
 MAX_CHARACTERS: Final = 32
 """The longest spelling. Earlier releases accepted longer reactions."""

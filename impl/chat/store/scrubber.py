@@ -26,9 +26,9 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
-from impl.chat.store.database import Checkpoints, read_pragma
-from impl.storage.disk import RealDisk, RealFile
-from impl.storage.errors import StorageFailed, is_out_of_space
+from telegraft.impl.chat.store.database import Checkpoints, read_pragma
+from telegraft.impl.storage.disk import RealDisk, RealFile
+from telegraft.impl.storage.errors import StorageFailed, is_out_of_space
 
 HEADER_BYTES_BY_KIND: Final = {2: 12, 5: 12, 10: 8, 13: 8}
 """By the first byte of a b-tree page. Page 1, which holds only the schema, begins with another."""

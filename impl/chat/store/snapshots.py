@@ -13,14 +13,16 @@ The chunks come last, and take the number after the last other table in use.
 
 Every replica writes the same bytes for the same index, and neither side holds more than one block in memory. The block
 checksums are written only for nodes of release 0.1.0, which verify them; the enclosing file
-(``impl.storage.snapshot_file``) detects corruption. A release reads earlier format versions and refuses later ones.
+(``telegraft.impl.storage.snapshot_file``) detects corruption. A release reads earlier format versions and refuses later
+ones.
 
 *Export.* ``StateSnapshot`` holds a read transaction on a second connection, so the writer never waits, but the -wal
 file grows until the snapshot is closed. If it grows too large, the state machine abandons the snapshot. An in-memory
 database is copied instead. Each chunk must match its checksum.
 
-*Abridged state* (``impl.chat.store.abridged``). It is the part of a snapshot before the first chunk. It can be exported
-for a comparison, and imported into a hollow database, but has no footer, and so never passes for a snapshot.
+*Abridged state* (``telegraft.impl.chat.store.abridged``). It is the part of a snapshot before the first chunk. It can
+be exported for a comparison, and imported into a hollow database, but has no footer, and so never passes for a
+snapshot.
 
 *Import.* ``prepare_state`` builds a new database next to the old one, with all constraints, and syncs it. It inserts
 many rows per statement, checks their types and order, compares their digest with the footer, and creates the large
@@ -41,8 +43,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from impl.chat.store import abridged, derived, files
-from impl.chat.store.database import (
+from telegraft.impl.chat.store import abridged, derived, files
+from telegraft.impl.chat.store.database import (
     AUXILIARY_SUFFIXES,
     FORMAT_BY_TABLE,
     IN_MEMORY,
@@ -54,7 +56,7 @@ from impl.chat.store.database import (
     make_private,
     update_user_version,
 )
-from impl.chat.store.logical_state import (
+from telegraft.impl.chat.store.logical_state import (
     BEFORE_CHUNKS,
     CHUNKS,
     END_OF_TABLE,
@@ -70,14 +72,14 @@ from impl.chat.store.logical_state import (
     progress_of,
     tables_of,
 )
-from impl.chat.store.sorting import sort_in
-from impl.chat.store.statements import Insert
-from impl.node.state_machine import SnapshotAbandoned
-from impl.runtime import formats
-from impl.runtime.checksum import crc32c, extend_crc32c
-from impl.storage.disk import Disk, DiskFile, RealDisk
-from impl.storage.errors import DiskFull, StorageFailed, disk_operation
-from impl.storage.safety_copies import has_enough_copies, keep_for_operator, new_copy
+from telegraft.impl.chat.store.sorting import sort_in
+from telegraft.impl.chat.store.statements import Insert
+from telegraft.impl.node.state_machine import SnapshotAbandoned
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.checksum import crc32c, extend_crc32c
+from telegraft.impl.storage.disk import Disk, DiskFile, RealDisk
+from telegraft.impl.storage.errors import DiskFull, StorageFailed, disk_operation
+from telegraft.impl.storage.safety_copies import has_enough_copies, keep_for_operator, new_copy
 
 # --- format -----------------------------------------------------------------------------------------------------
 
@@ -478,7 +480,7 @@ NEW_SUFFIX: Final = ".new"
 """The suffix of a database that is being built to replace ``chat.db``."""
 
 SCRATCH_SUFFIX: Final = ".verify"
-"""The infix of ``chat.db.verify.new``, the copy that ``impl.chat.recovery.replayed`` builds."""
+"""The infix of ``chat.db.verify.new``, the copy that ``telegraft.impl.chat.recovery.replayed`` builds."""
 
 IMPORT_CACHE_KIB: Final = 2 * 1024
 """The size of the page cache during an import, and of the memory in which the keys of an index are sorted. More is

@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from impl.chat.commands import CHANGES, TimelineItem
-from impl.chat.store.change_log import MessageRow
+from telegraft.impl.chat.commands import CHANGES, TimelineItem
+from telegraft.impl.chat.store.change_log import MessageRow
 
 MAX_NEWEST: Final = 256
 """The most sequence numbers in ``_ChatItems.newest``: a full page, and the item before it."""

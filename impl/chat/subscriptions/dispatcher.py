@@ -2,9 +2,9 @@
 
 A subscriber has a *position*, the id of the last message that it read. Ids follow log order, so a
 position is valid on every node. A *live* subscriber gets new messages in its queue. A new one, or one whose queue
-overflows, is *behind*: it reads from the state machine (``impl.chat.store.catch_up``) at its own pace until it has
-caught up. Slow readers thus block nobody and lose nothing. The first read is linearizable, so a client that switches
-nodes sees no gap and an ended session cannot open a stream.
+overflows, is *behind*: it reads from the state machine (``telegraft.impl.chat.store.catch_up``) at its own pace until
+it has caught up. Slow readers thus block nobody and lose nothing. The first read is linearizable, so a client that
+switches nodes sees no gap and an ended session cannot open a stream.
 
 *Authorization.* Chat membership is tracked from the applied changes. Any other event that may revoke access (a logout,
 logins becoming required, a snapshot restore) makes the subscriber fall behind, so that the state machine checks it
@@ -32,18 +32,18 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import trio
 
-from impl.chat.commands import Event, Missed
-from impl.chat.store.change_log import Change
-from impl.chat.store.epochs import current_epoch
-from impl.chat.store.files import listed_bytes
-from impl.chat.subscriptions.presence import Presence
-from impl.chat.subscriptions.subscriber import RunQuery, SharedMessage, Subscriber
-from impl.runtime.event_loop import Wakeup, next_turn
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.runtime.steps import in_steps
+from telegraft.impl.chat.commands import Event, Missed
+from telegraft.impl.chat.store.change_log import Change
+from telegraft.impl.chat.store.epochs import current_epoch
+from telegraft.impl.chat.store.files import listed_bytes
+from telegraft.impl.chat.subscriptions.presence import Presence
+from telegraft.impl.chat.subscriptions.subscriber import RunQuery, SharedMessage, Subscriber
+from telegraft.impl.runtime.event_loop import Wakeup, next_turn
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.runtime.steps import in_steps
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from telegraft.impl.chat.out_of_process.proxy import AnyMachine
 
 EVENT_BYTES: Final = 1024
 """The memory that a message takes besides its text."""

@@ -18,12 +18,12 @@ from typing import Final, NamedTuple
 import msgspec
 import trio
 
-from impl.chat.commands import ListMembers, Members, Page
-from impl.chat.store.change_log import Change
-from impl.chat.subscriptions.subscriber import ChatPresence, Subscriber, Subscriptions
-from impl.node.service import NotDone
-from impl.runtime.event_loop import next_turn
-from impl.runtime.steps import in_steps
+from telegraft.impl.chat.commands import ListMembers, Members, Page
+from telegraft.impl.chat.store.change_log import Change
+from telegraft.impl.chat.subscriptions.subscriber import ChatPresence, Subscriber, Subscriptions
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.runtime.event_loop import next_turn
+from telegraft.impl.runtime.steps import in_steps
 
 ROUND_S: Final = 1.0
 """Interval between rounds, and so the minimum interval between updates of a chat."""

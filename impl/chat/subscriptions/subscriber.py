@@ -9,12 +9,12 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from impl.chat.commands import CatchUp, Cursor, ListMembers, Message, Missed, Rejected, Reply
-from impl.chat.snowflake import ID_MAX
-from impl.chat.store.files import listed_bytes
-from impl.runtime.byte_limit import take_bytes
-from impl.runtime.event_loop import current_time, next_turn
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.chat.commands import CatchUp, Cursor, ListMembers, Message, Missed, Rejected, Reply
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.store.files import listed_bytes
+from telegraft.impl.runtime.byte_limit import take_bytes
+from telegraft.impl.runtime.event_loop import current_time, next_turn
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 RunQuery = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
 """Runs a query, given a session id (0 for none) and whether the read must be linearizable."""
@@ -238,7 +238,7 @@ class Subscriber:
 
     @property
     def epoch(self) -> int:
-        """The cluster's epoch (``impl.chat.store.epochs``). It is current after the first read."""
+        """The cluster's epoch (``telegraft.impl.chat.store.epochs``). It is current after the first read."""
         return self._dispatcher.epoch
 
     @property

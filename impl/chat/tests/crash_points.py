@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from impl.storage.disk import RealDisk
+from telegraft.impl.storage.disk import RealDisk
 
 
 class PowerOff(Exception):

@@ -4,12 +4,12 @@ import json
 from itertools import count
 from pathlib import Path
 
-from impl.chat.commands import CustomCommand, encode_command
-from impl.chat.snowflake import TIME_SHIFT
-from impl.plugin.process import PluginProcess
-from impl.raft.messages import Entry
+from telegraft.impl.chat.commands import CustomCommand, encode_command
+from telegraft.impl.chat.snowflake import TIME_SHIFT
+from telegraft.impl.plugin.process import PluginProcess
+from telegraft.impl.raft.messages import Entry
 
-KV = Path(__file__).parents[3] / "docs/examples/kv.py"
+KV = Path(__file__).resolve().parents[3] / "docs/examples/kv.py"
 
 _numbers = count(1)
 

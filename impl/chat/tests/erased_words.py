@@ -9,8 +9,8 @@ from contextlib import closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from impl.chat.store.database import SEARCH_SUFFIX
-from spec.chat.account_types import State
+from telegraft.impl.chat.store.database import SEARCH_SUFFIX
+from telegraft.spec.chat.account_types import State
 
 _MARKER = re.compile("zq[a-z0-9]{1,12}?qz")
 

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import NamedTuple
 from unittest.mock import patch
 
-from impl.chat.store.snapshots import NEW_SUFFIX
-from impl.storage.disk import RealDisk, RealFile
+from telegraft.impl.chat.store.snapshots import NEW_SUFFIX
+from telegraft.impl.storage.disk import RealDisk, RealFile
 
 DEATH = "machine."
 """Begins the names of the calls at which a separate process can die."""
@@ -89,7 +89,7 @@ class EverySite(Failures):
 def _product_lines():
     for frame, line in traceback.walk_stack(sys._getframe()):
         module = frame.f_globals["__name__"]
-        if module.startswith("impl.") and ".tests." not in module:
+        if module.startswith("telegraft.impl.") and ".tests." not in module:
             yield module, line
 
 

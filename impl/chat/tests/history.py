@@ -4,18 +4,18 @@ from contextlib import closing
 from functools import lru_cache
 from itertools import count
 
-from harness.chat.replay.specified_log import commands_in, execute
-from impl.chat import commands
-from impl.chat.commands.batch_entry import BatchEntry, encode_batch
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import IN_MEMORY, Origin
-from impl.chat.tests.erased_words import marker
-from impl.chat.tests.logs import exported
-from impl.raft.messages import Entry
-from model_checks.conformance.chat_lockstep import stamped, to_impl
-from model_checks.conformance.chat_rules.driver import PASSWORD
-from spec import chat
-from spec.chat import account_types, service
+from telegraft.harness.chat.replay.specified_log import commands_in, execute
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands.batch_entry import BatchEntry, encode_batch
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import IN_MEMORY, Origin
+from telegraft.impl.chat.tests.erased_words import marker
+from telegraft.impl.chat.tests.logs import exported
+from telegraft.impl.raft.messages import Entry
+from telegraft.model_checks.conformance.chat_lockstep import stamped, to_impl
+from telegraft.model_checks.conformance.chat_rules.driver import PASSWORD
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types, service
 
 ORIGIN = Origin("ours", 3, 7)
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import msgspec
 
-from impl.chat.commands import CreateChat, CreateUser, Join, Leave, Send, Write, encode_command
-from impl.chat.snowflake import TIME_SHIFT
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
-from impl.raft.messages import Entry
+from telegraft.impl.chat.commands import CreateChat, CreateUser, Join, Leave, Send, Write, encode_command
+from telegraft.impl.chat.snowflake import TIME_SHIFT
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
+from telegraft.impl.raft.messages import Entry
 
 LENGTH = 160
 MIDDLE = 97

@@ -7,14 +7,14 @@ from itertools import islice
 
 import pytest
 
-from harness.simulation.cluster.databases import FAILED_SYNC
-from impl.chat import commands
-from impl.chat.recovery import applied_in
-from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
-from impl.chat.search_index import SearchQuery
-from impl.chat.state_machine import OutOfOrder, query_reader
-from impl.chat.store.snapshots import BLOCK_BYTES, NEW_SUFFIX, SCRATCH_SUFFIX
-from impl.chat.tests.erased_words import (
+from telegraft.harness.simulation.cluster.databases import FAILED_SYNC
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.recovery import applied_in
+from telegraft.impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
+from telegraft.impl.chat.search_index import SearchQuery
+from telegraft.impl.chat.state_machine import OutOfOrder, query_reader
+from telegraft.impl.chat.store.snapshots import BLOCK_BYTES, NEW_SUFFIX, SCRATCH_SUFFIX
+from telegraft.impl.chat.tests.erased_words import (
     leave_stale_copies,
     marker,
     markers_in_database,
@@ -22,12 +22,12 @@ from impl.chat.tests.erased_words import (
     markers_in_live_files,
     markers_in_state,
 )
-from impl.chat.tests.history import ANN, ORIGIN
-from impl.chat.tests.replica import Interrupted, Stopped
-from impl.node.state_machine import SnapshotAbandoned
-from model_checks.conformance.chat_lockstep import check_dates, to_impl, to_spec
-from spec import chat
-from spec.chat import search
+from telegraft.impl.chat.tests.history import ANN, ORIGIN
+from telegraft.impl.chat.tests.replica import Interrupted, Stopped
+from telegraft.impl.node.state_machine import SnapshotAbandoned
+from telegraft.model_checks.conformance.chat_lockstep import check_dates, to_impl, to_spec
+from telegraft.spec import chat
+from telegraft.spec.chat import search
 
 TINY_BUDGET = 8
 AMPLE_BUDGET = 10**6

@@ -11,24 +11,24 @@ from random import Random
 
 import pytest
 
-from harness.chat.replay.specified_log import execute
-from harness.simulation.cluster.database_files import PLENTY_BYTES
-from harness.simulation.cluster.databases import CORRUPT, FAILED_SYNC, FULL, NO_MEMORY, Databases
-from harness.simulation.cluster.run import scratch_folder
-from impl.chat.commands.batch_entry import is_batch_entry
-from impl.chat.node.data_directory import DATABASE, is_disk_full
-from impl.chat.out_of_process.proxy import StateMachineProxy
-from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
-from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import LARGE_ENTRY_BYTES, LARGE_ENTRY_WRITES, ChatStateMachine
-from impl.chat.store.database import StateUnusable, is_corruption
-from impl.chat.tests.failing_process import FailingProcess
-from impl.chat.tests.failures import DEATH, Failures, FileOperations
-from impl.chat.tests.history import ANN, ORIGIN, TEA, History
-from impl.node.environment import Environment
-from impl.runtime.limits import Limits
-from impl.storage.errors import StorageFailed
-from model_checks.conformance.chat_lockstep import (
+from telegraft.harness.chat.replay.specified_log import execute
+from telegraft.harness.simulation.cluster.database_files import PLENTY_BYTES
+from telegraft.harness.simulation.cluster.databases import CORRUPT, FAILED_SYNC, FULL, NO_MEMORY, Databases
+from telegraft.harness.simulation.cluster.run import scratch_folder
+from telegraft.impl.chat.commands.batch_entry import is_batch_entry
+from telegraft.impl.chat.node.data_directory import DATABASE, is_disk_full
+from telegraft.impl.chat.out_of_process.proxy import StateMachineProxy
+from telegraft.impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
+from telegraft.impl.chat.search_index import SearchIndex
+from telegraft.impl.chat.state_machine import LARGE_ENTRY_BYTES, LARGE_ENTRY_WRITES, ChatStateMachine
+from telegraft.impl.chat.store.database import StateUnusable, is_corruption
+from telegraft.impl.chat.tests.failing_process import FailingProcess
+from telegraft.impl.chat.tests.failures import DEATH, Failures, FileOperations
+from telegraft.impl.chat.tests.history import ANN, ORIGIN, TEA, History
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.model_checks.conformance.chat_lockstep import (
     DATED,
     check_dates,
     expect,
@@ -37,8 +37,8 @@ from model_checks.conformance.chat_lockstep import (
     to_impl,
     to_spec,
 )
-from model_checks.conformance.chat_rules import side_effects
-from spec import chat
+from telegraft.model_checks.conformance.chat_rules import side_effects
+from telegraft.spec import chat
 
 ID_EPOCH = datetime(2025, 1, 1, tzinfo=UTC)
 SMALL_LIMITS = Limits(checkpoint_bytes=1, scrub_step_pages=25, catch_up_rows=2, search_index_batch=8)

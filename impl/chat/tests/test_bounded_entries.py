@@ -7,14 +7,14 @@ from functools import cache
 
 import pytest
 
-from impl.chat import commands
-from impl.chat.commands import DoneInPart, Rejected, encode_command, with_step_limit
-from impl.chat.rules import erasure
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.logical_state import RETENTION_MS
-from impl.chat.store.snapshots import decode_header, read_blocks
-from impl.chat.tests.logs import entries_of, quiet_day, stamp
-from impl.raft.messages import Entry
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import DoneInPart, Rejected, encode_command, with_step_limit
+from telegraft.impl.chat.rules import erasure
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.logical_state import RETENTION_MS
+from telegraft.impl.chat.store.snapshots import decode_header, read_blocks
+from telegraft.impl.chat.tests.logs import entries_of, quiet_day, stamp
+from telegraft.impl.raft.messages import Entry
 
 pytestmark = pytest.mark.long
 

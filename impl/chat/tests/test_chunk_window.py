@@ -5,9 +5,9 @@ import math
 import pytest
 import trio
 
-from impl.chat.chunk_window import MEASUREMENT_LIFETIME_S, ChunkWindow
-from impl.chat.commands import CHUNK_BYTES
-from impl.node.service import NotDone
+from telegraft.impl.chat.chunk_window import MEASUREMENT_LIFETIME_S, ChunkWindow
+from telegraft.impl.chat.commands import CHUNK_BYTES
+from telegraft.impl.node.service import NotDone
 
 MAX_SLOTS = 32
 

@@ -9,23 +9,23 @@ from unittest.mock import Mock
 
 import pytest
 
-from harness.chat.faulty_disk import sqlite_error
-from impl.chat.commands import Register, encode_command
-from impl.chat.node import data_directory
-from impl.chat.out_of_process.tests.in_thread import InThread, opened
-from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Checkpoints
-from impl.chat.store.snapshots import PreparedState, prepare_state
-from impl.chat.tests import operations
-from impl.chat.tests.failures import DEATH, EverySite
-from impl.chat.tests.history import ANN
-from impl.chat.tests.logs import entries_of, snapshot_of
-from impl.chat.tests.replica import Replica, in_both_places
-from impl.raft.messages import Entry
-from impl.storage.disk import RealDisk
-from impl.storage.errors import StorageFailed
-from spec.chat import Page, account_types, user_views
+from telegraft.harness.chat.faulty_disk import sqlite_error
+from telegraft.impl.chat.commands import Register, encode_command
+from telegraft.impl.chat.node import data_directory
+from telegraft.impl.chat.out_of_process.tests.in_thread import InThread, opened
+from telegraft.impl.chat.search_index import SearchIndex
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import Checkpoints
+from telegraft.impl.chat.store.snapshots import PreparedState, prepare_state
+from telegraft.impl.chat.tests import operations
+from telegraft.impl.chat.tests.failures import DEATH, EverySite
+from telegraft.impl.chat.tests.history import ANN
+from telegraft.impl.chat.tests.logs import entries_of, snapshot_of
+from telegraft.impl.chat.tests.replica import Replica, in_both_places
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.spec.chat import Page, account_types, user_views
 
 REGISTRATION = Entry(1, 1, encode_command(Register("t", "ann", "hash")))
 

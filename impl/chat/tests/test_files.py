@@ -7,19 +7,19 @@ from itertools import count
 
 import pytest
 
-from impl.chat import commands
-from impl.chat.commands import CHUNK_BYTES, File, Page
-from impl.chat.search_index import SearchIndex, SearchQuery
-from impl.chat.snowflake import ID_MAX
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import files
-from impl.chat.store.database import IN_MEMORY, derived_data_problems, is_corruption, read_pragma
-from impl.chat.store.snapshots import decode_header, read_blocks
-from impl.chat.tests.erased_words import marker, markers_in_live_files
-from impl.chat.tests.logs import entries_of, exported
-from impl.runtime.byte_limit import STEP_BYTES
-from impl.runtime.formats import CHAT_VERSIONS
-from impl.runtime.limits import Limits
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import CHUNK_BYTES, File, Page
+from telegraft.impl.chat.search_index import SearchIndex, SearchQuery
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import files
+from telegraft.impl.chat.store.database import IN_MEMORY, derived_data_problems, is_corruption, read_pragma
+from telegraft.impl.chat.store.snapshots import decode_header, read_blocks
+from telegraft.impl.chat.tests.erased_words import marker, markers_in_live_files
+from telegraft.impl.chat.tests.logs import entries_of, exported
+from telegraft.impl.runtime.byte_limit import STEP_BYTES
+from telegraft.impl.runtime.formats import CHAT_VERSIONS
+from telegraft.impl.runtime.limits import Limits
 
 ANN = 1
 BOB = 2

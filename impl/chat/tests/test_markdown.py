@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.chat import markdown
-from impl.chat.markdown import MarkdownNode, parse
-from impl.chat.tests.formatting import AS_TYPED, PIECES, TEXTS, WORDS
-from impl.tests.budget import examples
+from telegraft.impl.chat import markdown
+from telegraft.impl.chat.markdown import MarkdownNode, parse
+from telegraft.impl.chat.tests.formatting import AS_TYPED, PIECES, TEXTS, WORDS
+from telegraft.impl.tests.budget import examples
 
 
 def outline(node):
@@ -247,5 +247,6 @@ def test_no_word_is_lost_and_every_link_is_safe(text):
 
 @pytest.mark.long
 def test_a_node_starts_without_importing_the_parser():
-    program = "import sys, impl.api.app, impl.client.client; sys.exit('markdown_it' in sys.modules)"
+    program = "import sys, telegraft.impl.api.app, telegraft.impl.client.client\n"
+    program += "sys.exit('markdown_it' in sys.modules)"
     assert subprocess.run([sys.executable, "-P", "-c", program], check=False).returncode == 0

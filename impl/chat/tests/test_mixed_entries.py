@@ -8,17 +8,17 @@ from random import Random
 
 import pytest
 
-from impl.chat import commands
-from impl.chat.commands import MoveMarker, Send, SendAbout, WriteInSession
-from impl.chat.commands.batch_entry import BatchEntry, encode_batch
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import derived
-from impl.chat.store.cache import TableCache
-from impl.chat.store.database import IN_MEMORY, open_database
-from impl.chat.store.logical_state import ADDED_TABLES, LOG_TIME_STEP_MS, RETENTION_MS
-from impl.chat.tests.logs import entries_of, stamp
-from impl.raft.messages import Entry
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import MoveMarker, Send, SendAbout, WriteInSession
+from telegraft.impl.chat.commands.batch_entry import BatchEntry, encode_batch
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import derived
+from telegraft.impl.chat.store.cache import TableCache
+from telegraft.impl.chat.store.database import IN_MEMORY, open_database
+from telegraft.impl.chat.store.logical_state import ADDED_TABLES, LOG_TIME_STEP_MS, RETENTION_MS
+from telegraft.impl.chat.tests.logs import entries_of, stamp
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 USERS = (1, 2, 3, 4)
 SESSIONS = dict(zip(USERS, (5, 6, 7, 8), strict=True))

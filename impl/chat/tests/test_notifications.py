@@ -7,13 +7,13 @@ from itertools import count
 import msgspec
 import pytest
 
-from impl.chat import commands
-from impl.chat.search_index import SearchIndex, SearchQuery
-from impl.chat.snowflake import ID_MAX
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.notifications import MAX_BROADCASTS
-from impl.chat.tests.logs import entries_of, exported
-from impl.chat.tests.test_bounded_entries import run
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.search_index import SearchIndex, SearchQuery
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.notifications import MAX_BROADCASTS
+from telegraft.impl.chat.tests.logs import entries_of, exported
+from telegraft.impl.chat.tests.test_bounded_entries import run
 
 pytestmark = pytest.mark.long
 

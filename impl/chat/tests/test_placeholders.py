@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-CHAT = Path(__file__).parents[1]
+CHAT = Path(__file__).resolve().parents[1]
 
 
 def test_no_statement_has_numbered_placeholders() -> None:

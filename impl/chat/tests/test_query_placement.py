@@ -2,13 +2,13 @@
 
 import pytest
 
-from impl.chat.rules.dispatch import WithinBudget, is_short
-from impl.runtime.limits import Limits
-from model_checks.conformance.chat_lockstep import to_impl
-from model_checks.conformance.chat_rules.arguments import choices_for
-from model_checks.conformance.chat_rules.walks import QUERIES
-from spec import chat
-from spec.chat import account_types, timeline, user_views
+from telegraft.impl.chat.rules.dispatch import WithinBudget, is_short
+from telegraft.impl.runtime.limits import Limits
+from telegraft.model_checks.conformance.chat_lockstep import to_impl
+from telegraft.model_checks.conformance.chat_rules.arguments import choices_for
+from telegraft.model_checks.conformance.chat_rules.walks import QUERIES
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types, timeline, user_views
 
 LIMITS = Limits(max_items_in_place=2)
 POLLED = (chat.ListChats, chat.ListMembers, timeline.ReadTimeline, user_views.ListOwnChats, user_views.ListRoles)

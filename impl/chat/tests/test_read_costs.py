@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from impl.chat import commands
-from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
-from impl.chat.tests.history import ANN, MILK, TEA
-from impl.chat.tests.operations import TINY_BUDGET
-from impl.runtime.limits import Limits
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
+from telegraft.impl.chat.tests.history import ANN, MILK, TEA
+from telegraft.impl.chat.tests.operations import TINY_BUDGET
+from telegraft.impl.runtime.limits import Limits
 
 pytestmark = pytest.mark.long
 

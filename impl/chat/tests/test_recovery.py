@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild, rebuild, verify
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import derived
-from impl.chat.store.database import (
+from telegraft.impl.chat.recovery import LogExtent, applied_in, open_or_rebuild, rebuild, verify
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import derived
+from telegraft.impl.chat.store.database import (
     DATABASE_VERSION,
     LATEST_VERSION,
     SEARCH_SUFFIX,
@@ -19,14 +19,14 @@ from impl.chat.store.database import (
     StateUnusable,
     open_read_only,
 )
-from impl.chat.store.migration import ADDITIONS
-from impl.chat.tests import operations
-from impl.chat.tests.crash_points import crash_points
-from impl.chat.tests.history import ANN, BOB, ORIGIN, TEA
-from impl.chat.tests.logs import LENGTH, MIDDLE, applied, digest_after, exported, snapshot_of, the_log
-from impl.chat.tests.replica import in_both_places
-from impl.storage.disk import RealDisk
-from spec.chat import ListChats, Page, SendAbout, user_views
+from telegraft.impl.chat.store.migration import ADDITIONS
+from telegraft.impl.chat.tests import operations
+from telegraft.impl.chat.tests.crash_points import crash_points
+from telegraft.impl.chat.tests.history import ANN, BOB, ORIGIN, TEA
+from telegraft.impl.chat.tests.logs import LENGTH, MIDDLE, applied, digest_after, exported, snapshot_of, the_log
+from telegraft.impl.chat.tests.replica import in_both_places
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.spec.chat import ListChats, Page, SendAbout, user_views
 
 pytestmark = pytest.mark.long
 

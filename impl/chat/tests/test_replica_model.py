@@ -16,19 +16,19 @@ from hypothesis.stateful import (
 )
 from msgspec.structs import replace
 
-from impl.chat import commands
-from impl.chat.tests import operations
-from impl.chat.tests.history import ANN, CHATS, USERS
-from impl.chat.tests.operations import AMPLE_BUDGET, TINY_BUDGET, Export
-from impl.chat.tests.replica import Replica
-from impl.runtime.limits import Limits
-from impl.tests.budget import examples
-from model_checks.conformance.chat_lockstep import to_spec
-from model_checks.conformance.chat_rules.arguments import choices_for
-from model_checks.conformance.chat_rules.steps import SHARING
-from model_checks.conformance.chat_rules.walks import QUERIES, TEXTS, WRITES
-from spec import chat
-from spec.chat import subscriptions, timeline
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.tests import operations
+from telegraft.impl.chat.tests.history import ANN, CHATS, USERS
+from telegraft.impl.chat.tests.operations import AMPLE_BUDGET, TINY_BUDGET, Export
+from telegraft.impl.chat.tests.replica import Replica
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.tests.budget import examples
+from telegraft.model_checks.conformance.chat_lockstep import to_spec
+from telegraft.model_checks.conformance.chat_rules.arguments import choices_for
+from telegraft.model_checks.conformance.chat_rules.steps import SHARING
+from telegraft.model_checks.conformance.chat_rules.walks import QUERIES, TEXTS, WRITES
+from telegraft.spec import chat
+from telegraft.spec.chat import subscriptions, timeline
 
 pytestmark = [pytest.mark.long, pytest.mark.hypothesis]
 

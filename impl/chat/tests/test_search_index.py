@@ -8,15 +8,15 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat import search_index
-from impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_in
-from impl.chat.snowflake import ID_MAX
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.tests.files import pinned_pages
-from impl.chat.tests import operations
-from impl.chat.tests.erased_words import markers_in_index, markers_in_state
-from impl.node.tests.counting import counted_calls
-from impl.runtime.limits import Limits
+from telegraft.impl.chat import search_index
+from telegraft.impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_in
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.tests.files import pinned_pages
+from telegraft.impl.chat.tests import operations
+from telegraft.impl.chat.tests.erased_words import markers_in_index, markers_in_state
+from telegraft.impl.node.tests.counting import counted_calls
+from telegraft.impl.runtime.limits import Limits
 
 USER = 1
 LONG_TEXT = "\ufdfa" * 4000  # each character is normalized to 18

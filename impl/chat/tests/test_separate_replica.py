@@ -4,10 +4,10 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.out_of_process.protocol import Disconnected
-from impl.chat.out_of_process.proxy import StateMachineProxy
-from impl.chat.store.database import StateUnusable
-from impl.chat.tests import operations
+from telegraft.impl.chat.out_of_process.protocol import Disconnected
+from telegraft.impl.chat.out_of_process.proxy import StateMachineProxy
+from telegraft.impl.chat.store.database import StateUnusable
+from telegraft.impl.chat.tests import operations
 
 pytestmark = [pytest.mark.long, pytest.mark.parametrize("replica", ["separate"], indirect=True)]
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.chat.snowflake import (
+from telegraft.impl.chat.snowflake import (
     EPOCH_MS,
     GROUP_MAX,
     ID_MAX,
@@ -20,7 +20,7 @@ from impl.chat.snowflake import (
     encode,
     unix_ms,
 )
-from impl.tests.budget import examples
+from telegraft.impl.tests.budget import examples
 
 EXAMPLES = settings(max_examples=examples(200))
 

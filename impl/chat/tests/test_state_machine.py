@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     SCHEMA_VERSION,
     CreateChat,
     CreateUser,
@@ -31,15 +31,15 @@ from impl.chat.commands import (
     decode_reply,
     encode_command,
 )
-from impl.chat.commands.batch_entry import BatchEntry, encode_batch
-from impl.chat.out_of_process.proxy import AnyMachine
-from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
-from impl.chat.rules.idempotency import body_of, scope_of
-from impl.chat.snowflake import ID_MAX
-from impl.chat.state_machine import PURGED_PER_WRITE, ChatStateMachine, OutOfOrder, StateMachineStatistics
-from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS, UnusableEntry
-from impl.chat.tests.logs import entries_of, quiet_day, stamp
-from impl.raft.messages import Entry
+from telegraft.impl.chat.commands.batch_entry import BatchEntry, encode_batch
+from telegraft.impl.chat.out_of_process.proxy import AnyMachine
+from telegraft.impl.chat.out_of_process.tests.in_thread import InThread, opened, served
+from telegraft.impl.chat.rules.idempotency import body_of, scope_of
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.state_machine import PURGED_PER_WRITE, ChatStateMachine, OutOfOrder, StateMachineStatistics
+from telegraft.impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS, UnusableEntry
+from telegraft.impl.chat.tests.logs import entries_of, quiet_day, stamp
+from telegraft.impl.raft.messages import Entry
 
 ANN, BOB, CHAT = stamp(1), stamp(2), stamp(3)
 

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from impl.chat import text as rules
-from impl.chat.tests import texts
-from impl.chat.tests.texts import every_character
-from impl.chat.text import (
+from telegraft.impl.chat import text as rules
+from telegraft.impl.chat.tests import texts
+from telegraft.impl.chat.tests.texts import every_character
+from telegraft.impl.chat.text import (
     SCANNED_AT_ONCE,
     _separators,
     clean_line,
@@ -23,8 +23,8 @@ from impl.chat.text import (
     terms_in,
     words_in,
 )
-from impl.chat.unicode_14 import WORD_CHARACTERS
-from impl.http.limits import REACTION_MAX_CHARACTERS
+from telegraft.impl.chat.unicode_14 import WORD_CHARACTERS
+from telegraft.impl.http.limits import REACTION_MAX_CHARACTERS
 
 FORMS = ("NFC", "NFD", "NFKC", "NFKD")
 forms = st.sampled_from(FORMS)
@@ -171,7 +171,7 @@ def test_separators_are_scanned_in_short_pieces_and_only_if_needed(monkeypatch):
     scanned = []
     separators = _separators()
     recording = SimpleNamespace(sub=lambda space, text: scanned.append(len(text)) or separators.sub(space, text))
-    monkeypatch.setattr("impl.chat.text._separators", lambda: recording)
+    monkeypatch.setattr("telegraft.impl.chat.text._separators", lambda: recording)
 
     assert has_terms("noise " + "\N{SNOWMAN}" * 4000, frozenset({"noise"}))
     assert not scanned

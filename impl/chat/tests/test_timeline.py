@@ -6,13 +6,13 @@ from random import Random
 
 import pytest
 
-from impl.chat import commands
-from impl.chat.commands import Reaction, SendAbout
-from impl.chat.snowflake import ID_MAX
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import derived, reactions, timeline_cache
-from impl.chat.store.database import derived_data_problems
-from impl.raft.messages import Entry
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import Reaction, SendAbout
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import derived, reactions, timeline_cache
+from telegraft.impl.chat.store.database import derived_data_problems
+from telegraft.impl.raft.messages import Entry
 
 ANN, TEA = 1, 2
 FIRST = 2

@@ -1,11 +1,11 @@
-"""Hypothesis strategies for texts in which the rules of ``impl.chat.text`` interact."""
+"""Hypothesis strategies for texts in which the rules of ``telegraft.impl.chat.text`` interact."""
 
 import sys
 
 from hypothesis import settings
 from hypothesis import strategies as st
 
-from impl.tests.budget import examples
+from telegraft.impl.tests.budget import examples
 
 SEEDED = settings(max_examples=examples(150))
 

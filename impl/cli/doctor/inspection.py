@@ -19,19 +19,19 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
-from impl.chat.node.data_directory import stored_databases
-from impl.chat.node.write_times import time_of_copy, time_of_database
-from impl.chat.rules.registration import EVERY_NAME
-from impl.chat.store.database import StateUnusable, open_read_only
-from impl.node.disk.copies import Inventory
-from impl.node.disk.data_directory import FILES_WITH_COPY
-from impl.node.disk.state_marker import read_marker
-from impl.node.integrity.copy_keeper import reported
-from impl.node.service import SafetyCopy
-from impl.raft.messages import Base
-from impl.storage.codec import Record
-from impl.storage.disk import DiskLock, RealDisk, file_exists
-from impl.storage.errors import (
+from telegraft.impl.chat.node.data_directory import stored_databases
+from telegraft.impl.chat.node.write_times import time_of_copy, time_of_database
+from telegraft.impl.chat.rules.registration import EVERY_NAME
+from telegraft.impl.chat.store.database import StateUnusable, open_read_only
+from telegraft.impl.node.disk.copies import Inventory
+from telegraft.impl.node.disk.data_directory import FILES_WITH_COPY
+from telegraft.impl.node.disk.state_marker import read_marker
+from telegraft.impl.node.integrity.copy_keeper import reported
+from telegraft.impl.node.service import SafetyCopy
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.storage.codec import Record
+from telegraft.impl.storage.disk import DiskLock, RealDisk, file_exists
+from telegraft.impl.storage.errors import (
     NO_SPACE_ERRNOS,
     RECOVERY_ADVICE,
     DirectoryInUse,
@@ -44,17 +44,17 @@ from impl.storage.errors import (
     StorageFailed,
     disk_operation,
 )
-from impl.storage.identity import IDENTITY_FORMAT, Identity, lock_directory, read_identity_file
-from impl.storage.incarnation_file import INCARNATION_FILE, IncarnationFile
-from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted, last_quarantine_number
-from impl.storage.integrity_file import INTEGRITY_FILE, IntegrityFile
-from impl.storage.peer_pins import Pins
-from impl.storage.quarantine import NODE_FILE_PREFIXES, read_owner
-from impl.storage.recovery import Recovery
-from impl.storage.safety_copies import list_copies
-from impl.storage.snapshot_file import intact_bytes, read_header, verify_snapshot
-from impl.storage.snapshots import PART_SUFFIX
-from impl.storage.spare_copy import needs_repair
+from telegraft.impl.storage.identity import IDENTITY_FORMAT, Identity, lock_directory, read_identity_file
+from telegraft.impl.storage.incarnation_file import INCARNATION_FILE, IncarnationFile
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted, last_quarantine_number
+from telegraft.impl.storage.integrity_file import INTEGRITY_FILE, IntegrityFile
+from telegraft.impl.storage.peer_pins import Pins
+from telegraft.impl.storage.quarantine import NODE_FILE_PREFIXES, read_owner
+from telegraft.impl.storage.recovery import Recovery
+from telegraft.impl.storage.safety_copies import list_copies
+from telegraft.impl.storage.snapshot_file import intact_bytes, read_header, verify_snapshot
+from telegraft.impl.storage.snapshots import PART_SUFFIX
+from telegraft.impl.storage.spare_copy import needs_repair
 
 Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted", "in use", "unreadable"]
 
@@ -407,7 +407,7 @@ def _holds(database: Path, condition: str) -> bool | None:
 
 
 def _compare_state(disk: RealDisk, directory: Path, program: Path | None, report: Report) -> None:
-    from impl.cli.doctor.state_comparison import NotComparable, differences  # slow import, rarely needed
+    from telegraft.impl.cli.doctor.state_comparison import NotComparable, differences  # slow import, rarely needed
 
     assert report.identity is not None
     try:

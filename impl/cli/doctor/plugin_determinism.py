@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from impl.client.operator import NodeApi, OperatorError
-from impl.runtime.output import print_error, print_result
+from telegraft.impl.client.operator import NodeApi, OperatorError
+from telegraft.impl.runtime.output import print_error, print_result
 
 ADVICE = (
     "The program is not deterministic: see `telegraft manual embedding/plugins` for alternatives to clocks and random "

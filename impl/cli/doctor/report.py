@@ -8,21 +8,21 @@ from pathlib import Path
 
 import msgspec
 
-from impl.chat.store.database import StateUnusable, check_sqlite_version
-from impl.cli.doctor.inspection import CertificateReport, Report, Verdict, examine
-from impl.cli.options import OPEN_REGISTRATION
-from impl.cli.ownership import keeping_owner
-from impl.cli.path_limits import check_path_length
-from impl.cli.safety_copies import describe_copy
-from impl.raft.messages import Configuration
-from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
-from impl.runtime.config import ConfigError, NodeConfig, is_configured_by_environment, load_config
-from impl.runtime.entry_time import describe_entry
-from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_confirmation, print_error, print_result
-from impl.storage.disk import RealDisk
-from impl.storage.errors import DiskFull, StorageError
-from impl.storage.quarantine import set_aside
-from impl.transport.tls.expiry import HOW_TO_RENEW, WARNING_DAYS, Expiry
+from telegraft.impl.chat.store.database import StateUnusable, check_sqlite_version
+from telegraft.impl.cli.doctor.inspection import CertificateReport, Report, Verdict, examine
+from telegraft.impl.cli.options import OPEN_REGISTRATION
+from telegraft.impl.cli.ownership import keeping_owner
+from telegraft.impl.cli.path_limits import check_path_length
+from telegraft.impl.cli.safety_copies import describe_copy
+from telegraft.impl.raft.messages import Configuration
+from telegraft.impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
+from telegraft.impl.runtime.config import ConfigError, NodeConfig, is_configured_by_environment, load_config
+from telegraft.impl.runtime.entry_time import describe_entry
+from telegraft.impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_confirmation, print_error, print_result
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import DiskFull, StorageError
+from telegraft.impl.storage.quarantine import set_aside
+from telegraft.impl.transport.tls.expiry import HOW_TO_RENEW, WARNING_DAYS, Expiry
 
 EXIT_STATUS: dict[Verdict, int] = {
     "healthy": 0,

@@ -1,7 +1,7 @@
 """Compares a stopped node's chat state with a temporary copy rebuilt from its snapshot and log.
 
 ``chat.db`` is the only file without checksums, so a flipped bit shows only in a comparison. Damage that the snapshot
-already holds is in both copies; only the peers can tell that (``impl.node.comparison.rounds``).
+already holds is in both copies; only the peers can tell that (``telegraft.impl.node.comparison.rounds``).
 """
 
 from __future__ import annotations
@@ -9,15 +9,15 @@ from __future__ import annotations
 import sqlite3
 from pathlib import Path
 
-from impl.chat.recovery import verify
-from impl.chat.store.database import Origin, open_read_only
-from impl.chat.store.logical_state import UnusableEntry, progress_of
-from impl.chat.store.snapshots import SnapshotUnusable
-from impl.node.disk.copies import Inventory
-from impl.plugin.process import ProcessFailed, running_plugin
-from impl.storage.disk import Disk, file_exists
-from impl.storage.identity import Identity
-from impl.storage.initialization import STATE_FILE
+from telegraft.impl.chat.recovery import verify
+from telegraft.impl.chat.store.database import Origin, open_read_only
+from telegraft.impl.chat.store.logical_state import UnusableEntry, progress_of
+from telegraft.impl.chat.store.snapshots import SnapshotUnusable
+from telegraft.impl.node.disk.copies import Inventory
+from telegraft.impl.plugin.process import ProcessFailed, running_plugin
+from telegraft.impl.storage.disk import Disk, file_exists
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.initialization import STATE_FILE
 
 
 class NotComparable(Exception):

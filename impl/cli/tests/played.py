@@ -5,11 +5,11 @@ import json
 import httpx2
 import msgspec
 
-from impl.api.tests.fake_service import STATUS
-from impl.cli.members import Group
-from impl.client.connections import open_http
-from impl.client.operator import NodeApi
-from impl.http.header_formats import NOT_DONE
+from telegraft.impl.api.tests.fake_service import STATUS
+from telegraft.impl.cli.members import Group
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.operator import NodeApi
+from telegraft.impl.http.header_formats import NOT_DONE
 
 
 class PlayedGroup:

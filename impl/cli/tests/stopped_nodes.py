@@ -2,15 +2,15 @@
 
 from contextlib import closing
 
-from impl.chat.commands import CreateUser, encode_command
-from impl.chat.node.data_directory import DATABASE, open_chat_directory
-from impl.cli.restore import restore
-from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base, Entry, HardState
-from impl.runtime.config import NodeConfig
-from impl.storage.disk import RealDisk
-from impl.storage.identity import Identity
-from impl.storage.initialization import format_directory
+from telegraft.impl.chat.commands import CreateUser, encode_command
+from telegraft.impl.chat.node.data_directory import DATABASE, open_chat_directory
+from telegraft.impl.cli.restore import restore
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.initialization import format_directory
 
 MEMBERS = (1, 2, 3)
 

@@ -8,12 +8,12 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
-from impl.api.app import create_app
-from impl.api.auth import passwords
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import CreateUser
-from impl.cli.operator_commands import app
-from impl.client import connections
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.auth import passwords
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat.commands import CreateUser
+from telegraft.impl.cli.operator_commands import app
+from telegraft.impl.client import connections
 
 OLD, NEW = "correct horse\n", "battery staple\n"
 

@@ -11,12 +11,12 @@ import trio
 import typer
 from typer.testing import CliRunner
 
-from impl import __main__ as entry
-from impl.chat.out_of_process import server
-from impl.cli import app as cli
-from impl.cli import members
-from impl.cli.app import app
-from impl.runtime import shutdown
+from telegraft.impl import __main__ as entry
+from telegraft.impl.chat.out_of_process import server
+from telegraft.impl.cli import app as cli
+from telegraft.impl.cli import members
+from telegraft.impl.cli.app import app
+from telegraft.impl.runtime import shutdown
 
 
 def test_the_version_is_that_of_the_installed_package():
@@ -75,8 +75,8 @@ class Interrupted:
 
 
 def test_ctrl_c_while_the_command_is_imported_ends_it_without_a_traceback(monkeypatch):
-    monkeypatch.setitem(sys.modules, "impl.cli.app", Interrupted())
-    monkeypatch.delattr("impl.cli.app")
+    monkeypatch.setitem(sys.modules, "telegraft.impl.cli.app", Interrupted())
+    monkeypatch.delattr("telegraft.impl.cli.app")
     with pytest.raises(SystemExit) as ended:
         entry.main()
     assert ended.value.code == entry.EXIT_INTERRUPTED == 130
@@ -96,7 +96,7 @@ def test_ctrl_c_inside_a_nursery_ends_a_command_without_a_traceback(monkeypatch)
 
 IMPORTED = """
 import sys
-from impl import __main__
+from telegraft.impl import __main__
 try:
     __main__.main()
 finally:
@@ -128,7 +128,7 @@ def test_the_list_of_commands_shows_the_first_sentence_about_each_in_full():
 @pytest.mark.long
 def test_node_start_imports_no_module_of_other_commands(tmp_path):
     modules = imported("node", "--config", str(tmp_path / "absent.toml"))
-    assert "impl.cli.node_process" in modules
+    assert "telegraft.impl.cli.node_process" in modules
     heavy = {
         "typer",
         "httpx2",
@@ -162,7 +162,7 @@ def test_a_node_is_the_same_however_its_options_are_read(monkeypatch, main, word
         runs.append((config, {"end_with_parent": end_with_parent, "parent_id": parent_id}))
         return 5
 
-    monkeypatch.setattr("impl.cli.startup.run_node", run_node)
+    monkeypatch.setattr("telegraft.impl.cli.startup.run_node", run_node)
     monkeypatch.setattr(cli, "run_node", run_node)
     monkeypatch.setattr(sys, "argv", ["telegraft", "node", "--config", "node.toml", *words])
     with pytest.raises(SystemExit) as ended:

@@ -9,17 +9,17 @@ import msgspec
 import pytest
 import trio
 
-from harness.simulation.disk import SimulatedDisk
-from impl.api.schemas import status
-from impl.api.tests.fake_service import STATUS
-from impl.cli.backup import LOG_PERIOD_S, STALL_TIMEOUT_S, download, progress_display
-from impl.client.connections import open_http
-from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
-from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base
-from impl.storage.disk import RealFile
-from impl.storage.identity import Identity
-from impl.storage.snapshots import SnapshotStore
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.api.schemas import status
+from telegraft.impl.api.tests.fake_service import STATUS
+from telegraft.impl.cli.backup import LOG_PERIOD_S, STALL_TIMEOUT_S, download, progress_display
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.storage.disk import RealFile
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.snapshots import SnapshotStore
 
 
 @cache

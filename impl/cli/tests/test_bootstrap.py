@@ -6,17 +6,17 @@ import msgspec
 import pytest
 import trio
 
-from harness.cluster.network.ports import free_ports
-from impl.cli import bootstrap
-from impl.cli.bootstrap import awaited_members, format_if_empty, reason_to_join
-from impl.cli.init import format_node
-from impl.runtime.config import NodeConfig, parse_address
-from impl.storage.disk import RealDisk
-from impl.storage.errors import LogDamaged, OrphanedNodeFiles, QuarantineInterrupted
-from impl.storage.identity import IDENTITY_DRAFT, IDENTITY_FILE, read_identity_file
-from impl.storage.peer_pins import Pin
-from impl.transport.framing import WIRE_VERSION, Hello
-from impl.transport.tcp import Identity, TcpNetwork
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.impl.cli import bootstrap
+from telegraft.impl.cli.bootstrap import awaited_members, format_if_empty, reason_to_join
+from telegraft.impl.cli.init import format_node
+from telegraft.impl.runtime.config import NodeConfig, parse_address
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import LogDamaged, OrphanedNodeFiles, QuarantineInterrupted
+from telegraft.impl.storage.identity import IDENTITY_DRAFT, IDENTITY_FILE, read_identity_file
+from telegraft.impl.storage.peer_pins import Pin
+from telegraft.impl.transport.framing import WIRE_VERSION, Hello
+from telegraft.impl.transport.tcp import Identity, TcpNetwork
 
 
 @pytest.fixture(autouse=True)

@@ -2,10 +2,10 @@
 
 import pytest
 
-from impl.cli import certificates
-from impl.cli.certificates import Authority
-from impl.transport.peer_tls import node_name
-from impl.transport.tls.certificates import CertificateFiles, for_peers, handshake
+from telegraft.impl.cli import certificates
+from telegraft.impl.cli.certificates import Authority
+from telegraft.impl.transport.peer_tls import node_name
+from telegraft.impl.transport.tls.certificates import CertificateFiles, for_peers, handshake
 
 
 def mode(file):

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from impl.cli import chat
-from impl.client.errors import NotDone
+from telegraft.impl.cli import chat
+from telegraft.impl.client.errors import NotDone
 
 
 @pytest.mark.parametrize(

@@ -3,12 +3,12 @@
 import httpx2
 import pytest
 
-from impl.api.schemas import status
-from impl.api.tests.fake_service import STATUS
-from impl.cli import compare
-from impl.client.connections import open_http
-from impl.client.operator import NodeApi
-from impl.node.service import ComparisonView
+from telegraft.impl.api.schemas import status
+from telegraft.impl.api.tests.fake_service import STATUS
+from telegraft.impl.cli import compare
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.operator import NodeApi
+from telegraft.impl.node.service import ComparisonView
 
 
 async def result_of(response):

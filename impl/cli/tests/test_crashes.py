@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from impl import __main__ as entry
-from impl.cli import app, members, node_process
+from telegraft.impl import __main__ as entry
+from telegraft.impl.cli import app, members, node_process
 
 
 class Panic(BaseException):
@@ -44,13 +44,15 @@ def test_a_crash_of_a_command_is_unknown(monkeypatch, capsys, error, message):
 
 
 def test_a_crash_of_a_node_is_unknown(monkeypatch):
-    monkeypatch.setattr("impl.cli.startup.run_node", lambda config: node_process.report_errors(KeyError(), (), ()))
+    monkeypatch.setattr(
+        "telegraft.impl.cli.startup.run_node", lambda config: node_process.report_errors(KeyError(), (), ())
+    )
     assert exit_code(monkeypatch, entry.main, "node", "--config", "node.toml") == 3
 
 
 def test_a_failed_import_is_unknown(monkeypatch):
-    monkeypatch.setitem(sys.modules, "impl.cli.app", None)
-    monkeypatch.delattr("impl.cli.app")
+    monkeypatch.setitem(sys.modules, "telegraft.impl.cli.app", None)
+    monkeypatch.delattr("telegraft.impl.cli.app")
     assert exit_code(monkeypatch, entry.main, "verify") == 3
 
 
@@ -61,7 +63,7 @@ def test_a_failed_import_of_the_checker_is_unknown(monkeypatch):
 
 def test_an_older_checker_is_run_through_typer(monkeypatch):
     monkeypatch.delattr("linearizability.__main__.run_subcommand")
-    monkeypatch.setattr("impl.cli.app.main", lambda: sys.exit(7))
+    monkeypatch.setattr("telegraft.impl.cli.app.main", lambda: sys.exit(7))
     assert exit_code(monkeypatch, entry.main, "check", "history.jsonl") == 7
 
 
@@ -71,5 +73,8 @@ def test_a_closed_pipe_is_not_a_verdict():
     os.close(reader)
     with open(writer, "wb") as closed:
         assert (
-            subprocess.run([sys.executable, "-P", "-m", "impl", "--help"], stdout=closed, check=False).returncode == 2
+            subprocess.run(
+                [sys.executable, "-P", "-m", "telegraft.impl", "--help"], stdout=closed, check=False
+            ).returncode
+            == 2
         )

@@ -7,10 +7,10 @@ from contextlib import closing
 import pytest
 import trio
 
-from harness.cluster.network.ports import free_ports
-from impl.cli import dev_cluster
-from impl.cli.connection_hints import ConnectionHints, connection_instructions
-from impl.cli.dev_cluster_layout import bootstrap, node_folder, resume
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.impl.cli import dev_cluster
+from telegraft.impl.cli.connection_hints import ConnectionHints, connection_instructions
+from telegraft.impl.cli.dev_cluster_layout import bootstrap, node_folder, resume
 
 SERVES = """echo '{"http": "127.0.0.1:1", "pid": 7}'; kill -9 $$"""
 FAILS = "echo 'error: the log is damaged' >&2; exit 2"

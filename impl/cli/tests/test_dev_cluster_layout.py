@@ -6,9 +6,9 @@ from contextlib import closing
 
 import pytest
 
-from harness.cluster.network.ports import free_ports
-from impl.cli import dev_cluster_layout
-from impl.cli.dev_cluster_layout import (
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.impl.cli import dev_cluster_layout
+from telegraft.impl.cli.dev_cluster_layout import (
     ClusterError,
     bootstrap,
     ephemeral_port_warning,
@@ -17,10 +17,10 @@ from impl.cli.dev_cluster_layout import (
     resume,
     trust_user_header,
 )
-from impl.cli.node_process import https
-from impl.storage.disk import RealDisk
-from impl.storage.identity import read_identity
-from impl.transport.peer_tls import peer_security
+from telegraft.impl.cli.node_process import https
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.identity import read_identity
+from telegraft.impl.transport.peer_tls import peer_security
 
 
 @pytest.fixture

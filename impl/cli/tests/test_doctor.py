@@ -14,23 +14,23 @@ from contextlib import closing
 import pytest
 from typer.testing import CliRunner
 
-from impl.chat.node.data_directory import open_chat_directory
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Origin
-from impl.chat.tests.logs import MIDDLE, the_log
-from impl.cli.app import app
-from impl.cli.doctor.inspection import Report, examine
-from impl.cli.doctor.report import format_report, main
-from impl.raft.messages import Base, Configuration, Entry, HardState, Member
-from impl.runtime.config import NodeConfig
-from impl.storage.disk import RealDisk
-from impl.storage.errors import OrphanedNodeFiles
-from impl.storage.identity import Identity, read_identity
-from impl.storage.initialization import format_directory
-from impl.storage.peer_pins import Pin, Pins
-from impl.storage.snapshots import SnapshotStore
-from impl.storage.wal import Wal
-from impl.transport.tls.tests.authority import files_of_node
+from telegraft.impl.chat.node.data_directory import open_chat_directory
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import Origin
+from telegraft.impl.chat.tests.logs import MIDDLE, the_log
+from telegraft.impl.cli.app import app
+from telegraft.impl.cli.doctor.inspection import Report, examine
+from telegraft.impl.cli.doctor.report import format_report, main
+from telegraft.impl.raft.messages import Base, Configuration, Entry, HardState, Member
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import OrphanedNodeFiles
+from telegraft.impl.storage.identity import Identity, read_identity
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.storage.peer_pins import Pin, Pins
+from telegraft.impl.storage.snapshots import SnapshotStore
+from telegraft.impl.storage.wal import Wal
+from telegraft.impl.transport.tls.tests.authority import files_of_node
 
 IDENTITY = Identity("town", 1)
 GROUP = Configuration((Member(1), Member(2), Member(3)), (1, 2))
@@ -220,8 +220,8 @@ def test_a_changed_bit_in_a_text_is_found_by_comparing_with_the_log(node, capsys
 
 KILLED = """
 import os, sys
-from impl.chat import recovery
-from impl.cli.app import app
+from telegraft.impl.chat import recovery
+from telegraft.impl.cli.app import app
 
 recovery._compare = lambda ours, second, is_abridged: os.kill(os.getpid(), int(sys.argv[2]))
 app(["doctor", sys.argv[1], "--compare-state"])

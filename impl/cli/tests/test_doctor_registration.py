@@ -4,9 +4,9 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.migration import FORMAT_12_SCHEMA
-from impl.cli.doctor.inspection import _is_registration_open
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.migration import FORMAT_12_SCHEMA
+from telegraft.impl.cli.doctor.inspection import _is_registration_open
 
 ADOPT = "INSERT INTO adopted_rules VALUES (10)"
 APPOINT = "INSERT INTO administrators VALUES (1)"

@@ -10,13 +10,13 @@ import httpx2
 import pytest
 from typer.testing import CliRunner
 
-from impl.cli.app import app
-from impl.cli.dev_cluster_layout import bootstrap
-from impl.client.connections import Transport
-from impl.runtime.config import ConfigError
-from impl.transport.tls.tests.authority import YESTERDAY, files_of_node
+from telegraft.impl.cli.app import app
+from telegraft.impl.cli.dev_cluster_layout import bootstrap
+from telegraft.impl.client.connections import Transport
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.transport.tls.tests.authority import YESTERDAY, files_of_node
 
-BACKUP = Path(__file__).parents[3] / "harness" / "tests" / "released" / "format_1" / "chat.backup"
+BACKUP = Path(__file__).resolve().parents[3] / "harness" / "tests" / "released" / "format_1" / "chat.backup"
 DATA_DIR_MAX_BYTES = 480
 
 
@@ -126,7 +126,7 @@ def test_a_path_that_the_system_cannot_take_is_refused(tmp_path, folder, words):
     options = f'cluster = "tea"\nnode_id = 1\nhttp = "127.0.0.1:1"\npeer = "127.0.0.1:2"\ndata_dir = "{folder}"'
     (file := tmp_path / "node.toml").write_text(options, encoding="utf-8")
     ascii_locale = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
-    command = [sys.executable, "-P", "-m", "impl", "validate", "--config", file]
+    command = [sys.executable, "-P", "-m", "telegraft.impl", "validate", "--config", file]
     done = subprocess.run(command, env=ascii_locale, capture_output=True, text=True, check=False)
     assert (done.returncode, words in done.stderr) == (2, True), done.stderr
 
@@ -170,7 +170,7 @@ def test_a_new_data_directory_must_have_a_path_that_sqlite_can_open(telegraft, t
 
 @pytest.mark.long
 def test_a_data_directory_that_was_moved_to_a_long_path_is_not_called_damaged(telegraft, tmp_path, monkeypatch):
-    monkeypatch.setattr("impl.cli.node_process.configure_logging", lambda: None)
+    monkeypatch.setattr("telegraft.impl.cli.node_process.configure_logging", lambda: None)
     assert telegraft(f"restore {shutil.copy(BACKUP, '.')}")[0] == 0
     os.renames("data", moved := path_of_length(tmp_path, 650))
     os.symlink(moved, "data")  # SQLite resolves it
@@ -183,7 +183,7 @@ def test_a_data_directory_that_was_moved_to_a_long_path_is_not_called_damaged(te
 
 
 def test_a_local_cluster_creates_nothing_at_a_path_that_is_too_long(tmp_path, monkeypatch):
-    monkeypatch.setattr("impl.cli.dev_cluster_layout.check_ports", lambda *_: None)
+    monkeypatch.setattr("telegraft.impl.cli.dev_cluster_layout.check_ports", lambda *_: None)
     with pytest.raises(ConfigError, match="SQLite"):
         bootstrap(path_of_length(tmp_path, DATA_DIR_MAX_BYTES - 5), 3, 1, 11)
     assert os.listdir(tmp_path) == []

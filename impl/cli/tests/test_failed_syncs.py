@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from impl.cli.app import app
+from telegraft.impl.cli.app import app
 
-BACKUP = Path(__file__).parents[3] / "harness" / "tests" / "released" / "format_1" / "chat.backup"
+BACKUP = Path(__file__).resolve().parents[3] / "harness" / "tests" / "released" / "format_1" / "chat.backup"
 NODE = {"CLUSTER": "tea", "NODE_ID": "1", "DATA_DIR": "data", "HTTP": "127.0.0.1:1", "PEER": "127.0.0.1:2"}
 
 

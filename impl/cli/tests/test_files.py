@@ -9,14 +9,14 @@ from types import SimpleNamespace
 import pytest
 from typer.testing import CliRunner
 
-from impl.api.app import create_app
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat import commands
-from impl.chat.service import FileQuotas
-from impl.cli import files
-from impl.cli.app import app
-from impl.client.tests.threaded import threaded_nodes
 from telegraft import SyncClient
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.service import FileQuotas
+from telegraft.impl.cli import files
+from telegraft.impl.cli.app import app
+from telegraft.impl.client.tests.threaded import threaded_nodes
 
 pytestmark = pytest.mark.long
 

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from impl.plugin import launch
+from telegraft.impl.plugin import launch
 
 HANG_UP = "signal.raise_signal(signal.SIGHUP)"
 
@@ -17,9 +17,9 @@ HANG_UP = "signal.raise_signal(signal.SIGHUP)"
 )
 def test_process_without_a_handler_survives_a_hangup(module, start):
     program = f"""
-import signal, impl.cli.startup, impl.{module} as process
+import signal, telegraft.impl.cli.startup, telegraft.impl.{module} as process
 process.main = lambda *_, **__: print({HANG_UP} or "alive")
-impl.cli.startup.{start}("unused")
+telegraft.impl.cli.startup.{start}("unused")
 """
     assert subprocess.check_output([sys.executable, "-P", "-c", program], text=True) == "alive\n"
 

@@ -10,12 +10,12 @@ import trio
 from trio.testing import MockClock
 from typer.testing import CliRunner
 
-from impl.api.tests.fake_service import STATUS
-from impl.cli.app import app
-from impl.cli.health import SEE_LARGE_PACKETS
-from impl.cli.options import URL_VARIABLE
-from impl.client.connections import Transport
-from impl.http.header_formats import NOT_DONE
+from telegraft.impl.api.tests.fake_service import STATUS
+from telegraft.impl.cli.app import app
+from telegraft.impl.cli.health import SEE_LARGE_PACKETS
+from telegraft.impl.cli.options import URL_VARIABLE
+from telegraft.impl.client.connections import Transport
+from telegraft.impl.http.header_formats import NOT_DONE
 
 URLS = {n: f"http://node-{n}" for n in (1, 2, 3)}
 HEALTH = {"state": "healthy", "reachable": True, "last_contact_ms": 40, "applied_index": 9, "version": "0.2.0"}
@@ -272,7 +272,7 @@ def test_only_a_member_that_responds_to_the_command_is_referred_to_the_links(nod
 
 
 def test_the_cited_section_on_links_exists():
-    page = Path(__file__).parents[3] / "docs/operations/deployment.md"
+    page = Path(__file__).resolve().parents[3] / "docs/operations/deployment.md"
     _, title, _ = SEE_LARGE_PACKETS.split('"')
     assert f"## {title}\n" in page.read_text()
 

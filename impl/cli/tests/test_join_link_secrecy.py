@@ -9,9 +9,9 @@ import httpx2
 import pytest
 from typer.testing import CliRunner
 
-from harness.cluster.network.ports import free_ports
-from impl.cli.app import app
 from telegraft import RequestRejected, SyncClient, Unsendable
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.impl.cli.app import app
 
 PASSWORD = "kq7 zebra wolke 91"
 
@@ -24,7 +24,7 @@ def running_node(folder):
     variables = {f"TELEGRAFT_{name.upper()}": str(value) for name, value in options.items()}
     assert CliRunner().invoke(app, ["init"], env=variables).exit_code == 0
 
-    command = [sys.executable, "-P", "-m", "impl", "node"]
+    command = [sys.executable, "-P", "-m", "telegraft.impl", "node"]
     with (
         (folder / "log").open("w") as log,
         subprocess.Popen(command, env=os.environ | variables, stdout=log, stderr=log) as node,

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from impl.cli import manual as command
-from impl.cli.app import app
+from telegraft.impl.cli import manual as command
+from telegraft.impl.cli.app import app
 
-DOCS = Path(__file__).parents[3] / "docs"
+DOCS = Path(__file__).resolve().parents[3] / "docs"
 
 
 def manual(*arguments):
@@ -29,7 +29,7 @@ def manual(*arguments):
         (["minio_client.py"], "examples/services/minio_client.py"),
         (["../README.md"], "../README.md"),
         (["CONTRIBUTING.md"], "../CONTRIBUTING.md"),
-        (["../../linearizability/causes/trials.py"], "../linearizability/causes/trials.py"),
+        (["../../spec/language.py"], "../spec/language.py"),
         (["deploy/nginx/telegraft.conf"], "../deploy/nginx/telegraft.conf"),
     ],
 )

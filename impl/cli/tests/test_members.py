@@ -6,11 +6,11 @@ import httpx2
 import pytest
 import trio
 
-from impl.cli.members import table
-from impl.cli.tests.played import PlayedGroup
-from impl.client.connections import open_http
-from impl.client.operator import NodeApi, OperatorError
-from impl.storage.incarnation_file import DIRECTORY_BITS
+from telegraft.impl.cli.members import table
+from telegraft.impl.cli.tests.played import PlayedGroup
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.operator import NodeApi, OperatorError
+from telegraft.impl.storage.incarnation_file import DIRECTORY_BITS
 
 
 @pytest.fixture
@@ -245,7 +245,7 @@ async def test_another_server_at_the_address_is_reported(answer, autojump_clock)
 @pytest.mark.parametrize("work", ["log", "snapshot"])
 @pytest.mark.parametrize("stalls", [False, True])
 async def test_a_new_node_is_waited_for_as_long_as_it_makes_progress(played, work, stalls, autojump_clock, monkeypatch):
-    monkeypatch.setattr("impl.cli.members.CATCH_UP_TIMEOUT_S", 10.0)
+    monkeypatch.setattr("telegraft.impl.cli.members.CATCH_UP_TIMEOUT_S", 10.0)
     view = played.view
 
     def timed_view():

@@ -12,20 +12,20 @@ from types import SimpleNamespace
 import pytest
 import structlog
 
-from impl.api.auth.sessions import Authenticator
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeService
-from impl.cli import node_process
-from impl.cli.init import format_node
-from impl.cli.node_process import FATAL_ERRORS, OPERATOR_ERRORS, raise_open_file_limit
-from impl.cli.tests.processes import require_end
-from impl.http.counters import HttpCounters
-from impl.raft import ProtocolViolation
-from impl.runtime import shutdown
-from impl.runtime.config import ConfigError, NodeConfig
-from impl.runtime.log_config import configure_logging
-from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, report_errors
-from impl.storage.errors import LogDamaged, StorageFailed
+from telegraft.impl.api.auth.sessions import Authenticator
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.cli import node_process
+from telegraft.impl.cli.init import format_node
+from telegraft.impl.cli.node_process import FATAL_ERRORS, OPERATOR_ERRORS, raise_open_file_limit
+from telegraft.impl.cli.tests.processes import require_end
+from telegraft.impl.http.counters import HttpCounters
+from telegraft.impl.raft import ProtocolViolation
+from telegraft.impl.runtime import shutdown
+from telegraft.impl.runtime.config import ConfigError, NodeConfig
+from telegraft.impl.runtime.log_config import configure_logging
+from telegraft.impl.runtime.output import EXIT_FAILED, EXIT_USAGE, report_errors
+from telegraft.impl.storage.errors import LogDamaged, StorageFailed
 
 ENDS = (OPERATOR_ERRORS, FATAL_ERRORS)
 
@@ -99,7 +99,7 @@ def test_a_node_whose_parent_has_ended_does_not_start(parent_id, parent_now, end
 CHILD = """
 import os
 from types import SimpleNamespace
-from impl.runtime import shutdown
+from telegraft.impl.runtime import shutdown
 shutdown.sys = SimpleNamespace(platform="{platform}")
 shutdown.end_with_parent()
 print(os.getpid(), flush=True)

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import trio
 
-from impl.cli.node_process import days_until_expiry, https, watch_certificates
-from impl.node.environment import Environment
-from impl.runtime.config import NodeConfig
-from impl.transport.peer_tls import peer_security
-from impl.transport.tls.tests.authority import files_of_node
+from telegraft.impl.cli.node_process import days_until_expiry, https, watch_certificates
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.transport.peer_tls import peer_security
+from telegraft.impl.transport.tls.tests.authority import files_of_node
 
 
 def config(http="127.0.0.1:1", peer="127.0.0.1:2", **more):

@@ -4,12 +4,12 @@ import httpx2
 import pytest
 from typer.testing import CliRunner
 
-from impl.cli.app import app
-from impl.cli.dev_cluster import DEFAULT_HTTP_PORT
-from impl.cli.dev_cluster_layout import HOST
-from impl.cli.options import URL_VARIABLE
-from impl.cli.tests.played import PlayedGroup
-from impl.client.connections import Transport
+from telegraft.impl.cli.app import app
+from telegraft.impl.cli.dev_cluster import DEFAULT_HTTP_PORT
+from telegraft.impl.cli.dev_cluster_layout import HOST
+from telegraft.impl.cli.options import URL_VARIABLE
+from telegraft.impl.cli.tests.played import PlayedGroup
+from telegraft.impl.client.connections import Transport
 
 
 @pytest.mark.parametrize(

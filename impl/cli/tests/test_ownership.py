@@ -7,12 +7,12 @@ from contextlib import closing
 import pytest
 from typer.testing import CliRunner
 
-from impl.cli.operator_commands import app
-from impl.cli.ownership import keeping_owner
-from impl.raft.messages import Entry, HardState
-from impl.storage.disk import RealDisk
-from impl.storage.identity import LOCK_FILE, read_identity
-from impl.storage.wal import Wal
+from telegraft.impl.cli.operator_commands import app
+from telegraft.impl.cli.ownership import keeping_owner
+from telegraft.impl.raft.messages import Entry, HardState
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.identity import LOCK_FILE, read_identity
+from telegraft.impl.storage.wal import Wal
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 

@@ -7,11 +7,11 @@ import tomli_w
 from cryptography import x509
 from typer.testing import CliRunner
 
-from impl.cli import node_process
-from impl.cli.app import app
-from impl.runtime.config import load_config
-from impl.storage.initialization import PINS_FILE
-from impl.transport.tls.tests.authority import files_of_node
+from telegraft.impl.cli import node_process
+from telegraft.impl.cli.app import app
+from telegraft.impl.runtime.config import load_config
+from telegraft.impl.storage.initialization import PINS_FILE
+from telegraft.impl.transport.tls.tests.authority import files_of_node
 
 LOCAL = {"cluster": "tea", "node_id": 1, "data_dir": "data", "http": "127.0.0.1:1", "peer": "127.0.0.1:2"}
 REMOTE = {"http": "10.0.0.1:1", "peer": "10.0.0.1:2"}

@@ -5,18 +5,18 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.commands import CustomQuery
-from impl.chat.node.data_directory import DATABASE, open_chat_directory
-from impl.chat.node.offline_check import Agreement
-from impl.chat.rules import plugin as plugin_rules
-from impl.chat.tests.custom import KV, entry
-from impl.cli.backup import PLUGIN_DOUBTS, CannotSave, save
-from impl.cli.recover import NOTHING_LOST, recover
-from impl.cli.restore import restore
-from impl.cli.tests.stopped_nodes import config, stopped_follower
-from impl.raft.messages import Entry
-from impl.storage.disk import RealDisk
-from impl.storage.peer_pins import Pin, Pins
+from telegraft.impl.chat.commands import CustomQuery
+from telegraft.impl.chat.node.data_directory import DATABASE, open_chat_directory
+from telegraft.impl.chat.node.offline_check import Agreement
+from telegraft.impl.chat.rules import plugin as plugin_rules
+from telegraft.impl.chat.tests.custom import KV, entry
+from telegraft.impl.cli.backup import PLUGIN_DOUBTS, CannotSave, save
+from telegraft.impl.cli.recover import NOTHING_LOST, recover
+from telegraft.impl.cli.restore import restore
+from telegraft.impl.cli.tests.stopped_nodes import config, stopped_follower
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.peer_pins import Pin, Pins
 
 pytestmark = pytest.mark.long
 

@@ -3,10 +3,10 @@
 import httpx2
 import pytest
 
-from impl.cli.doctor.plugin_determinism import Comparison, ask, compare, print_comparison
-from impl.cli.tests.played import PlayedGroup
-from impl.client.connections import open_http
-from impl.client.operator import NodeApi
+from telegraft.impl.cli.doctor.plugin_determinism import Comparison, ask, compare, print_comparison
+from telegraft.impl.cli.tests.played import PlayedGroup
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.operator import NodeApi
 
 
 def known(**digests):

@@ -5,11 +5,11 @@ import sys
 import pytest
 import tomli_w
 
-from impl.chat.push.keys import ServerKey, new_key
-from impl.chat.push.settings import load_push_settings
-from impl.cli import push_key, validate
-from impl.cli.dev_cluster_layout import ClusterError, enable_push, node_config, node_folder
-from impl.runtime.config import ConfigError, load_config
+from telegraft.impl.chat.push.keys import ServerKey, new_key
+from telegraft.impl.chat.push.settings import load_push_settings
+from telegraft.impl.cli import push_key, validate
+from telegraft.impl.cli.dev_cluster_layout import ClusterError, enable_push, node_config, node_folder
+from telegraft.impl.runtime.config import ConfigError, load_config
 
 CONTACT = "mailto:ops@example.org"
 

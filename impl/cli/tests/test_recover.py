@@ -10,30 +10,30 @@ from itertools import count
 
 import pytest
 
-from impl.chat import commands
-from impl.chat.node.data_directory import DATABASE, open_chat_directory
-from impl.chat.snowflake import EPOCH_MS
-from impl.cli.backup import save
-from impl.cli.doctor.inspection import examine
-from impl.cli.doctor.report import format_report
-from impl.cli.init import format_node
-from impl.cli.recover import FIRST_COPY, IF_COPIES, NOTHING_LOST, TOKENS_KEPT, recover
-from impl.cli.restore import TOKENS_ENDED, restore
-from impl.cli.tests.stopped_nodes import MEMBERS, config, dated, entry, stopped_follower, users_in
-from impl.node.backups.offline_backup import PartialCopy
-from impl.node.backups.restore import CannotRestore, check_backup
-from impl.raft.configuration import encode_configuration, initial_configuration
-from impl.raft.divergence import Landmark
-from impl.raft.messages import CONFIGURATION, Configuration, Entry, HardState, Member
-from impl.runtime.config import ConfigError
-from impl.storage.disk import RealDisk
-from impl.storage.errors import DirectoryInUse, StorageError
-from impl.storage.identity import lock_directory
-from impl.storage.integrity_file import Integrity, IntegrityFile, Mark
-from impl.storage.peer_pins import Pin, Pins
-from impl.storage.quarantine import set_aside
-from impl.storage.snapshots import SnapshotStore
-from impl.storage.sync_marker import SYNC_MARKER_FILE
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.node.data_directory import DATABASE, open_chat_directory
+from telegraft.impl.chat.snowflake import EPOCH_MS
+from telegraft.impl.cli.backup import save
+from telegraft.impl.cli.doctor.inspection import examine
+from telegraft.impl.cli.doctor.report import format_report
+from telegraft.impl.cli.init import format_node
+from telegraft.impl.cli.recover import FIRST_COPY, IF_COPIES, NOTHING_LOST, TOKENS_KEPT, recover
+from telegraft.impl.cli.restore import TOKENS_ENDED, restore
+from telegraft.impl.cli.tests.stopped_nodes import MEMBERS, config, dated, entry, stopped_follower, users_in
+from telegraft.impl.node.backups.offline_backup import PartialCopy
+from telegraft.impl.node.backups.restore import CannotRestore, check_backup
+from telegraft.impl.raft.configuration import encode_configuration, initial_configuration
+from telegraft.impl.raft.divergence import Landmark
+from telegraft.impl.raft.messages import CONFIGURATION, Configuration, Entry, HardState, Member
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import DirectoryInUse, StorageError
+from telegraft.impl.storage.identity import lock_directory
+from telegraft.impl.storage.integrity_file import Integrity, IntegrityFile, Mark
+from telegraft.impl.storage.peer_pins import Pin, Pins
+from telegraft.impl.storage.quarantine import set_aside
+from telegraft.impl.storage.snapshots import SnapshotStore
+from telegraft.impl.storage.sync_marker import SYNC_MARKER_FILE
 
 pytestmark = pytest.mark.long
 

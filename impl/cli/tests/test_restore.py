@@ -7,35 +7,35 @@ from pathlib import Path
 
 import pytest
 
-from impl.chat import commands
-from impl.chat.commands import CreateUser, Rejected, UserCreated, encode_command
-from impl.chat.node.data_directory import DATABASE, open_chat_directory
-from impl.chat.rules.accounts import REVOKED_CLAIM
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Origin
-from impl.chat.tests.logs import exported
-from impl.cli import certificates
-from impl.cli.backup import CannotSave, save
-from impl.cli.backup import main as backup_main
-from impl.cli.init import format_node
-from impl.cli.restore import CannotRestore, main, restore
-from impl.cli.restore import main as restore_main
-from impl.cli.tests.stopped_nodes import MEMBERS, config, dated, entry, stopped_follower, users_in
-from impl.node.backups.restore import members_of
-from impl.node.environment import Environment
-from impl.node.membership.peer_verification import PeerVerifier
-from impl.node.threads.disk_io import ThreadPool
-from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base, Entry
-from impl.runtime.config import ConfigError
-from impl.storage.disk import RealDisk
-from impl.storage.errors import DiskFull, LogDamaged, StorageError
-from impl.storage.identity import Identity, note_accounts, read_identity
-from impl.storage.peer_pins import Pins
-from impl.storage.snapshots import SnapshotStore
-from impl.transport.framing import WIRE_VERSION, Hello
-from impl.transport.peer_tls import peer_security
-from impl.transport.tcp import NotAdmitted
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import CreateUser, Rejected, UserCreated, encode_command
+from telegraft.impl.chat.node.data_directory import DATABASE, open_chat_directory
+from telegraft.impl.chat.rules.accounts import REVOKED_CLAIM
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import Origin
+from telegraft.impl.chat.tests.logs import exported
+from telegraft.impl.cli import certificates
+from telegraft.impl.cli.backup import CannotSave, save
+from telegraft.impl.cli.backup import main as backup_main
+from telegraft.impl.cli.init import format_node
+from telegraft.impl.cli.restore import CannotRestore, main, restore
+from telegraft.impl.cli.restore import main as restore_main
+from telegraft.impl.cli.tests.stopped_nodes import MEMBERS, config, dated, entry, stopped_follower, users_in
+from telegraft.impl.node.backups.restore import members_of
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.membership.peer_verification import PeerVerifier
+from telegraft.impl.node.threads.disk_io import ThreadPool
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import DiskFull, LogDamaged, StorageError
+from telegraft.impl.storage.identity import Identity, note_accounts, read_identity
+from telegraft.impl.storage.peer_pins import Pins
+from telegraft.impl.storage.snapshots import SnapshotStore
+from telegraft.impl.transport.framing import WIRE_VERSION, Hello
+from telegraft.impl.transport.peer_tls import peer_security
+from telegraft.impl.transport.tcp import NotAdmitted
 
 
 @pytest.fixture
@@ -171,7 +171,7 @@ def test_a_restore_that_fails_leaves_nothing_and_reports_what_to_do(tmp_path, ba
     def fail(*_, **_options):
         raise error
 
-    monkeypatch.setattr("impl.cli.restore.import_state", fail)
+    monkeypatch.setattr("telegraft.impl.cli.restore.import_state", fail)
     with pytest.raises(
         CannotRestore, match=r"new-1 cannot be written \(.*No space.*\)\. Nothing was created\. Check that"
     ):
@@ -187,7 +187,7 @@ def test_the_data_directory_may_be_the_root_of_a_disk(tmp_path, backup, monkeypa
     (target / "lock").touch()
     root = target.stat().st_ino
     with monkeypatch.context() as patched:
-        patched.setattr("impl.node.backups.restore.move_into_place", lambda *_: 1 / 0)
+        patched.setattr("telegraft.impl.node.backups.restore.move_into_place", lambda *_: 1 / 0)
         with pytest.raises(ZeroDivisionError):
             restore(config(tmp_path, 1), backup)
     assert {path.name for path in target.iterdir()} == {"lost+found", "lock"}
@@ -431,7 +431,7 @@ def test_session_and_its_stored_responses_work_only_if_tokens_are_kept(tmp_path,
     create_chat = commands.WriteInSession(SESSION_ID, commands.CreateChat(USER_ID, "t", "tea"))
     make_token = commands.WriteInSession(SESSION_ID, commands.MakeToken(USER_ID, "token", "", True, 0, 0))
     at = config(tmp_path, 1)
-    monkeypatch.setattr("impl.cli.restore.load_config", lambda _: at)
+    monkeypatch.setattr("telegraft.impl.cli.restore.load_config", lambda _: at)
     backup = backup_after(tmp_path, CLAIM, create_chat, make_token)
     assert main(None, backup, same_name=False, keep_tokens=keep_tokens) == 0
     assert ("webhooks, backup tokens" in capfd.readouterr().out) != keep_tokens
@@ -454,10 +454,10 @@ def test_restore_uses_the_given_disk(tmp_path, backup):
 
 @pytest.mark.long
 def test_backup_and_restore_give_the_time_of_the_last_write(tmp_path, capfd, monkeypatch):
-    monkeypatch.setattr("impl.cli.backup.load_config", lambda _: stopped_follower(tmp_path))
+    monkeypatch.setattr("telegraft.impl.cli.backup.load_config", lambda _: stopped_follower(tmp_path))
     assert backup_main(tmp_path / "saved", "", None, fresh=False, offline=True) == 0
     assert f"everything up to {dated(5)}" in capfd.readouterr().out
 
-    monkeypatch.setattr("impl.cli.restore.load_config", lambda _: config(tmp_path, 2))
+    monkeypatch.setattr("telegraft.impl.cli.restore.load_config", lambda _: config(tmp_path, 2))
     assert restore_main(None, tmp_path / "saved", same_name=False) == 0
     assert f"Writes after {dated(5)} are lost" in capfd.readouterr().out

@@ -9,12 +9,12 @@ from itertools import takewhile
 import pytest
 from typer.testing import CliRunner
 
-from impl.cli.app import app
-from impl.cli.send import decode_text
-from impl.client.tests.addresses import refusing_address
-from impl.client.tests.threaded import raw_server, threaded_nodes
-from impl.http.header_formats import token_of
 from telegraft import SyncClient, Unsendable
+from telegraft.impl.cli.app import app
+from telegraft.impl.cli.send import decode_text
+from telegraft.impl.client.tests.addresses import refusing_address
+from telegraft.impl.client.tests.threaded import raw_server, threaded_nodes
+from telegraft.impl.http.header_formats import token_of
 
 TEXT = "  Zürich \N{GRINNING FACE}\n\nsecond line"
 UNKNOWN_TOKEN = token_of(3, "a" * 43)
@@ -118,7 +118,18 @@ def test_unusable_input_is_reported_as_json():
 
 @contextmanager
 def sending(url, *arguments):
-    command = [sys.executable, "-P", "-m", "impl", "send", "--cluster", url, "--user", "ann", *map(str, arguments)]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl",
+        "send",
+        "--cluster",
+        url,
+        "--user",
+        "ann",
+        *map(str, arguments),
+    ]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         yield process
 

@@ -1,7 +1,7 @@
 """Scripted responses to batches of messages."""
 
-from impl.chat.commands import Posted
-from impl.client.tests.scripted import answers
+from telegraft.impl.chat.commands import Posted
+from telegraft.impl.client.tests.scripted import answers
 
 DONE = {"status": 201, "seq": 5, "message_id": "55", "as_of": 5}
 POSTED = Posted(5, 55, 5)

@@ -4,9 +4,9 @@ from random import Random
 
 import httpx2
 
-from impl.api.app import create_app
-from impl.client.client import Client
-from impl.client.tests.scripted import (
+from telegraft.impl.api.app import create_app
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.tests.scripted import (
     ScriptedTransport,
     problem,
 )

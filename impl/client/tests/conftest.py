@@ -2,8 +2,8 @@ import time
 
 import pytest
 
-from impl.client.sync import SyncClient
-from impl.client.tests.threaded import PATIENT, RECOVERY_S, threaded_nodes
+from telegraft.impl.client.sync import SyncClient
+from telegraft.impl.client.tests.threaded import PATIENT, RECOVERY_S, threaded_nodes
 
 
 @pytest.fixture

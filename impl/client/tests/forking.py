@@ -2,8 +2,8 @@
 
 import multiprocessing
 
-from impl.client import blocking_sockets
-from impl.client.tests.threaded import PATIENCE_S
+from telegraft.impl.client import blocking_sockets
+from telegraft.impl.client.tests.threaded import PATIENCE_S
 
 FORK_WARNING = "ignore:.*use of fork.*may lead to deadlocks:DeprecationWarning"
 

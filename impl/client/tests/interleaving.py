@@ -13,18 +13,18 @@ import h11
 import httpx2
 import trio
 
-from impl.api.tests.subscription_server import subscription_server
-from impl.chat import commands
-from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown
-from impl.client.exchange import STREAM_READ_TIMEOUT_S
-from impl.client.tests.clients import IDS
-from impl.client.tests.scripted import problem
-from impl.client.timeouts import ATTEMPT_TIMEOUT_S, CALL_TIMEOUT_S, CONNECT_TIMEOUT_S
-from impl.client.uploads import CLEANUP_TIMEOUT_S
-from impl.node import service as node
-from impl.runtime.limits import Limits
-from impl.tests.cleanup import AFTER_TEST
+from telegraft.impl.api.tests.subscription_server import subscription_server
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown
+from telegraft.impl.client.exchange import STREAM_READ_TIMEOUT_S
+from telegraft.impl.client.tests.clients import IDS
+from telegraft.impl.client.tests.scripted import problem
+from telegraft.impl.client.timeouts import ATTEMPT_TIMEOUT_S, CALL_TIMEOUT_S, CONNECT_TIMEOUT_S
+from telegraft.impl.client.uploads import CLEANUP_TIMEOUT_S
+from telegraft.impl.node import service as node
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.tests.cleanup import AFTER_TEST
 
 LIMITS = Limits(read_events=2, skip_events=4, queue_events=2)
 """A few messages overflow a subscriber's queue, and make a gap of several pages."""

@@ -5,11 +5,11 @@ from functools import partial
 
 import trio
 
-from impl.api.app import create_app
-from impl.api.tests.subscription_server import SubscribableService
-from impl.chat.commands import CreateUser
-from impl.chat.store.epochs import Epoch
-from impl.http.server import serve
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.subscription_server import SubscribableService
+from telegraft.impl.chat.commands import CreateUser
+from telegraft.impl.chat.store.epochs import Epoch
+from telegraft.impl.http.server import serve
 
 
 class Nodes:

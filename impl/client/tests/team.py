@@ -5,11 +5,11 @@ from datetime import UTC, datetime
 
 import httpx2
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.subscription_server import SubscribableService
-from impl.client.client import Client
-from impl.node.environment import Environment
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.subscription_server import SubscribableService
+from telegraft.impl.client.client import Client
+from telegraft.impl.node.environment import Environment
 
 OLD, NEW = "correct horse", "battery staple"
 NOW = datetime(2030, 1, 1, tzinfo=UTC)

@@ -16,14 +16,14 @@ from random import Random
 import anyio
 import pytest
 
-from impl.api.tests.fake_service import STATUS
-from impl.client.scheduling import run_blocking
-from impl.client.sync import _BlockingClient
-from impl.client.tests.threaded import PATIENCE_S, PATIENT, on_trio_thread, raw_server
-from impl.client.tests.tls import serving as serving_https
-from impl.http.https import Https
-from impl.transport.tls.tests.authority import files
 from telegraft import Client, ClientClosed, NotDone, OutcomeUnknown, RequestInvalid
+from telegraft.impl.api.tests.fake_service import STATUS
+from telegraft.impl.client.scheduling import run_blocking
+from telegraft.impl.client.sync import _BlockingClient
+from telegraft.impl.client.tests.threaded import PATIENCE_S, PATIENT, on_trio_thread, raw_server
+from telegraft.impl.client.tests.tls import serving as serving_https
+from telegraft.impl.http.https import Https
+from telegraft.impl.transport.tls.tests.authority import files
 
 pytestmark = pytest.mark.long
 

@@ -4,16 +4,16 @@ import json
 
 import pytest
 
-from impl.api.tests.fake_service import FakeService
-from impl.chat.commands import Posted, Rejected, Send
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.requests import Unsendable, requests_of_many
-from impl.client.tests.batch_outcomes import DONE, MAYBE, NOT_YET, POSTED, REJECTED, outcomes, problem
-from impl.client.tests.clients import ENDED, INVALID, A, B, C, client, connected
-from impl.client.tests.scripted import LOST, not_done
-from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
-from impl.node.service import NotDone as ServiceNotDone
-from impl.node.service import OutcomeUnknown as ServiceOutcomeUnknown
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.chat.commands import Posted, Rejected, Send
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.requests import Unsendable, requests_of_many
+from telegraft.impl.client.tests.batch_outcomes import DONE, MAYBE, NOT_YET, POSTED, REJECTED, outcomes, problem
+from telegraft.impl.client.tests.clients import ENDED, INVALID, A, B, C, client, connected
+from telegraft.impl.client.tests.scripted import LOST, not_done
+from telegraft.impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
+from telegraft.impl.node.service import NotDone as ServiceNotDone
+from telegraft.impl.node.service import OutcomeUnknown as ServiceOutcomeUnknown
 
 LOGGED_OUT = problem(401, "unauthenticated", reason="session-ended", as_of=0)
 

@@ -14,11 +14,11 @@ from random import Random
 import anyio
 import pytest
 
-from impl.client import coalescing
-from impl.client.connections import Transport
-from impl.client.tests.forking import FORK_WARNING, in_child, open_streams
-from impl.client.tests.threaded import PATIENCE_S, PATIENT, raw_server
 from telegraft import Client, ClientClosed, NotDone, OutcomeUnknown, RequestRejected, SyncClient
+from telegraft.impl.client import coalescing
+from telegraft.impl.client.connections import Transport
+from telegraft.impl.client.tests.forking import FORK_WARNING, in_child, open_streams
+from telegraft.impl.client.tests.threaded import PATIENCE_S, PATIENT, raw_server
 
 pytestmark = [pytest.mark.long, pytest.mark.filterwarnings(FORK_WARNING)]
 

@@ -4,13 +4,13 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from impl.chat import commands
-from impl.chat import service as chat_service
-from impl.client.client import ATTEMPT_TIMEOUT_S, BACKOFF_MAX_S, Answer, Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.retry_loop import ClientStatistics
-from impl.client.tests.clients import ENDED, IDS, INVALID, REJECTED, A, B, C, client
-from impl.client.tests.scripted import (
+from telegraft.impl.chat import commands
+from telegraft.impl.chat import service as chat_service
+from telegraft.impl.client.client import ATTEMPT_TIMEOUT_S, BACKOFF_MAX_S, Answer, Client
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.retry_loop import ClientStatistics
+from telegraft.impl.client.tests.clients import ENDED, IDS, INVALID, REJECTED, A, B, C, client
+from telegraft.impl.client.tests.scripted import (
     LOST,
     REFUSED,
     ScriptedTransport,

@@ -6,15 +6,15 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from impl.api.tests.fake_service import FakeService
-from impl.chat.commands import Posted, Send
-from impl.client import coalescing
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.tests import scripted
-from impl.client.tests.batch_outcomes import DONE, MAYBE, NOT_YET, POSTED, REJECTED, outcomes
-from impl.client.tests.clients import ENDED, INVALID, client, connected
-from impl.client.tests.scripted import LOST, REFUSED, not_done, posted, silent
-from impl.http.limits import BATCH_MAX_MESSAGES
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.chat.commands import Posted, Send
+from telegraft.impl.client import coalescing
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.tests import scripted
+from telegraft.impl.client.tests.batch_outcomes import DONE, MAYBE, NOT_YET, POSTED, REJECTED, outcomes
+from telegraft.impl.client.tests.clients import ENDED, INVALID, client, connected
+from telegraft.impl.client.tests.scripted import LOST, REFUSED, not_done, posted, silent
+from telegraft.impl.http.limits import BATCH_MAX_MESSAGES
 
 
 def texts(seen):

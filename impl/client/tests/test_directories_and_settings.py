@@ -5,10 +5,10 @@ from datetime import timedelta
 
 import pytest
 
-from impl.api.tests.asgi import call
-from impl.client.errors import RequestInvalid, RequestRejected
-from impl.client.tests.team import NEW, NOW, OLD, get, team
-from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.client.errors import RequestInvalid, RequestRejected
+from telegraft.impl.client.tests.team import NEW, NOW, OLD, get, team
+from telegraft.impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT
 
 pytestmark = pytest.mark.long
 

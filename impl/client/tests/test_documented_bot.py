@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from impl.client.tests.nodes import serving
-from impl.client.tests.threaded import threaded_nodes
 from telegraft import RequestRejected, SyncClient
+from telegraft.impl.client.tests.nodes import serving
+from telegraft.impl.client.tests.threaded import threaded_nodes
 
-PAGE = (Path(__file__).parents[3] / "docs/chat/subscriptions.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).resolve().parents[3] / "docs/chat/subscriptions.md").read_text(encoding="utf-8")
 BOTS = [code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "bot.position" in code]
 
 

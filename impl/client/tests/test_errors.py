@@ -6,12 +6,12 @@ import traceback
 import httpx2
 import pytest
 
-from impl.client import errors
-from impl.client.tests.clients import INVALID, REJECTED, client
-from impl.client.tests.scripted import LOST, REFUSED, ScriptedTransport, fails, posted, problem
-from impl.client.tests.team import team
-from impl.http.header_formats import token_of
 from telegraft import Client, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
+from telegraft.impl.client import errors
+from telegraft.impl.client.tests.clients import INVALID, REJECTED, client
+from telegraft.impl.client.tests.scripted import LOST, REFUSED, ScriptedTransport, fails, posted, problem
+from telegraft.impl.client.tests.team import team
+from telegraft.impl.http.header_formats import token_of
 
 SECRET = "s3cr-t_" * 6 + "x"
 TOKEN = token_of(3, SECRET)

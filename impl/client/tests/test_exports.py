@@ -8,19 +8,19 @@ import httpx2
 import pytest
 import trio
 
-from impl.api.app import create_app
-from impl.api.endpoints import base, exports
-from impl.api.quotas import Quotas
-from impl.api.tests.asgi import call
-from impl.api.tests.subscription_server import SubscribableService
-from impl.chat import commands
-from impl.chat.secrets import digest_of
-from impl.client.client import Client
-from impl.client.errors import NotDone, RequestRejected
-from impl.client.tests.nodes import serving
-from impl.http.header_formats import token_of
-from impl.node import service as node_service
-from impl.runtime.limits import Limits
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.endpoints import base, exports
+from telegraft.impl.api.quotas import Quotas
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.subscription_server import SubscribableService
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, RequestRejected
+from telegraft.impl.client.tests.nodes import serving
+from telegraft.impl.http.header_formats import token_of
+from telegraft.impl.node import service as node_service
+from telegraft.impl.runtime.limits import Limits
 
 SECRET = "s" * 43
 

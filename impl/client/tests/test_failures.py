@@ -11,15 +11,15 @@ import httpx2
 import pytest
 import trio
 
-from impl.client.client import Client, SyncClient
-from impl.client.connections import CA_VARIABLE, open_http
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid
-from impl.client.operator import NodeApi, OperatorError
-from impl.client.tests.addresses import refusing_address
-from impl.client.tests.scripted import REFUSED, ScriptedTransport, not_done, silent
-from impl.client.tests.tls import serving
-from impl.http.https import Https
-from impl.transport.tls.tests.authority import YESTERDAY, files
+from telegraft.impl.client.client import Client, SyncClient
+from telegraft.impl.client.connections import CA_VARIABLE, open_http
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid
+from telegraft.impl.client.operator import NodeApi, OperatorError
+from telegraft.impl.client.tests.addresses import refusing_address
+from telegraft.impl.client.tests.scripted import REFUSED, ScriptedTransport, not_done, silent
+from telegraft.impl.client.tests.tls import serving
+from telegraft.impl.http.https import Https
+from telegraft.impl.transport.tls.tests.authority import YESTERDAY, files
 
 A, B, C = "http://a:1", "http://b:2", "http://c:3"
 

@@ -8,17 +8,17 @@ import httpx2
 import pytest
 import trio
 
-from impl.api.app import create_app
-from impl.api.tests.subscription_server import SubscribableService
-from impl.chat import commands
-from impl.chat.commands import CHUNK_BYTES
-from impl.client import downloads
-from impl.client.saving import safe_name
-from impl.client.tests import scripted
-from impl.client.tests.clients import IDS, client
-from impl.client.tests.round_trips import assert_survives
-from impl.client.tests.test_backends import EVERY_BACKEND, run
 from telegraft import Client, File, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.subscription_server import SubscribableService
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import CHUNK_BYTES
+from telegraft.impl.client import downloads
+from telegraft.impl.client.saving import safe_name
+from telegraft.impl.client.tests import scripted
+from telegraft.impl.client.tests.clients import IDS, client
+from telegraft.impl.client.tests.round_trips import assert_survives
+from telegraft.impl.client.tests.test_backends import EVERY_BACKEND, run
 
 pytestmark = pytest.mark.long
 

@@ -9,9 +9,9 @@ from random import Random
 
 import pytest
 
-from impl.client.tests.forking import FORK_WARNING, in_child, open_streams
-from impl.client.tests.threaded import PATIENCE_S, PATIENT
 from telegraft import Client, SyncClient
+from telegraft.impl.client.tests.forking import FORK_WARNING, in_child, open_streams
+from telegraft.impl.client.tests.threaded import PATIENCE_S, PATIENT
 
 
 @pytest.mark.filterwarnings(FORK_WARNING)

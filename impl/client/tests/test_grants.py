@@ -4,14 +4,14 @@ import json
 
 import pytest
 
-from harness.chat.workloads.websocket_client import Socket, SocketClosed
-from impl.api.tests.subscription_server import message, subscription_server
-from impl.chat import commands
-from impl.chat.secrets import digest_of
-from impl.client.errors import RequestInvalid, RequestRejected
-from impl.client.tests.team import NEW, OLD, get, team
-from impl.http.header_formats import token_of
-from impl.http.tests.memory_net import request_bytes
+from telegraft.harness.chat.workloads.websocket_client import Socket, SocketClosed
+from telegraft.impl.api.tests.subscription_server import message, subscription_server
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.client.errors import RequestInvalid, RequestRejected
+from telegraft.impl.client.tests.team import NEW, OLD, get, team
+from telegraft.impl.http.header_formats import token_of
+from telegraft.impl.http.tests.memory_net import request_bytes
 
 pytestmark = pytest.mark.long
 

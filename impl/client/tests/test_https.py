@@ -8,17 +8,17 @@ import httpx2
 import pytest
 import trio
 
-from impl.api.tests.fake_service import STATUS
-from impl.client import outcomes
-from impl.client.client import Client
-from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE, open_http
-from impl.client.errors import NotDone, RequestInvalid
-from impl.client.operator import NodeApi, OperatorError
-from impl.client.tests.addresses import refusing_address
-from impl.client.tests.tls import serving
-from impl.http.https import Https
-from impl.transport.tls.certificates import CertificateUnusable
-from impl.transport.tls.tests.authority import files
+from telegraft.impl.api.tests.fake_service import STATUS
+from telegraft.impl.client import outcomes
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE, open_http
+from telegraft.impl.client.errors import NotDone, RequestInvalid
+from telegraft.impl.client.operator import NodeApi, OperatorError
+from telegraft.impl.client.tests.addresses import refusing_address
+from telegraft.impl.client.tests.tls import serving
+from telegraft.impl.http.https import Https
+from telegraft.impl.transport.tls.certificates import CertificateUnusable
+from telegraft.impl.transport.tls.tests.authority import files
 
 pytestmark = pytest.mark.long
 

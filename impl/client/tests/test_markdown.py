@@ -2,9 +2,9 @@
 
 import pytest
 
-from impl.api.tests.fake_service import FakeService
-from impl.chat.markdown import MarkdownNode
-from impl.client.tests.clients import connected
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.chat.markdown import MarkdownNode
+from telegraft.impl.client.tests.clients import connected
 
 
 async def test_texts_are_split_into_requests_within_the_limits():

@@ -2,9 +2,9 @@
 
 import httpx2
 
-from impl.api.app import create_app
-from impl.client.client import Client
-from impl.client.tests import nodes
+from telegraft.impl.api.app import create_app
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.tests import nodes
 
 
 def app_without_invitation_notices(service):

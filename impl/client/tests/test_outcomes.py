@@ -7,9 +7,9 @@ import httpx2
 import pytest
 import trio
 
-from impl.chat import commands
-from impl.client.outcomes import AttemptOutcome, of_error, of_problem, of_response, of_timeout
-from impl.client.requests import request_of
+from telegraft.impl.chat import commands
+from telegraft.impl.client.outcomes import AttemptOutcome, of_error, of_problem, of_response, of_timeout
+from telegraft.impl.client.requests import request_of
 
 WRITE = request_of(commands.Send(7, 9, "t", "hello"))
 REPLY, INVALID, NOT_DONE, UNKNOWN = (

@@ -15,15 +15,15 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from impl.chat.commands import CHUNK_BYTES
-from impl.client.connections import MAX_CALLS, MAX_IDLE_S, MAX_REQUESTS, MAX_SLOW_CALLS
-from impl.client.operator import NodeApi
-from impl.client.tests.batch_outcomes import DONE
-from impl.client.tests.clients import IDS
-from impl.client.tests.forking import FORK_WARNING, in_child
-from impl.client.tests.nodes import serving
-from impl.client.tests.threaded import PATIENCE_S, PATIENT
 from telegraft import Client, NotDone, OutcomeUnknown, TelegraftError
+from telegraft.impl.chat.commands import CHUNK_BYTES
+from telegraft.impl.client.connections import MAX_CALLS, MAX_IDLE_S, MAX_REQUESTS, MAX_SLOW_CALLS
+from telegraft.impl.client.operator import NodeApi
+from telegraft.impl.client.tests.batch_outcomes import DONE
+from telegraft.impl.client.tests.clients import IDS
+from telegraft.impl.client.tests.forking import FORK_WARNING, in_child
+from telegraft.impl.client.tests.nodes import serving
+from telegraft.impl.client.tests.threaded import PATIENCE_S, PATIENT
 
 pytestmark = pytest.mark.long
 
@@ -213,7 +213,7 @@ async def test_sequential_calls_share_a_connection_until_it_has_been_idle_too_lo
         await client.me()
         await client.me()
         later_s = time.monotonic() + MAX_IDLE_S + 1
-        monkeypatch.setattr("impl.client.connections.time", SimpleNamespace(monotonic=lambda: later_s))
+        monkeypatch.setattr("telegraft.impl.client.connections.time", SimpleNamespace(monotonic=lambda: later_s))
         await client.me()
         assert [stream.socket.fileno() >= 0 for stream in streams] == [False, True]
     assert streams[1].socket.fileno() < 0

@@ -5,10 +5,10 @@ from random import Random
 import pytest
 import trio
 
-from impl.client.client import Client
-from impl.client.errors import NotDone
-from impl.client.node_selection import READER_RETURN_S
-from impl.client.tests.scripted import REFUSED, ScriptedTransport, answers, posted
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone
+from telegraft.impl.client.node_selection import READER_RETURN_S
+from telegraft.impl.client.tests.scripted import REFUSED, ScriptedTransport, answers, posted
 
 VOTERS = ["http://a:1", "http://b:1"]
 LEARNERS = ["http://l:1", "http://m:1"]

@@ -8,10 +8,10 @@ from random import Random
 import pytest
 import trio
 
-from impl.chat import commands
-from impl.client import downloads
-from impl.client.errors import NotDone, TelegraftError
-from impl.client.tests.interleaving import FAULTS, FAULTS_OF_REQUESTS, Schedule, play
+from telegraft.impl.chat import commands
+from telegraft.impl.client import downloads
+from telegraft.impl.client.errors import NotDone, TelegraftError
+from telegraft.impl.client.tests.interleaving import FAULTS, FAULTS_OF_REQUESTS, Schedule, play
 
 pytestmark = pytest.mark.long
 

@@ -8,14 +8,14 @@ from typing import get_args, get_type_hints
 import pytest
 
 import telegraft
-from harness.tests.new_commands import unless_commands_are_new
-from impl.client.messages import as_logged
-from impl.client.tests.clients import INVALID, client
-from impl.client.tests.round_trips import assert_survives
-from impl.client.tests.scripted import answers
-from impl.client.tests.team import team
-from impl.runtime.limits import Limits
 from telegraft import Client, RequestInvalid
+from telegraft.harness.tests.new_commands import unless_commands_are_new
+from telegraft.impl.client.messages import as_logged
+from telegraft.impl.client.tests.clients import INVALID, client
+from telegraft.impl.client.tests.round_trips import assert_survives
+from telegraft.impl.client.tests.scripted import answers
+from telegraft.impl.client.tests.team import team
+from telegraft.impl.runtime.limits import Limits
 
 METHODS = {name: method for name, method in vars(Client).items() if not name.startswith("_")}
 
@@ -59,7 +59,7 @@ def test_every_result_type_is_exported():
     while waiting:
         kind = waiting.pop()
         waiting += get_args(kind)
-        if inspect.isclass(kind) and kind.__module__.startswith("impl.") and kind not in found:
+        if inspect.isclass(kind) and kind.__module__.startswith("telegraft.impl.") and kind not in found:
             found.add(kind)
             if hasattr(kind, "__struct_fields__"):
                 waiting += get_type_hints(kind).values()

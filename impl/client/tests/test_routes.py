@@ -8,11 +8,11 @@ from itertools import product
 
 import httpx2
 
-from impl.api.openapi import OPERATIONS, template
-from impl.chat import commands
-from impl.client.client import Client
-from impl.client.errors import RequestInvalid
-from impl.http.header_formats import token_of
+from telegraft.impl.api.openapi import OPERATIONS, template
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import RequestInvalid
+from telegraft.impl.http.header_formats import token_of
 
 ELSEWHERE = {
     "GET /metrics": "Prometheus",

@@ -14,11 +14,11 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 import telegraft
-from impl.api.schemas import response_builders
-from impl.chat.commands import ABOUT, MessageKind
-from impl.client import requests
-from impl.client.tests.round_trips import assert_survives, copies_of
 from telegraft import Message
+from telegraft.impl.api.schemas import response_builders
+from telegraft.impl.chat.commands import ABOUT, MessageKind
+from telegraft.impl.client import requests
+from telegraft.impl.client.tests.round_trips import assert_survives, copies_of
 
 KINDS = [kind for group in get_args(MessageKind) for kind in get_args(group) or [group]]
 

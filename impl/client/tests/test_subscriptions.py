@@ -4,14 +4,14 @@ import httpx2
 import pytest
 import trio
 
-from impl.api.event_stream import _message
-from impl.chat import commands
-from impl.client.client import Client, SyncClient
-from impl.client.errors import NotDone, RequestRejected
-from impl.client.tests.addresses import refusing_address
-from impl.client.tests.nodes import serving
-from impl.client.tests.scripted import ScriptedTransport
-from impl.client.tests.threaded import PATIENT, RECOVERY_S
+from telegraft.impl.api.event_stream import _message
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client, SyncClient
+from telegraft.impl.client.errors import NotDone, RequestRejected
+from telegraft.impl.client.tests.addresses import refusing_address
+from telegraft.impl.client.tests.nodes import serving
+from telegraft.impl.client.tests.scripted import ScriptedTransport
+from telegraft.impl.client.tests.threaded import PATIENT, RECOVERY_S
 
 
 @pytest.fixture(autouse=True)

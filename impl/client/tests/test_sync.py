@@ -9,12 +9,12 @@ import pytest
 import trio
 
 import telegraft
-from impl.api.app import create_app
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import AskForSessions, Unchanged
-from impl.chat.secrets import digest_of
-from impl.client.client import Client, SyncClient
-from impl.http.header_formats import ID_MAX
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat.commands import AskForSessions, Unchanged
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.client.client import Client, SyncClient
+from telegraft.impl.http.header_formats import ID_MAX
 
 PASSWORD = "correct horse"
 

@@ -14,13 +14,20 @@ import msgspec
 import pytest
 import trio
 
-from impl.api.tests.fake_service import FakeService
-from impl.chat.commands import CHUNK_BYTES, PutChunk, ReadChunk
-from impl.client.operator import NodeApi
-from impl.client.tests.batch_outcomes import DONE
-from impl.client.tests.threaded import PATIENCE_S, PATIENT
-from impl.client.timeouts import ATTEMPT_TIMEOUT_S, CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, AttemptTimer, CallTimer, Timeouts
 from telegraft import Client, NotDone, OutcomeUnknown, SyncClient
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.chat.commands import CHUNK_BYTES, PutChunk, ReadChunk
+from telegraft.impl.client.operator import NodeApi
+from telegraft.impl.client.tests.batch_outcomes import DONE
+from telegraft.impl.client.tests.threaded import PATIENCE_S, PATIENT
+from telegraft.impl.client.timeouts import (
+    ATTEMPT_TIMEOUT_S,
+    CALL_TIMEOUT_S,
+    CONNECT_TIMEOUT_S,
+    AttemptTimer,
+    CallTimer,
+    Timeouts,
+)
 
 
 class Link(httpx2.AsyncBaseTransport):
@@ -339,8 +346,8 @@ def test_bytes_that_leave_the_kernel_are_progress_on_new_and_reused_connections(
     chunk = PutChunk(7, 1, 1, 0, bytes(CHUNK_BYTES))
     monkeypatch.setattr(CallTimer, "record_reply", lambda *_: None)  # or it would learn that this link is fast
     monkeypatch.setattr(AttemptTimer, "record_socket", recording)
-    monkeypatch.setattr("impl.client.exchange.SOCKET_POLL_S", 0.01)
-    monkeypatch.setattr("impl.client.blocking_sockets.SOCKET_POLL_S", 0.01)
+    monkeypatch.setattr("telegraft.impl.client.exchange.SOCKET_POLL_S", 0.01)
+    monkeypatch.setattr("telegraft.impl.client.blocking_sockets.SOCKET_POLL_S", 0.01)
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8192)
         urls = [f"http://127.0.0.1:{listener.getsockname()[1]}"]

@@ -6,8 +6,8 @@ from contextlib import contextmanager, suppress
 
 from anyio.from_thread import start_blocking_portal
 
-from impl.client.exchange import STREAM_READ_TIMEOUT_S
-from impl.client.tests.nodes import serving
+from telegraft.impl.client.exchange import STREAM_READ_TIMEOUT_S
+from telegraft.impl.client.tests.nodes import serving
 
 PATIENCE_S = 30
 """How long a test waits for something that should happen at once."""

@@ -5,9 +5,9 @@ from functools import partial
 
 import trio
 
-from impl.api.app import create_app
-from impl.api.tests.fake_service import FakeService
-from impl.http.server import serve
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.http.server import serve
 
 
 @asynccontextmanager

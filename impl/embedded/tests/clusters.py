@@ -5,9 +5,9 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from impl.transport.tests.endpoints import free_port
-from impl.transport.tls.tests.authority import CLUSTER, files_of_node
 from telegraft.embedded import NotDone, OutcomeUnknown, Refused, open_node
+from telegraft.impl.transport.tests.endpoints import free_port
+from telegraft.impl.transport.tls.tests.authority import CLUSTER, files_of_node
 
 PATIENCE_S = 60
 

@@ -7,9 +7,9 @@ from contextlib import AsyncExitStack
 import pytest
 from structlog.testing import capture_logs
 
-from impl.embedded.tests.clusters import PATIENCE_S, Journal, alone
-from impl.transport.tests.endpoints import free_port
 from telegraft.embedded import ConfigError, NotDone, OutcomeUnknown, Refused, StateMachineError
+from telegraft.impl.embedded.tests.clusters import PATIENCE_S, Journal, alone
+from telegraft.impl.transport.tests.endpoints import free_port
 
 pytestmark = pytest.mark.long
 

@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 import trio
 
-from impl.embedded.backup import _write_file
-from impl.embedded.tests.clusters import Cluster, Journal, alone, retried, running
-from impl.storage.disk import RealDisk
 from telegraft.embedded import CannotRestore, StorageError, backup_directory, restore
+from telegraft.impl.embedded.backup import _write_file
+from telegraft.impl.embedded.tests.clusters import Cluster, Journal, alone, retried, running
+from telegraft.impl.storage.disk import RealDisk
 
 pytestmark = pytest.mark.long
 
-CHAT_BACKUP = Path(__file__).parents[3] / "harness/tests/released/format_1/chat.backup"
+CHAT_BACKUP = Path(__file__).resolve().parents[3] / "harness/tests/released/format_1/chat.backup"
 PEERS = {1: "127.0.0.1:1"}
 
 

@@ -6,10 +6,10 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 import trio
 
-from impl.embedded.tests.clusters import retried
-from impl.node.disk import eraser
-from impl.transport.tests.endpoints import free_port
 from telegraft.embedded import SET_ASIDE_FILE, Refused, open_node
+from telegraft.impl.embedded.tests.clusters import retried
+from telegraft.impl.node.disk import eraser
+from telegraft.impl.transport.tests.endpoints import free_port
 
 pytestmark = pytest.mark.long
 

@@ -4,9 +4,9 @@ import shutil
 
 import pytest
 
-from impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
-from impl.transport.tests.endpoints import free_port
 from telegraft.embedded import ConfigError, StorageError, backup_directory, recover, restore
+from telegraft.impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
+from telegraft.impl.transport.tests.endpoints import free_port
 
 pytestmark = pytest.mark.long
 

@@ -5,11 +5,11 @@ from itertools import pairwise
 import pytest
 from structlog.testing import capture_logs
 
-from impl.embedded.config import configure
-from impl.embedded.lifecycle import run_node
-from impl.embedded.tests.clusters import Journal, retried
-from impl.node.environment import Environment
-from impl.transport.tests.endpoints import free_port
+from telegraft.impl.embedded.config import configure
+from telegraft.impl.embedded.lifecycle import run_node
+from telegraft.impl.embedded.tests.clusters import Journal, retried
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.transport.tests.endpoints import free_port
 
 pytestmark = pytest.mark.long
 

@@ -6,9 +6,9 @@ import shutil
 import pytest
 import trio
 
-from impl.embedded.tests.clusters import PATIENCE_S, retried, running
-from impl.transport.tests.endpoints import free_port
 from telegraft.embedded import NotDone
+from telegraft.impl.embedded.tests.clusters import PATIENCE_S, retried, running
+from telegraft.impl.transport.tests.endpoints import free_port
 
 pytestmark = pytest.mark.long
 

@@ -13,11 +13,6 @@ import pytest
 import trio
 import trio.testing
 
-from impl.embedded.records import Receipt, decode_entry
-from impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
-from impl.storage.errors import DiskFull
-from impl.storage.wal import Wal
-from impl.transport.tests.endpoints import free_port
 from telegraft.embedded import (
     ConfigError,
     NotDone,
@@ -28,8 +23,13 @@ from telegraft.embedded import (
     StorageError,
     open_node,
 )
+from telegraft.impl.embedded.records import Receipt, decode_entry
+from telegraft.impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.wal import Wal
+from telegraft.impl.transport.tests.endpoints import free_port
 
-DOCS = Path(__file__).parents[3] / "docs"
+DOCS = Path(__file__).resolve().parents[3] / "docs"
 
 
 @pytest.mark.long
@@ -219,8 +219,9 @@ def test_the_documented_example_counts_across_runs_without_loading_the_chat(tmp_
 import sys, trio, embedded_counter as example
 example.PEERS = { ({node_id: f"127.0.0.1:{free_port()}" for node_id in (1, 2, 3)})!r}
 trio.run(example.main, {str(tmp_path)!r})
-assert "impl.node.node" in sys.modules
-loaded = [name for name in sys.modules if name.startswith(("impl.chat", "impl.api", "impl.plugin", "impl.client"))]
+assert "telegraft.impl.node.node" in sys.modules
+of_the_chat = ("telegraft.impl.chat", "telegraft.impl.api", "telegraft.impl.plugin", "telegraft.impl.client")
+loaded = [name for name in sys.modules if name.startswith(of_the_chat)]
 assert not loaded, loaded
 """
     environment = os.environ | {"PYTHONPATH": str(DOCS / "examples")}
@@ -251,7 +252,7 @@ assert not loaded, loaded
 def test_the_harness_gives_the_example_and_its_broken_variants_the_right_verdict(
     option, faults, duration_s, verdict, tmp_path
 ):
-    command = [sys.executable, "-P", "-m", "impl", "harness", "run"]
+    command = [sys.executable, "-P", "-m", "telegraft.impl", "harness", "run"]
     command += ["--system", DOCS / "examples/embedded_counter_system.py"]
     command += [*faults.split(), "--duration", str(duration_s), "--seed", "1", "--no-report", "--json"]
     command += ["--out", tmp_path, *(["--option", option] if option else [])]

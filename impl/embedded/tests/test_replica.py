@@ -10,16 +10,16 @@ import msgspec
 import pytest
 from msgspec import msgpack
 
-from impl.embedded.config import configure
-from impl.embedded.machine import takes_context
-from impl.embedded.records import Command, Receipt, Request
-from impl.embedded.replica import Replica
-from impl.embedded.responses import anonymous_id
-from impl.embedded.values import fingerprint
-from impl.node.state_machine import SnapshotAbandoned
-from impl.raft.messages import Base, Entry
-from impl.storage.disk import RealDisk
 from telegraft.embedded import Refused, ReplayMismatch, StateMachineError
+from telegraft.impl.embedded.config import configure
+from telegraft.impl.embedded.machine import takes_context
+from telegraft.impl.embedded.records import Command, Receipt, Request
+from telegraft.impl.embedded.replica import Replica
+from telegraft.impl.embedded.responses import anonymous_id
+from telegraft.impl.embedded.values import fingerprint
+from telegraft.impl.node.state_machine import SnapshotAbandoned
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.storage.disk import RealDisk
 
 
 class Echo:

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
+from telegraft.impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
 
 pytestmark = pytest.mark.long
 
@@ -84,7 +84,7 @@ async def test_cancelled_call_without_an_id_holds_no_later_results(tmp_path):
 
 
 async def test_results_are_freed_only_once_no_member_announces_format_8(tmp_path, monkeypatch):
-    monkeypatch.setattr("impl.node.node.FORMAT", 8)
+    monkeypatch.setattr("telegraft.impl.node.node.FORMAT", 8)
     async with running(tmp_path, count=2, machine=Blobs) as cluster:
         for _ in range(4):
             await execute(cluster.nodes[1], SMALL_BYTES)

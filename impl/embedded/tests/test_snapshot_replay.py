@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from impl.embedded.tests.clusters import Journal, alone, retried
-from impl.storage.snapshots import SnapshotWriter
 from telegraft.embedded import ConfigError, NotDone
+from telegraft.impl.embedded.tests.clusters import Journal, alone, retried
+from telegraft.impl.storage.snapshots import SnapshotWriter
 
 pytestmark = pytest.mark.long
 

@@ -13,13 +13,6 @@ import pytest
 import trio
 from msgspec import msgpack
 
-from impl.embedded.records import DigestHash, Receipt, StateHash
-from impl.embedded.state_hashes import LoggedHash, StateHashes, last_confirmed_hash
-from impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
-from impl.embedded.tests.test_replica import apply, command, replica_of
-from impl.embedded.values import fingerprint, short_hash
-from impl.node.state_machine import SnapshotAbandoned
-from impl.raft.messages import CONFIGURATION, Configuration, Entry
 from telegraft.embedded import (
     ConfigError,
     NotDone,
@@ -29,6 +22,13 @@ from telegraft.embedded import (
     backup_directory,
     recover,
 )
+from telegraft.impl.embedded.records import DigestHash, Receipt, StateHash
+from telegraft.impl.embedded.state_hashes import LoggedHash, StateHashes, last_confirmed_hash
+from telegraft.impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
+from telegraft.impl.embedded.tests.test_replica import apply, command, replica_of
+from telegraft.impl.embedded.values import fingerprint, short_hash
+from telegraft.impl.node.state_machine import SnapshotAbandoned
+from telegraft.impl.raft.messages import CONFIGURATION, Configuration, Entry
 
 ITEMS = ["tea", "marmalade"]
 CLOCK = count(1)
@@ -97,7 +97,7 @@ class Untidy:
 
 @pytest.fixture
 def _hash_however_slow_the_machine(monkeypatch):
-    monkeypatch.setattr("impl.embedded.state_hashes.MAX_DEFERRED_PAUSE_S", 1e6)
+    monkeypatch.setattr("telegraft.impl.embedded.state_hashes.MAX_DEFERRED_PAUSE_S", 1e6)
 
 
 def with_nodes(test):
@@ -261,7 +261,7 @@ async def test_untidy_machine_is_neither_stopped_nor_rebuilt(tmp_path):
 
 @with_nodes
 async def test_digests_that_differ_cause_no_outage_while_a_member_announces_format_11(tmp_path, monkeypatch):
-    monkeypatch.setattr("impl.node.node.FORMAT", 11)
+    monkeypatch.setattr("telegraft.impl.node.node.FORMAT", 11)
     async with running(tmp_path, count=2, machine=Silent) as cluster:
         cluster.machines[2].state_digest = lambda: "another"
         await retried(cluster.nodes[1].execute, "tea", request_id="a")
@@ -339,7 +339,7 @@ def test_slow_hashes_are_paced_and_marked_one_at_a_time_but_a_freeze_adds_no_pau
 
 @with_nodes
 async def test_slow_hash_does_not_run_on_the_event_loop(tmp_path, monkeypatch):
-    monkeypatch.setattr("impl.embedded.state_hashes.QUICK_HASH_S", -1)
+    monkeypatch.setattr("telegraft.impl.embedded.state_hashes.QUICK_HASH_S", -1)
     threads = set()
     machine = Silent()
     machine.state_digest = lambda: threads.add(threading.current_thread())

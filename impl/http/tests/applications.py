@@ -1,6 +1,6 @@
 """An application for tests of the server."""
 
-from impl.http.application import Application
+from telegraft.impl.http.application import Application
 
 
 class Responding(Application):

@@ -6,7 +6,7 @@ import h11
 import trio
 from trio.testing import lockstep_stream_pair, memory_stream_pair
 
-from impl.api.tests.asgi import Answer
+from telegraft.impl.api.tests.asgi import Answer
 
 READ_BYTES = 64 * 1024
 

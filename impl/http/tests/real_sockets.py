@@ -2,9 +2,9 @@
 
 import trio
 
-from impl.http import server
-from impl.http.server import parse_bind
-from impl.runtime import event_loop
+from telegraft.impl.http import server
+from telegraft.impl.http.server import parse_bind
+from telegraft.impl.runtime import event_loop
 
 
 async def serve(*arguments, **named):

@@ -6,13 +6,13 @@ from functools import partial
 
 import trio
 
-from impl.http.application import Application
-from impl.http.asgi import HANDOVER
-from impl.http.counters import HttpCounters
-from impl.http.responses import CompleteResponse
-from impl.http.server import serve
-from impl.runtime.limits import Limits
-from impl.transport.tests.simulated_hosts import PROMPT_S, host_of, simulated_hosts
+from telegraft.impl.http.application import Application
+from telegraft.impl.http.asgi import HANDOVER
+from telegraft.impl.http.counters import HttpCounters
+from telegraft.impl.http.responses import CompleteResponse
+from telegraft.impl.http.server import serve
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.transport.tests.simulated_hosts import PROMPT_S, host_of, simulated_hosts
 
 NAME = "site.invalid"
 PROXY = host_of(9)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.http.client_address import MAX_PROXIES, client_address
+from telegraft.impl.http.client_address import MAX_PROXIES, client_address
 
 PROXIES = frozenset({"10.0.0.5", "10.1.0.0/16", "fd00::/8"})
 

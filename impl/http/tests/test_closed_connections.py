@@ -6,14 +6,14 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from impl.http.https import Https
-from impl.http.responses import CompleteResponse
-from impl.http.tests.applications import Responding
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.real_sockets import connect, serve
-from impl.http.tests.tls import encrypted
-from impl.runtime.limits import Limits
-from impl.transport.tls.tests.authority import files
+from telegraft.impl.http.https import Https
+from telegraft.impl.http.responses import CompleteResponse
+from telegraft.impl.http.tests.applications import Responding
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.http.tests.real_sockets import connect, serve
+from telegraft.impl.http.tests.tls import encrypted
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.transport.tls.tests.authority import files
 
 pytestmark = pytest.mark.long
 

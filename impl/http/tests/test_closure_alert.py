@@ -5,13 +5,13 @@ from functools import partial
 import pytest
 import trio
 
-from impl.api.app import create_app
-from impl.api.tests.subscription_server import HANDSHAKE, SubscribableService
-from impl.http.https import Https
-from impl.http.server import parse_bind, serve
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.tls import client_context
-from impl.transport.tls.tests.authority import files
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.subscription_server import HANDSHAKE, SubscribableService
+from telegraft.impl.http.https import Https
+from telegraft.impl.http.server import parse_bind, serve
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.http.tests.tls import client_context
+from telegraft.impl.transport.tls.tests.authority import files
 
 pytestmark = pytest.mark.long
 

@@ -9,15 +9,15 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from impl.http.counters import HttpCounters
-from impl.http.limits import BATCH_MAX_BYTES, BODY_DRAIN_MAX_BYTES
-from impl.http.responses import CompleteResponse
-from impl.http.server import serve_on
-from impl.http.tests.applications import Responding
-from impl.http.tests.assertions import assert_only_get_has_a_body
-from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
-from impl.runtime.limits import Limits
-from impl.transport.stream import LINGER_TIMEOUT_S, READ_BYTES
+from telegraft.impl.http.counters import HttpCounters
+from telegraft.impl.http.limits import BATCH_MAX_BYTES, BODY_DRAIN_MAX_BYTES
+from telegraft.impl.http.responses import CompleteResponse
+from telegraft.impl.http.server import serve_on
+from telegraft.impl.http.tests.applications import Responding
+from telegraft.impl.http.tests.assertions import assert_only_get_has_a_body
+from telegraft.impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.transport.stream import LINGER_TIMEOUT_S, READ_BYTES
 
 START = {"type": "http.response.start", "status": 200, "headers": []}
 

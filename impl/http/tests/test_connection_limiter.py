@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from impl.http.connection_limiter import IDLE_MIN_S, SLOT_TIMEOUT_S, ConnectionLimiter, NoFreeSlot
+from telegraft.impl.http.connection_limiter import IDLE_MIN_S, SLOT_TIMEOUT_S, ConnectionLimiter, NoFreeSlot
 
 
 class Connection(trio.abc.AsyncResource):

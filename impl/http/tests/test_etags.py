@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from impl.api.app import create_app
-from impl.api.openapi import OPERATIONS, PATH
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeService
-from impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.openapi import OPERATIONS, PATH
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
 
 POLLED = (
     "/v1/users/me/chats",

@@ -9,21 +9,21 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from impl.api.app import create_app
-from impl.api.tests.fake_service import FakeService
-from impl.http.counters import HttpCounters
-from impl.http.https import Https
-from impl.http.responses import CompleteResponse
-from impl.http.server import parse_bind, serve, serve_on
-from impl.http.tests.applications import Responding
-from impl.http.tests.assertions import assert_only_get_has_a_body
-from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
-from impl.http.tests.tls import client_context, encrypted
-from impl.runtime.limits import Limits
-from impl.runtime.tests.garbage import leaving_no_cycles
-from impl.transport.stream import DirectStream
-from impl.transport.tls.session import Session
-from impl.transport.tls.tests.authority import files
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.http.counters import HttpCounters
+from telegraft.impl.http.https import Https
+from telegraft.impl.http.responses import CompleteResponse
+from telegraft.impl.http.server import parse_bind, serve, serve_on
+from telegraft.impl.http.tests.applications import Responding
+from telegraft.impl.http.tests.assertions import assert_only_get_has_a_body
+from telegraft.impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
+from telegraft.impl.http.tests.tls import client_context, encrypted
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.runtime.tests.garbage import leaving_no_cycles
+from telegraft.impl.transport.stream import DirectStream
+from telegraft.impl.transport.tls.session import Session
+from telegraft.impl.transport.tls.tests.authority import files
 
 LIMITS = Limits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
 STATUS = request_bytes("GET", "/v1/status")

@@ -5,8 +5,8 @@ from random import Random
 import h11
 import pytest
 
-from impl.http import parser
-from impl.http.parser import (
+from telegraft.impl.http import parser
+from telegraft.impl.http.parser import (
     CACHED_HEAD_MAX_BYTES,
     LINE_MAX_BYTES,
     Body,

@@ -14,15 +14,15 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from impl.api.app import create_app
-from impl.api.tests.fake_service import FakeCluster, FakeService
-from impl.http import limits
-from impl.http.connection_limiter import IDLE_MIN_S, POLL_S
-from impl.http.counters import HttpCounters
-from impl.http.server import serve_on, within_open_files
-from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
-from impl.runtime.file_limit import RESERVED_FILES
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.fake_service import FakeCluster, FakeService
+from telegraft.impl.http import limits
+from telegraft.impl.http.connection_limiter import IDLE_MIN_S, POLL_S
+from telegraft.impl.http.counters import HttpCounters
+from telegraft.impl.http.server import serve_on, within_open_files
+from telegraft.impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
+from telegraft.impl.runtime.file_limit import RESERVED_FILES
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 LIMITS = Limits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
 

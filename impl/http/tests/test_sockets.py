@@ -11,18 +11,18 @@ import trio
 from starlette.requests import Request
 from trio.testing import wait_all_tasks_blocked
 
-from impl.api.app import create_app
-from impl.api.tests.fake_service import FakeService
-from impl.http import server
-from impl.http.responses import CompleteResponse
-from impl.http.server import AddressInUse, CannotListen, parse_bind
-from impl.http.stream import ClientStream
-from impl.http.tests.applications import Responding
-from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.real_sockets import connect, flood, serve
-from impl.node.replication.futures import Futures, Tokens
-from impl.runtime.limits import Limits
-from impl.runtime.socket_progress import Carried
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.http import server
+from telegraft.impl.http.responses import CompleteResponse
+from telegraft.impl.http.server import AddressInUse, CannotListen, parse_bind
+from telegraft.impl.http.stream import ClientStream
+from telegraft.impl.http.tests.applications import Responding
+from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
+from telegraft.impl.http.tests.real_sockets import connect, flood, serve
+from telegraft.impl.node.replication.futures import Futures, Tokens
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.runtime.socket_progress import Carried
 
 pytestmark = pytest.mark.long
 
@@ -156,7 +156,7 @@ async def test_requests_wake_no_task_of_their_connection():
         count = 0
 
         def before_task_step(self, task):
-            self.count += task.name.startswith("impl.")
+            self.count += task.name.startswith("telegraft.impl.")
 
     async with trio.open_nursery() as nursery, AsyncExitStack() as streams:
         address = await nursery.start(partial(serve, Responding(handler), "127.0.0.1:0"))
@@ -261,7 +261,7 @@ async def test_a_blocked_response_is_kept_only_while_the_link_delivers(
     def carried(_):
         return Carried(packets_in_flight, delivered_bytes(trio.current_time()), 0)
 
-    monkeypatch.setattr("impl.http.stream.carried", carried)
+    monkeypatch.setattr("telegraft.impl.http.stream.carried", carried)
     ours, client = socket.socketpair()
     with ours, client:
         stream = ClientStream(trio.SocketStream(trio.socket.from_stdlib_socket(ours)), send_timeout_s=10.0)

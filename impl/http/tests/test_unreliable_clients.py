@@ -8,18 +8,18 @@ import trio
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from harness.simulation.cluster.tls import AUTHORITY, client_context, use_fixed_size_tickets, write_files
-from harness.simulation.runtime.certificates import Certificate
-from harness.simulation.runtime.network import ERRORS
-from impl.http.connection_limiter import SLOT_TIMEOUT_S
-from impl.http.https import Https
-from impl.http.limits import BATCH_MAX_BYTES
-from impl.http.server import SWEEP_PAUSE_S
-from impl.http.tests.memory_net import request_bytes
-from impl.http.tests.receipts import LARGE_BODY, LIMITS, NAME, PROXY, receipt, responses, serving
-from impl.tests.budget import examples
-from impl.transport.tests.simulated_hosts import PROMPT_S, host_of, run_virtually
-from impl.transport.tls.certificates import CertificateFiles
+from telegraft.harness.simulation.cluster.tls import AUTHORITY, client_context, use_fixed_size_tickets, write_files
+from telegraft.harness.simulation.runtime.certificates import Certificate
+from telegraft.harness.simulation.runtime.network import ERRORS
+from telegraft.impl.http.connection_limiter import SLOT_TIMEOUT_S
+from telegraft.impl.http.https import Https
+from telegraft.impl.http.limits import BATCH_MAX_BYTES
+from telegraft.impl.http.server import SWEEP_PAUSE_S
+from telegraft.impl.http.tests.memory_net import request_bytes
+from telegraft.impl.http.tests.receipts import LARGE_BODY, LIMITS, NAME, PROXY, receipt, responses, serving
+from telegraft.impl.tests.budget import examples
+from telegraft.impl.transport.tests.simulated_hosts import PROMPT_S, host_of, run_virtually
+from telegraft.impl.transport.tls.certificates import CertificateFiles
 
 pytestmark = pytest.mark.long
 

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 from wsproto.frame_protocol import FrameProtocol, Opcode, ParseFailed
 
-from impl.http.websocket_frames import ServerFrames
+from telegraft.impl.http.websocket_frames import ServerFrames
 
 
 def messages(frames):

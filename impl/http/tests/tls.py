@@ -4,7 +4,7 @@ import ssl
 
 import trio
 
-from impl.transport.tls.tests.authority import authority
+from telegraft.impl.transport.tls.tests.authority import authority
 
 
 def client_context():

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
-from impl.storage.disk import Disk, DiskFile, sync_output_directory
-from impl.storage.snapshot_file import verify_snapshot
+from telegraft.impl.storage.disk import Disk, DiskFile, sync_output_directory
+from telegraft.impl.storage.snapshot_file import verify_snapshot
 
 
 @contextmanager

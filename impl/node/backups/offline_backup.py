@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from impl.node.disk.copies import (
+from telegraft.impl.node.disk.copies import (
     Copy,
     FindDatabases,
     Inventory,
@@ -23,18 +23,18 @@ from impl.node.disk.copies import (
     no_time,
     ranked_copies,
 )
-from impl.raft.configuration import all_voters
-from impl.raft.divergence import conflict
-from impl.raft.messages import Base, NodeId
-from impl.raft.quorum import has_majority
-from impl.runtime.config import ConfigError
-from impl.runtime.entry_time import describe_entry
-from impl.storage.disk import Disk
-from impl.storage.errors import NotFormatted, StorageError
-from impl.storage.identity import Identity, lock_directory
-from impl.storage.incarnation_file import is_same_directory
-from impl.storage.quarantine import read_owner
-from impl.storage.spans import Position
+from telegraft.impl.raft.configuration import all_voters
+from telegraft.impl.raft.divergence import conflict
+from telegraft.impl.raft.messages import Base, NodeId
+from telegraft.impl.raft.quorum import has_majority
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.runtime.entry_time import describe_entry
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import NotFormatted, StorageError
+from telegraft.impl.storage.identity import Identity, lock_directory
+from telegraft.impl.storage.incarnation_file import is_same_directory
+from telegraft.impl.storage.quarantine import read_owner
+from telegraft.impl.storage.spans import Position
 
 CHOOSE_HISTORY = (
     "Nothing was changed. Choose the history to keep, move the other's data directories away, and recover "

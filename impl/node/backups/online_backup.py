@@ -13,20 +13,20 @@ from functools import partial
 
 import trio
 
-from impl.node import reasons
-from impl.node.comparison.rounds import Comparisons
-from impl.node.comparison.suspicion import Suspicion
-from impl.node.disk.fatal_errors import FatalErrors
-from impl.node.service import BackupReader, BackupView, NotDone
-from impl.node.snapshots.attempts import Attempts
-from impl.node.snapshots.lone_writer import LoneWriter
-from impl.node.snapshots.retention import RetainedSnapshots
-from impl.node.snapshots.taker import Snapshotter
-from impl.node.threads.disk_io import RunBlocking
-from impl.runtime.config import NodeConfig
-from impl.runtime.stall import run_until_stalled
-from impl.storage.errors import DiskFull
-from impl.storage.snapshots import Snapshot
+from telegraft.impl.node import reasons
+from telegraft.impl.node.comparison.rounds import Comparisons
+from telegraft.impl.node.comparison.suspicion import Suspicion
+from telegraft.impl.node.disk.fatal_errors import FatalErrors
+from telegraft.impl.node.service import BackupReader, BackupView, NotDone
+from telegraft.impl.node.snapshots.attempts import Attempts
+from telegraft.impl.node.snapshots.lone_writer import LoneWriter
+from telegraft.impl.node.snapshots.retention import RetainedSnapshots
+from telegraft.impl.node.snapshots.taker import Snapshotter
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.stall import run_until_stalled
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.snapshots import Snapshot
 
 BACKUP_ATTEMPTS = 8
 """How many abandoned snapshots fail a backup. The chat's state machine tolerates twice as many concurrent writes after
@@ -49,7 +49,7 @@ class OnlineBackups:
 
     @asynccontextmanager
     async def open(self, *, fresh: bool, timeout_s: float) -> AsyncIterator[BackupReader]:
-        """Open a snapshot for reading as a backup; see ``impl.node.service.ClusterService``."""
+        """Open a snapshot for reading as a backup; see ``telegraft.impl.node.service.ClusterService``."""
 
         async def progress() -> int:
             return self.snapshotter.progress_bytes

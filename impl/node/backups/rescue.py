@@ -13,19 +13,19 @@ from typing import Any, Protocol
 import structlog
 import trio
 
-from impl.node.alarms import FILES_MISSING, Alarms
-from impl.node.replication.applier import Applier
-from impl.node.replication.driver import Driver
-from impl.node.state_machine import SnapshotAbandoned, SnapshotSource, StateMachine
-from impl.node.threads.disk_io import RunBlocking
-from impl.runtime.config import NodeConfig
-from impl.runtime.event_loop import Wakeup
-from impl.runtime.limits import Limits
-from impl.storage.disk import Disk
-from impl.storage.errors import StorageError
-from impl.storage.identity import Identity
-from impl.storage.safety_copies import RESCUE_FOLDER
-from impl.storage.snapshots import SnapshotStore
+from telegraft.impl.node.alarms import FILES_MISSING, Alarms
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.state_machine import SnapshotAbandoned, SnapshotSource, StateMachine
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import StorageError
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.safety_copies import RESCUE_FOLDER
+from telegraft.impl.storage.snapshots import SnapshotStore
 
 RETRY_S = 10.0
 

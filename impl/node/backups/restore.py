@@ -3,7 +3,7 @@
 Every initial member is restored from the same snapshot file, with its own configuration. Its log starts at the
 snapshot's index, with the new membership. Incarnations are derived from the backup and the new cluster name, so members
 agree on them without communicating and cannot be confused with surviving nodes of the old cluster. The ``has_accounts``
-flag is inherited (``impl.storage.identity``).
+flag is inherited (``telegraft.impl.storage.identity``).
 
 The backup is verified before anything is written. Files are staged inside the data directory, which may be a mount
 point, and ``identity`` is moved into place last, so an interrupted restore leaves nothing that can start.
@@ -19,13 +19,13 @@ from typing import TypeAlias
 
 from msgspec.structs import replace
 
-from impl.node.environment import Environment
-from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base, Configuration, HardState, NodeId
-from impl.runtime.config import NodeConfig
-from impl.storage.disk import Disk
-from impl.storage.errors import DiskFull, SnapshotDamaged, StorageFailed
-from impl.storage.identity import (
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.messages import Base, Configuration, HardState, NodeId
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import DiskFull, SnapshotDamaged, StorageFailed
+from telegraft.impl.storage.identity import (
     FIRST_INCARNATION,
     IDENTITY_FILE,
     LOCK_FILE,
@@ -34,12 +34,12 @@ from impl.storage.identity import (
     new_directory_id,
     new_incarnation,
 )
-from impl.storage.initialization import format_directory
-from impl.storage.quarantine import move_aside
-from impl.storage.snapshot_file import BLOCK_BYTES, Header, read_header, verify_snapshot
-from impl.storage.wal import Wal
-from impl.transport.peer_tls import check_cluster_name, peer_security
-from impl.transport.tls.certificates import CertificateUnusable
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.storage.quarantine import move_aside
+from telegraft.impl.storage.snapshot_file import BLOCK_BYTES, Header, read_header, verify_snapshot
+from telegraft.impl.storage.wal import Wal
+from telegraft.impl.transport.peer_tls import check_cluster_name, peer_security
+from telegraft.impl.transport.tls.certificates import CertificateUnusable
 
 STAGING_FOLDER = "restoring"
 """The staging directory inside the data directory."""

@@ -3,7 +3,7 @@
 *A round.* The leader announces its commit index. The announcement precedes any later commit on the same stream, so each
 member can stop there and open a view of its state. It exports the view on a thread, hashes the bytes, and sends the
 digest to the leader, which passes the digests on. Each member then draws its own conclusion
-(``impl.node.comparison.tally``). Nothing is logged or resent: a member that misses a round asks for another.
+(``telegraft.impl.node.comparison.tally``). Nothing is logged or resent: a member that misses a round asks for another.
 
 *Snapshots.* A member that needs a snapshot writes the bytes that it hashes, so comparing it costs no second export.
 Other rounds are *full*: they also verify what snapshots omit, such as indexes.
@@ -32,21 +32,21 @@ import msgspec
 import structlog
 import trio
 
-from impl.node import reasons
-from impl.node.alarms import DISPUTED, DIVERGED, FENCED, Alarms
-from impl.node.comparison.tally import TRUSTED, Reading, Round, Tally
-from impl.node.environment import Environment
-from impl.node.membership.member_versions import MemberVersions
-from impl.node.replication.applier import Applier
-from impl.node.replication.driver import Driver
-from impl.node.service import ComparisonResult, ComparisonView, LastComparison, NotDone
-from impl.node.state_machine import Application, SnapshotAbandoned, SnapshotSource, StateMachine
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.messages import NOBODY, Configuration, NodeId
-from impl.raft.progress import Progress
-from impl.runtime.event_loop import current_time
-from impl.runtime.formats import FORMAT_6
-from impl.runtime.stall import run_until_stalled
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import DISPUTED, DIVERGED, FENCED, Alarms
+from telegraft.impl.node.comparison.tally import TRUSTED, Reading, Round, Tally
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.membership.member_versions import MemberVersions
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.service import ComparisonResult, ComparisonView, LastComparison, NotDone
+from telegraft.impl.node.state_machine import Application, SnapshotAbandoned, SnapshotSource, StateMachine
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.messages import NOBODY, Configuration, NodeId
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.runtime.formats import FORMAT_6
+from telegraft.impl.runtime.stall import run_until_stalled
 
 COMPARISON_KIND = 105
 """The kind of the messages between nodes. The number is part of the wire format."""

@@ -1,13 +1,13 @@
-"""Records the evidence against this node's state, on which ``impl.node.integrity.rebuild`` acts."""
+"""Records the evidence against this node's state, on which ``telegraft.impl.node.integrity.rebuild`` acts."""
 
 from __future__ import annotations
 
 import structlog
 
-from impl.node.alarms import DISPUTED, DIVERGED, Alarms
-from impl.node.comparison.rounds import Participation
-from impl.node.disk.state_marker import DIFFERED
-from impl.runtime.event_loop import Wakeup
+from telegraft.impl.node.alarms import DISPUTED, DIVERGED, Alarms
+from telegraft.impl.node.comparison.rounds import Participation
+from telegraft.impl.node.disk.state_marker import DIFFERED
+from telegraft.impl.runtime.event_loop import Wakeup
 
 log = structlog.get_logger()
 

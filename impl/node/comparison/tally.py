@@ -1,4 +1,4 @@
-"""Counts the digests of one comparison of states, by the rule of ``spec.state_comparison``."""
+"""Counts the digests of one comparison of states, by the rule of ``telegraft.spec.state_comparison``."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from collections import defaultdict
 
 import msgspec
 
-from impl.node.service import ComparisonResult
-from impl.node.state_machine import StateDigest
-from impl.raft.messages import Configuration, NodeId
-from impl.raft.quorum import has_quorum
+from telegraft.impl.node.service import ComparisonResult
+from telegraft.impl.node.state_machine import StateDigest
+from telegraft.impl.raft.messages import Configuration, NodeId
+from telegraft.impl.raft.quorum import has_quorum
 
 TRUSTED: tuple[ComparisonResult, ...] = ("confirmed", "alone")
 """The results after which a node may serve its state and take a snapshot, which it verifies itself if it is alone."""

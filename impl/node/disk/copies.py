@@ -15,23 +15,23 @@ from typing import NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from impl.raft.log import RaftLog
-from impl.raft.messages import Base, Entry
-from impl.runtime.entry_time import describe_entry
-from impl.storage.codec import frame_seed
-from impl.storage.disk import Disk
-from impl.storage.errors import LogDamaged, OrphanedNodeFiles, SnapshotDamaged, StorageError, disk_operation
-from impl.storage.identity import Identity, read_identity_file
-from impl.storage.incarnation_file import IncarnationFile
-from impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
-from impl.storage.integrity_file import IntegrityFile
-from impl.storage.log_replacement import damaged_log_folders, segment_names
-from impl.storage.peer_pins import Pin, Pins
-from impl.storage.recovery import Recovery, read_extent
-from impl.storage.salvage import Salvage
-from impl.storage.snapshot_file import payload, read_header, verify_snapshot
-from impl.storage.snapshots import SNAPSHOT_NAME
-from impl.storage.spans import Position, Span, longest_log
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.runtime.entry_time import describe_entry
+from telegraft.impl.storage.codec import frame_seed
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import LogDamaged, OrphanedNodeFiles, SnapshotDamaged, StorageError, disk_operation
+from telegraft.impl.storage.identity import Identity, read_identity_file
+from telegraft.impl.storage.incarnation_file import IncarnationFile
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
+from telegraft.impl.storage.integrity_file import IntegrityFile
+from telegraft.impl.storage.log_replacement import damaged_log_folders, segment_names
+from telegraft.impl.storage.peer_pins import Pin, Pins
+from telegraft.impl.storage.recovery import Recovery, read_extent
+from telegraft.impl.storage.salvage import Salvage
+from telegraft.impl.storage.snapshot_file import payload, read_header, verify_snapshot
+from telegraft.impl.storage.snapshots import SNAPSHOT_NAME
+from telegraft.impl.storage.spans import Position, Span, longest_log
 
 
 class StateUnreadable(StorageError):
@@ -133,7 +133,7 @@ class Inventory:
         self.damage = ""
         """Why the snapshot and the log alone do not hold all that the node had; empty if they do."""
         self.has_accounts = False
-        """See ``impl.storage.identity``."""
+        """See ``telegraft.impl.storage.identity``."""
         self.own_pin: Pin | None = None
         self.pins: tuple[Pin, ...] = ()
         """Its own and those of its peers, or none if they are unknown."""

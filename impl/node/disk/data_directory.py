@@ -25,18 +25,18 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from impl.node.disk.copies import FindDatabases, TimeOfCopy, no_databases, no_time
-from impl.node.disk.log_repair import LogRepair
-from impl.node.state_machine import StateMachine
-from impl.raft.configuration import all_voters
-from impl.raft.log import RaftLog
-from impl.raft.messages import NOBODY, Base, Entry, HardState
-from impl.runtime import log_events
-from impl.runtime.config import NodeConfig
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.codec import first_sequence_of
-from impl.storage.disk import Disk
-from impl.storage.errors import (
+from telegraft.impl.node.disk.copies import FindDatabases, TimeOfCopy, no_databases, no_time
+from telegraft.impl.node.disk.log_repair import LogRepair
+from telegraft.impl.node.state_machine import StateMachine
+from telegraft.impl.raft.configuration import all_voters
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import NOBODY, Base, Entry, HardState
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.storage.codec import first_sequence_of
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import (
     DiskFull,
     EntriesLost,
     LogDamaged,
@@ -45,14 +45,14 @@ from impl.storage.errors import (
     SnapshotNeeded,
     WrongIdentity,
 )
-from impl.storage.identity import IDENTITY_FILE, Identity, ensure_directory_id, lock_directory, read_identity
-from impl.storage.incarnation_file import INCARNATION_FILE, IncarnationFile
-from impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
-from impl.storage.integrity_file import IntegrityFile
-from impl.storage.peer_pins import PINS_FILE, Pins
-from impl.storage.snapshots import Snapshot, SnapshotStore
-from impl.storage.spare_copy import needs_repair, repair
-from impl.storage.wal import Wal
+from telegraft.impl.storage.identity import IDENTITY_FILE, Identity, ensure_directory_id, lock_directory, read_identity
+from telegraft.impl.storage.incarnation_file import INCARNATION_FILE, IncarnationFile
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
+from telegraft.impl.storage.integrity_file import IntegrityFile
+from telegraft.impl.storage.peer_pins import PINS_FILE, Pins
+from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
+from telegraft.impl.storage.spare_copy import needs_repair, repair
+from telegraft.impl.storage.wal import Wal
 
 M = TypeVar("M", bound=StateMachine)
 

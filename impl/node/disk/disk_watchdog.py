@@ -10,7 +10,8 @@ runs on the event loop: the disk has just responded, and the log's thread would 
 other files are looked up at each check. A lookup that fails, as with EIO, leaves the same doubt, so it raises the same
 alarm, which then names the error.
 
-The node keeps running, because its open files may be the only copy of the data (``impl.node.backups.rescue``).
+The node keeps running, because its open files may be the only copy of the data
+(``telegraft.impl.node.backups.rescue``).
 """
 
 from __future__ import annotations
@@ -22,21 +23,27 @@ from typing import Any, NamedTuple
 
 import trio
 
-from impl.node.alarms import DISK_HUNG, FILES_MISSING, STATE_MACHINE_HUNG, Alarms
-from impl.node.environment import Environment
-from impl.node.state_machine import Application
-from impl.node.threads.worker_thread import Worker
-from impl.raft.messages import Base
-from impl.runtime.config import NodeConfig
-from impl.runtime.event_loop import current_time
-from impl.runtime.limits import Limits
-from impl.storage.disk import find_file
-from impl.storage.errors import SnapshotMissing, SnapshotUnreachable, StorageFailed, disk_operation, is_out_of_space
-from impl.storage.identity import IDENTITY_FILE, LOCK_FILE
-from impl.storage.integrity_file import INTEGRITY_FILE
-from impl.storage.peer_pins import PINS_FILE
-from impl.storage.snapshots import Snapshot
-from impl.storage.wal import Wal
+from telegraft.impl.node.alarms import DISK_HUNG, FILES_MISSING, STATE_MACHINE_HUNG, Alarms
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.state_machine import Application
+from telegraft.impl.node.threads.worker_thread import Worker
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.disk import find_file
+from telegraft.impl.storage.errors import (
+    SnapshotMissing,
+    SnapshotUnreachable,
+    StorageFailed,
+    disk_operation,
+    is_out_of_space,
+)
+from telegraft.impl.storage.identity import IDENTITY_FILE, LOCK_FILE
+from telegraft.impl.storage.integrity_file import INTEGRITY_FILE
+from telegraft.impl.storage.peer_pins import PINS_FILE
+from telegraft.impl.storage.snapshots import Snapshot
+from telegraft.impl.storage.wal import Wal
 
 HANG_CHECKS = 15
 """At one check per second, this is longer than any request waits, and than a plug-in may be silent."""

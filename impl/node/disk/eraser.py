@@ -7,8 +7,8 @@ from typing import Final, TypeAlias
 
 import trio
 
-from impl.runtime.config import NodeConfig
-from impl.runtime.limits import Limits
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.limits import Limits
 
 HOUR_S: Final = 3600.0
 

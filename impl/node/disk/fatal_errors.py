@@ -7,9 +7,9 @@ from contextlib import contextmanager
 
 import trio
 
-from impl.node import reasons
-from impl.node.service import NotDone
-from impl.storage.errors import StorageFailed
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.storage.errors import StorageFailed
 
 
 class FatalErrors:

@@ -21,15 +21,15 @@ import msgspec
 import structlog
 import trio
 
-from impl.node.replication.admission_control import count_within_bytes
-from impl.node.threads.disk_io import RETRY_S, DiskMonitor
-from impl.node.threads.worker_thread import Worker
-from impl.raft.events import Event, Persist, Persisted
-from impl.raft.messages import Base, Entry, HardState
-from impl.runtime.event_loop import current_time
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.errors import DiskFull
-from impl.storage.wal import Wal, WalStatistics
+from telegraft.impl.node.replication.admission_control import count_within_bytes
+from telegraft.impl.node.threads.disk_io import RETRY_S, DiskMonitor
+from telegraft.impl.node.threads.worker_thread import Worker
+from telegraft.impl.raft.events import Event, Persist, Persisted
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.wal import Wal, WalStatistics
 
 SYNC_BUCKETS_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096)
 """Upper bounds of the sync latency histogram."""

@@ -6,13 +6,13 @@ memory. A lagging member and a state machine that replays the log get older entr
 
 from __future__ import annotations
 
-from impl.node.replication.driver import Driver
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.events import Loaded
-from impl.raft.messages import Entry, NodeId
-from impl.runtime.event_loop import Wakeup
-from impl.storage.errors import StorageFailed
-from impl.storage.wal import Wal
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.events import Loaded
+from telegraft.impl.raft.messages import Entry, NodeId
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.impl.storage.wal import Wal
 
 
 class LogReader:

@@ -11,24 +11,32 @@ from collections.abc import Callable, Iterable
 import structlog
 from msgspec.structs import replace
 
-from impl.node.disk.copies import Copy, FindDatabases, StateUnreadable, StoredState, TimeOfCopy, no_time, ranked_copies
-from impl.raft.configuration import all_voters, initial_configuration
-from impl.raft.messages import Base, HardState
-from impl.runtime import log_events
-from impl.runtime.config import NodeConfig
-from impl.runtime.limits import Limits
-from impl.storage.disk import Disk
-from impl.storage.errors import EntriesLost, LogDamaged, SnapshotNeeded, StorageError
-from impl.storage.identity import FIRST_INCARNATION, Identity, read_identity_file
-from impl.storage.incarnation_file import IncarnationFile
-from impl.storage.initialization import SNAPSHOTS_FOLDER
-from impl.storage.integrity_file import IntegrityFile
-from impl.storage.log_replacement import folder_for_segments, replace_log, segment_names
-from impl.storage.peer_pins import Pins
-from impl.storage.safety_copies import keep_for_operator
-from impl.storage.salvage import Salvage
-from impl.storage.snapshots import SnapshotStore
-from impl.storage.spans import Position
+from telegraft.impl.node.disk.copies import (
+    Copy,
+    FindDatabases,
+    StateUnreadable,
+    StoredState,
+    TimeOfCopy,
+    no_time,
+    ranked_copies,
+)
+from telegraft.impl.raft.configuration import all_voters, initial_configuration
+from telegraft.impl.raft.messages import Base, HardState
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import EntriesLost, LogDamaged, SnapshotNeeded, StorageError
+from telegraft.impl.storage.identity import FIRST_INCARNATION, Identity, read_identity_file
+from telegraft.impl.storage.incarnation_file import IncarnationFile
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.impl.storage.integrity_file import IntegrityFile
+from telegraft.impl.storage.log_replacement import folder_for_segments, replace_log, segment_names
+from telegraft.impl.storage.peer_pins import Pins
+from telegraft.impl.storage.safety_copies import keep_for_operator
+from telegraft.impl.storage.salvage import Salvage
+from telegraft.impl.storage.snapshots import SnapshotStore
+from telegraft.impl.storage.spans import Position
 
 log = structlog.get_logger()
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from impl.storage.checksummed_file import read_if_exists, replace_file
-from impl.storage.disk import Disk
-from impl.storage.errors import disk_operation
+from telegraft.impl.storage.checksummed_file import read_if_exists, replace_file
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import disk_operation
 
 MARKER_FILE = "diverged"
 

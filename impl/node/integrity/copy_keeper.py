@@ -1,4 +1,4 @@
-"""Reports a running node's safety copies (``impl.storage.safety_copies``), and decides when each is erased.
+"""Reports a running node's safety copies (``telegraft.impl.storage.safety_copies``), and decides when each is erased.
 
 A copy is erased once it has the erasure age and its replacement is verified.
 
@@ -22,22 +22,22 @@ from typing import Any, NamedTuple
 import structlog
 import trio
 
-from impl.node.alarms import Alarms
-from impl.node.comparison.rounds import Comparisons
-from impl.node.comparison.tally import TRUSTED
-from impl.node.disk.eraser import Eraser
-from impl.node.environment import Environment
-from impl.node.replication.applier import Applier
-from impl.node.service import SafetyCopy
-from impl.node.snapshots.retention import RetainedSnapshots
-from impl.node.snapshots.taker import Snapshotter
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft import Core
-from impl.raft.messages import NOBODY
-from impl.runtime.event_loop import current_time
-from impl.storage.disk import Disk, RealDisk
-from impl.storage.errors import DiskFull, StorageFailed
-from impl.storage.safety_copies import StoredCopy, erase_copy, list_copies, set_date
+from telegraft.impl.node.alarms import Alarms
+from telegraft.impl.node.comparison.rounds import Comparisons
+from telegraft.impl.node.comparison.tally import TRUSTED
+from telegraft.impl.node.disk.eraser import Eraser
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.service import SafetyCopy
+from telegraft.impl.node.snapshots.retention import RetainedSnapshots
+from telegraft.impl.node.snapshots.taker import Snapshotter
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.messages import NOBODY
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.storage.disk import Disk, RealDisk
+from telegraft.impl.storage.errors import DiskFull, StorageFailed
+from telegraft.impl.storage.safety_copies import StoredCopy, erase_copy, list_copies, set_date
 
 CHECK_PERIOD_S = 1.0
 """How often a node asks whether it has made a repair. That takes no disk call."""

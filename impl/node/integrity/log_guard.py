@@ -2,14 +2,15 @@
 
 *Noticing.* Nodes send each other a ``Mark`` of their progress and store the marks of their peers. A handshake returns
 the stored mark, so a node learns that its directory was rolled back before it gets any other message of that peer. A
-leader also tells a member that rejects entries which it had acknowledged. ``impl.node.disk.log_repair`` notices
-damage.
+leader also tells a member that rejects entries which it had acknowledged. ``telegraft.impl.node.disk.log_repair``
+notices damage.
 
 *Fencing.* Such a node goes out of service and takes a new incarnation. It handles no Raft message until that is stored.
-``impl.node.integrity.rejoin`` lifts the fence.
+``telegraft.impl.node.integrity.rejoin`` lifts the fence.
 
-*Diverging.* If a leader contradicts this node's history (``impl.raft.divergence``), this node may have the only copy of
-acknowledged writes. It is then fenced for good: it never rejoins, so its log and its state stay as they are.
+*Diverging.* If a leader contradicts this node's history (``telegraft.impl.raft.divergence``), this node may have the
+only copy of acknowledged writes. It is then fenced for good: it never rejoins, so its log and its state stay as they
+are.
 """
 
 from __future__ import annotations
@@ -24,19 +25,19 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from impl.node.alarms import FENCED, LOG_DIVERGED, LOG_END_LOST, Alarms
-from impl.node.replication.driver import Driver
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.configuration import all_voters
-from impl.raft.divergence import Landmark, Landmarks, conflict, contradiction
-from impl.raft.events import Forgot
-from impl.raft.messages import NOBODY, AppendEntries, HardState, InstallSnapshot, Member, Message, NodeId
-from impl.raft.quorum import has_quorum
-from impl.runtime.event_loop import Wakeup, current_time
-from impl.storage.errors import DiskFull, StorageFailed
-from impl.storage.incarnation_file import IncarnationFile, is_same_directory
-from impl.storage.integrity_file import Integrity, IntegrityFile, Mark
-from impl.transport.framing import Hello
+from telegraft.impl.node.alarms import FENCED, LOG_DIVERGED, LOG_END_LOST, Alarms
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.configuration import all_voters
+from telegraft.impl.raft.divergence import Landmark, Landmarks, conflict, contradiction
+from telegraft.impl.raft.events import Forgot
+from telegraft.impl.raft.messages import NOBODY, AppendEntries, HardState, InstallSnapshot, Member, Message, NodeId
+from telegraft.impl.raft.quorum import has_quorum
+from telegraft.impl.runtime.event_loop import Wakeup, current_time
+from telegraft.impl.storage.errors import DiskFull, StorageFailed
+from telegraft.impl.storage.incarnation_file import IncarnationFile, is_same_directory
+from telegraft.impl.storage.integrity_file import Integrity, IntegrityFile, Mark
+from telegraft.impl.transport.framing import Hello
 
 MARK_KIND = 113
 LOSS_KIND = 114

@@ -23,28 +23,28 @@ import msgspec
 import structlog
 import trio
 
-from impl.node.alarms import DIVERGED, Alarms
-from impl.node.comparison.rounds import Comparisons
-from impl.node.comparison.suspicion import Suspicion
-from impl.node.comparison.tally import TRUSTED
-from impl.node.disk.data_directory import FETCHED
-from impl.node.disk.state_marker import DIFFERED, UNVERIFIED, create_marker, remove_marker
-from impl.node.environment import Environment
-from impl.node.replication.applier import Applier
-from impl.node.replication.driver import Driver
-from impl.node.service import NotDone
-from impl.node.snapshots.attempts import Attempts
-from impl.node.snapshots.retention import RetainedSnapshots
-from impl.node.snapshots.taker import Snapshotter
-from impl.node.snapshots.transfer import ChunkRequests
-from impl.node.snapshots.transfer_progress import TransferProgress
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.chunk_schedule import ChunkSchedule
-from impl.raft.messages import Base, NodeId
-from impl.runtime import log_events
-from impl.runtime.formats import FORMAT_6
-from impl.storage.errors import DiskFull
-from impl.storage.snapshots import MAX_CHUNK_BYTES, Snapshot
+from telegraft.impl.node.alarms import DIVERGED, Alarms
+from telegraft.impl.node.comparison.rounds import Comparisons
+from telegraft.impl.node.comparison.suspicion import Suspicion
+from telegraft.impl.node.comparison.tally import TRUSTED
+from telegraft.impl.node.disk.data_directory import FETCHED
+from telegraft.impl.node.disk.state_marker import DIFFERED, UNVERIFIED, create_marker, remove_marker
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.snapshots.attempts import Attempts
+from telegraft.impl.node.snapshots.retention import RetainedSnapshots
+from telegraft.impl.node.snapshots.taker import Snapshotter
+from telegraft.impl.node.snapshots.transfer import ChunkRequests
+from telegraft.impl.node.snapshots.transfer_progress import TransferProgress
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.chunk_schedule import ChunkSchedule
+from telegraft.impl.raft.messages import Base, NodeId
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.formats import FORMAT_6
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.snapshots import MAX_CHUNK_BYTES, Snapshot
 
 FETCH_KIND = 106
 CHUNK_KIND = 107

@@ -10,15 +10,15 @@ from __future__ import annotations
 import trio
 from msgspec.structs import replace
 
-from impl.node import reasons
-from impl.node.integrity.log_guard import LogGuard
-from impl.node.membership.changes import Change, Membership
-from impl.node.replication.driver import Driver
-from impl.node.replication.futures import LeaderChanged
-from impl.node.requests.request_routing import RequestRouter
-from impl.node.service import ClusterView, NotDone, OutcomeUnknown
-from impl.raft.messages import NOBODY, Member
-from impl.storage.incarnation_file import is_same_directory
+from telegraft.impl.node import reasons
+from telegraft.impl.node.integrity.log_guard import LogGuard
+from telegraft.impl.node.membership.changes import Change, Membership
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.replication.futures import LeaderChanged
+from telegraft.impl.node.requests.request_routing import RequestRouter
+from telegraft.impl.node.service import ClusterView, NotDone, OutcomeUnknown
+from telegraft.impl.raft.messages import NOBODY, Member
+from telegraft.impl.storage.incarnation_file import is_same_directory
 
 RETRY_S = 0.1
 STEP_TIMEOUT_S = 3.0

@@ -21,14 +21,14 @@ from contextlib import suppress
 import msgspec
 import trio
 
-from impl.node.membership.changes import Address, peer_addresses
-from impl.node.requests.request_routing import RequestRouter
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.messages import Configuration, NodeId
-from impl.runtime.config import NodeConfig, parse_address
-from impl.runtime.event_loop import Wakeup, current_time
-from impl.storage.errors import DiskFull
-from impl.storage.peer_pins import Pins
+from telegraft.impl.node.membership.changes import Address, peer_addresses
+from telegraft.impl.node.requests.request_routing import RequestRouter
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.messages import Configuration, NodeId
+from telegraft.impl.runtime.config import NodeConfig, parse_address
+from telegraft.impl.runtime.event_loop import Wakeup, current_time
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.peer_pins import Pins
 
 QUESTION_KIND = 101
 ANSWER_KIND = 102

@@ -8,7 +8,7 @@ must pass ``check_quorum``. A member that is still applying the log gets neither
 *Addresses.* The replicated configuration holds the addresses of added members, including initial members that were
 added again. Other addresses come from each node's configuration file, because they may differ per node (port
 forwarding, proxies). The ``dial`` option overrides both. A joining node may have no address for an initial member; it
-learns one from that member's ``Hello`` or from other members (``impl.node.membership.address_book``).
+learns one from that member's ``Hello`` or from other members (``telegraft.impl.node.membership.address_book``).
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ from typing import TypeVar
 import msgspec
 import trio
 
-from impl.node import reasons
-from impl.node.membership.member_health import MIN_WAIT_S, POLL_S, HealthMonitor, answer_timeout_s
-from impl.node.membership.peer_verification import MemberAt, member_at
-from impl.node.replication.driver import Driver
-from impl.node.replication.futures import Futures, LeaderChanged, Tokens
-from impl.node.requests.request_routing import RequestKind
-from impl.node.service import ClusterView, MemberView, NotDone, OutcomeUnknown
-from impl.raft import Core
-from impl.raft.configuration import BadChange, all_voters, changed
-from impl.raft.events import ANY_COMMITTED, Completed, Reason, Reconfigure, Refused, Token, Transfer
-from impl.raft.messages import Configuration, Member, NodeId
-from impl.raft.progress import Progress
-from impl.raft.quorum import has_quorum
-from impl.runtime.config import NodeConfig, is_loopback_host, parse_address
-from impl.storage.identity import FIRST_INCARNATION
-from impl.storage.incarnation_file import is_same_directory
+from telegraft.impl.node import reasons
+from telegraft.impl.node.membership.member_health import MIN_WAIT_S, POLL_S, HealthMonitor, answer_timeout_s
+from telegraft.impl.node.membership.peer_verification import MemberAt, member_at
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.replication.futures import Futures, LeaderChanged, Tokens
+from telegraft.impl.node.requests.request_routing import RequestKind
+from telegraft.impl.node.service import ClusterView, MemberView, NotDone, OutcomeUnknown
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.configuration import BadChange, all_voters, changed
+from telegraft.impl.raft.events import ANY_COMMITTED, Completed, Reason, Reconfigure, Refused, Token, Transfer
+from telegraft.impl.raft.messages import Configuration, Member, NodeId
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.raft.quorum import has_quorum
+from telegraft.impl.runtime.config import NodeConfig, is_loopback_host, parse_address
+from telegraft.impl.storage.identity import FIRST_INCARNATION
+from telegraft.impl.storage.incarnation_file import is_same_directory
 
 REFUSAL_MESSAGES: dict[Reason, str] = {
     reasons.NOT_LEADER: "this node is not the leader",

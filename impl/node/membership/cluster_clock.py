@@ -23,14 +23,14 @@ from contextlib import suppress
 
 import msgspec
 
-from impl.node import reasons
-from impl.node.alarms import CLOCK_SKEW, Alarms
-from impl.node.environment import Environment
-from impl.node.membership.member_versions import MemberVersions
-from impl.node.service import NotDone
-from impl.raft import Core
-from impl.raft.messages import NodeId
-from impl.runtime.formats import FORMAT_6
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import CLOCK_SKEW, Alarms
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.membership.member_versions import MemberVersions
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.messages import NodeId
+from telegraft.impl.runtime.formats import FORMAT_6
 
 TIME_REQUEST_KIND = 110
 TIME_KIND = 111

@@ -1,8 +1,9 @@
 """Reports peers from another bootstrap or restore, and takes this node out of service if it is the one in the wrong.
 
-``impl.node.membership.lineage`` has the rules. A foreign peer raises an alarm for as long as it keeps connecting. A
-witness against this node counts until the process ends, since the operator may have stopped it only to back it up. That
-a majority has outvoted this node is stored, because after a restart it would serve again before any peer connects.
+``telegraft.impl.node.membership.lineage`` has the rules. A foreign peer raises an alarm for as long as it keeps
+connecting. A witness against this node counts until the process ends, since the operator may have stopped it only to
+back it up. That a majority has outvoted this node is stored, because after a restart it would serve again before any
+peer connects.
 """
 
 from __future__ import annotations
@@ -13,15 +14,15 @@ from typing import NamedTuple
 
 import trio
 
-from impl.node.alarms import FOREIGN_PEER, SUPERSEDED, Alarms
-from impl.node.membership.lineage import is_outvoted, is_related, is_superseded_by, is_witness, why_foreign
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.messages import NodeId
-from impl.runtime.event_loop import Wakeup
-from impl.storage.errors import DiskFull
-from impl.storage.peer_pins import Pins
-from impl.transport.framing import Hello
-from impl.transport.tcp import RECONNECT_MAX_S
+from telegraft.impl.node.alarms import FOREIGN_PEER, SUPERSEDED, Alarms
+from telegraft.impl.node.membership.lineage import is_outvoted, is_related, is_superseded_by, is_witness, why_foreign
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.messages import NodeId
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.peer_pins import Pins
+from telegraft.impl.transport.framing import Hello
+from telegraft.impl.transport.tcp import RECONNECT_MAX_S
 
 GONE_AFTER_S = 6 * RECONNECT_MAX_S
 """The silence after which a foreign peer counts as stopped. A running one dials several times meanwhile."""

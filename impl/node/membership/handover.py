@@ -9,20 +9,20 @@ from typing import Any
 import structlog
 import trio
 
-from impl.node.alarms import Alarms
-from impl.node.membership.changes import (
+from telegraft.impl.node.alarms import Alarms
+from telegraft.impl.node.membership.changes import (
     Membership,
 )
-from impl.node.replication.applier import Applier
-from impl.node.replication.driver import Driver
-from impl.node.requests.request_routing import RequestRouter
-from impl.node.service import (
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.requests.request_routing import RequestRouter
+from telegraft.impl.node.service import (
     NotDone,
     OutcomeUnknown,
 )
-from impl.raft.messages import NOBODY, NodeId
-from impl.runtime import log_events
-from impl.runtime.config import NodeConfig
+from telegraft.impl.raft.messages import NOBODY, NodeId
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.config import NodeConfig
 
 ANY_VOTER = 0
 """As the target of a leadership transfer: the leader chooses a responsive voter that is furthest ahead."""
@@ -47,7 +47,7 @@ class Handover:
         self._is_resigning = False  # whether ``_resign`` runs
 
     async def transfer(self, target: NodeId, *, timeout_s: float) -> None:
-        """Transfer leadership; see ``impl.node.service.ClusterService``."""
+        """Transfer leadership; see ``telegraft.impl.node.service.ClusterService``."""
         deadline = trio.current_time() + timeout_s
         first_leader = NOBODY
         has_moved = False

@@ -19,12 +19,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from impl.raft import Core
-from impl.raft.quorum import has_majority, has_quorum
-from impl.storage.identity import FIRST_INCARNATION
-from impl.storage.incarnation_file import is_same_directory
-from impl.storage.peer_pins import Pin, peer_key
-from impl.transport.framing import Hello, Lineage
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.quorum import has_majority, has_quorum
+from telegraft.impl.storage.identity import FIRST_INCARNATION
+from telegraft.impl.storage.incarnation_file import is_same_directory
+from telegraft.impl.storage.peer_pins import Pin, peer_key
+from telegraft.impl.transport.framing import Hello, Lineage
 
 UNANNOUNCED = Lineage()
 """Stands in for the lineage of an earlier release."""

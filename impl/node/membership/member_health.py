@@ -21,15 +21,15 @@ import msgspec
 import structlog
 import trio
 
-from impl.node import reasons
-from impl.node.replication.driver import Driver
-from impl.node.service import LastComparison, MemberHealth, NotDone, SafetyCopy
-from impl.raft.leader import Leader
-from impl.raft.messages import NOBODY, NodeId
-from impl.raft.progress import Progress
-from impl.runtime import log_events
-from impl.runtime.config import NodeConfig
-from impl.runtime.event_loop import current_time
+from telegraft.impl.node import reasons
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.service import LastComparison, MemberHealth, NotDone, SafetyCopy
+from telegraft.impl.raft.leader import Leader
+from telegraft.impl.raft.messages import NOBODY, NodeId
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.event_loop import current_time
 
 REPORT_REQUEST_KIND = 103
 REPORT_KIND = 104

@@ -14,12 +14,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.messages import Configuration, NodeId
-from impl.runtime.formats import CHAT_VERSIONS
-from impl.storage.errors import DiskFull
-from impl.storage.peer_pins import PeerVersion, Pins, peer_key
-from impl.transport.framing import Hello
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.messages import Configuration, NodeId
+from telegraft.impl.runtime.formats import CHAT_VERSIONS
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.peer_pins import PeerVersion, Pins, peer_key
+from telegraft.impl.transport.framing import Hello
 
 LAST_UNRECORDED_SCHEMA = CHAT_VERSIONS[5].commands
 """The schema version of the last release that did not record its peers' versions."""

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import structlog
 
-from impl.node import reasons
-from impl.node.alarms import FENCED, Alarms
-from impl.node.membership.changes import (
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import FENCED, Alarms
+from telegraft.impl.node.membership.changes import (
     membership_status,
 )
-from impl.node.membership.peer_verification import PeerVerifier, member_at
-from impl.node.service import (
+from telegraft.impl.node.membership.peer_verification import PeerVerifier, member_at
+from telegraft.impl.node.service import (
     NotDone,
 )
-from impl.raft import Core
-from impl.storage.incarnation_file import is_same_directory
-from impl.transport.framing import Hello
+from telegraft.impl.raft import Core
+from telegraft.impl.storage.incarnation_file import is_same_directory
+from telegraft.impl.transport.framing import Hello
 
 MEMBERSHIP_LOST_MESSAGES = {
     "superseded": "the cluster uses another data directory for this node and ignores this one: stop it, and start the "

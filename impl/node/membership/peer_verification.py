@@ -1,8 +1,8 @@
 """Verifies peers: accepts one incarnation of each node, and one data directory per incarnation.
 
-Before any message is delivered, the peer's directory id is checked against ``impl.storage.peer_pins``. An unknown peer
-is first recorded durably, with the peers that it reports. A different directory is rejected: it was formatted or
-restored a second time and lacks the votes and entries that the first acknowledged.
+Before any message is delivered, the peer's directory id is checked against ``telegraft.impl.storage.peer_pins``. An
+unknown peer is first recorded durably, with the peers that it reports. A different directory is rejected: it was
+formatted or restored a second time and lacks the votes and entries that the first acknowledged.
 
 A replaced node may still be running, as may a whole cluster whose backup was restored under the same name. Log indexes
 of different clusters are not comparable, so a peer's configuration counts only if the peer belongs to this cluster: our
@@ -16,7 +16,7 @@ configuration names its incarnation, or its configuration names ours. Then:
 The incarnations that one directory takes in repairs count as one here. Only the Raft core tells them apart.
 
 A peer from another bootstrap or restore is rejected before anything about it is recorded
-(``impl.node.membership.foreign_peers``).
+(``telegraft.impl.node.membership.foreign_peers``).
 
 The application may record more about each peer of this cluster before it is accepted (``Application.record_peer``).
 """
@@ -31,17 +31,17 @@ import msgspec
 import structlog
 import trio
 
-from impl.node.membership.foreign_peers import SEPARATE_ADVICE, ForeignPeers
-from impl.node.state_machine import Application
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.messages import Configuration, NodeId
-from impl.runtime import log_events
-from impl.storage.errors import DiskFull
-from impl.storage.identity import Identity
-from impl.storage.incarnation_file import is_same_directory
-from impl.storage.peer_pins import Pin, Pins
-from impl.transport.framing import Hello
-from impl.transport.tcp import NotAdmitted
+from telegraft.impl.node.membership.foreign_peers import SEPARATE_ADVICE, ForeignPeers
+from telegraft.impl.node.state_machine import Application
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.messages import Configuration, NodeId
+from telegraft.impl.runtime import log_events
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.incarnation_file import is_same_directory
+from telegraft.impl.storage.peer_pins import Pin, Pins
+from telegraft.impl.transport.framing import Hello
+from telegraft.impl.transport.tcp import NotAdmitted
 
 REPLACE_ADVICE = (
     "the directory was formatted or restored a second time, and lacks the votes and entries that the first one had "
@@ -61,7 +61,7 @@ STOP_ONE_ADVICE = (
 )
 
 NO_INCARNATION = 0
-"""Presented by a node without a data directory, which asks how to format one (``impl.cli.bootstrap``)."""
+"""Presented by a node without a data directory, which asks how to format one (``telegraft.impl.cli.bootstrap``)."""
 
 MAX_REMEMBERED_WARNINGS = 1000
 """Limit on rejected directories that are logged. Each is logged once, although it retries twice a second."""

@@ -17,15 +17,15 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from impl.node.alarms import LONG_ROUND_TRIP, Alarms
-from impl.node.membership.stalled_links import StalledLinks
-from impl.node.replication.driver import Driver
-from impl.raft.events import Contact
-from impl.raft.leader import Leader
-from impl.raft.messages import NOBODY, NodeId
-from impl.runtime.config import NodeConfig
-from impl.runtime.event_loop import current_time
-from impl.transport.framing import Ping
+from telegraft.impl.node.alarms import LONG_ROUND_TRIP, Alarms
+from telegraft.impl.node.membership.stalled_links import StalledLinks
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.raft.events import Contact
+from telegraft.impl.raft.leader import Leader
+from telegraft.impl.raft.messages import NOBODY, NodeId
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.transport.framing import Ping
 
 MAX_TIMEOUT_SHARE = 0.9
 """The share of the election timeout that a round trip may take. A vote also needs a disk write."""

@@ -13,13 +13,13 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from impl.node.alarms import LINK_STALLED, Alarms
-from impl.node.replication.driver import Driver
-from impl.raft.events import Contact
-from impl.raft.messages import NOBODY, NodeId
-from impl.raft.window import MIN_WINDOW_BYTES
-from impl.runtime.config import NodeConfig
-from impl.runtime.event_loop import current_time
+from telegraft.impl.node.alarms import LINK_STALLED, Alarms
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.raft.events import Contact
+from telegraft.impl.raft.messages import NOBODY, NodeId
+from telegraft.impl.raft.window import MIN_WINDOW_BYTES
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.event_loop import current_time
 
 PROBE_BYTES = MIN_WINDOW_BYTES
 """Several packets of any network, and as much as a leader may send at once on the slowest link."""

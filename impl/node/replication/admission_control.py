@@ -15,9 +15,9 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any
 
-from impl.raft.events import Token
-from impl.runtime.event_loop import Waiter
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.raft.events import Token
+from telegraft.impl.runtime.event_loop import Waiter
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 
 class PendingWrite(Waiter[Any]):

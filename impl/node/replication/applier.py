@@ -37,16 +37,16 @@ import msgspec
 import structlog
 import trio
 
-from impl.node import reasons
-from impl.node.replication.futures import Future, Futures, Tokens
-from impl.node.service import NotDone
-from impl.node.state_machine import Application, StateMachine
-from impl.node.threads.disk_io import RETRY_S, DiskMonitor, RunBlocking
-from impl.raft.events import Token
-from impl.raft.messages import Base, Entry
-from impl.runtime import log_events
-from impl.runtime.event_loop import Alarm, Wakeup, current_time
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.node import reasons
+from telegraft.impl.node.replication.futures import Future, Futures, Tokens
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.state_machine import Application, StateMachine
+from telegraft.impl.node.threads.disk_io import RETRY_S, DiskMonitor, RunBlocking
+from telegraft.impl.raft.events import Token
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.event_loop import Alarm, Wakeup, current_time
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 WRITER = "state machine"
 """The state machine's name in ``DiskMonitor``."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from impl.raft import Core
-from impl.raft.messages import AppendEntries, InstallSnapshot
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.messages import AppendEntries, InstallSnapshot
 
 
 class CatchUp:

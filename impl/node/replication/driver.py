@@ -5,7 +5,7 @@ In one *turn* the driver drains its inboxes, steps the core through each event, 
 
 Peer messages and log completions are latency-critical, so they run a turn in the calling task (``take``). Other events
 wait for the driver's task (``run``). Proposals and reads are queued separately and batched, so that they share one log
-frame and one heartbeat round. Proposals also pass ``impl.node.replication.admission_control``.
+frame and one heartbeat round. Proposals also pass ``telegraft.impl.node.replication.admission_control``.
 
 Each turn first delivers the elapsed ticks. The lease clock is read when reads reach the core, never earlier, because
 the lease must hold after the request arrived.
@@ -24,12 +24,12 @@ import msgspec
 import structlog
 import trio
 
-from impl.node import reasons
-from impl.node.replication.admission_control import PendingWrite, WriteQueue
-from impl.node.replication.catch_up import CatchUp
-from impl.raft import Core
-from impl.raft.divergence import checksum_at
-from impl.raft.events import (
+from telegraft.impl.node import reasons
+from telegraft.impl.node.replication.admission_control import PendingWrite, WriteQueue
+from telegraft.impl.node.replication.catch_up import CatchUp
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.divergence import checksum_at
+from telegraft.impl.raft.events import (
     Accepted,
     Completed,
     Effects,
@@ -46,7 +46,7 @@ from impl.raft.events import (
     Token,
     Withdraw,
 )
-from impl.raft.messages import (
+from telegraft.impl.raft.messages import (
     NOBODY,
     AppendEntries,
     AppendEntriesResponse,
@@ -58,9 +58,9 @@ from impl.raft.messages import (
     NodeId,
     TimeoutNow,
 )
-from impl.raft.progress import Progress
-from impl.runtime.event_loop import Alarm, Wakeup, current_time
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.runtime.event_loop import Alarm, Wakeup, current_time
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 MAX_CATCH_UP_TICKS = 2
 """Extra ticks delivered after a late wake-up. Leases depend on this limit: see ``Settings.lease_ms``."""
@@ -81,7 +81,7 @@ SAMPLE_LIFETIME_S = 10.0
 _NO_EFFECTS = Effects()
 
 if TYPE_CHECKING:
-    from impl.node.replication.tracing import Trace  # few nodes are traced
+    from telegraft.impl.node.replication.tracing import Trace  # few nodes are traced
 
 log = structlog.get_logger()
 

@@ -13,9 +13,9 @@ from typing import Protocol, Self, TypeVar
 
 import trio
 
-from impl.raft.events import Token
-from impl.runtime.event_loop import Waiter, current_time
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.raft.events import Token
+from telegraft.impl.runtime.event_loop import Waiter, current_time
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 T = TypeVar("T")
 

@@ -17,10 +17,10 @@ from pathlib import Path
 
 import structlog
 
-from impl.raft import Core
-from impl.raft.events import Effects, Event
-from impl.raft.messages import Base, Entry, HardState
-from impl.raft.step_record import TraceEncoder
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.raft.step_record import TraceEncoder
 
 DEFAULT_LIMIT_BYTES = 1024 * 1024 * 1024
 """Enough for hours on a small cluster, without letting a forgotten trace fill the disk."""

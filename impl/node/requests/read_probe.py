@@ -12,10 +12,10 @@ from contextlib import suppress
 
 import trio
 
-from impl.node.replication.driver import Driver
-from impl.node.requests.reads import Reads
-from impl.node.service import NotDone
-from impl.runtime.limits import Limits
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.requests.reads import Reads
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.runtime.limits import Limits
 
 PROBE_DELAY_S = 1.0
 """The delay of a scheduled probe, which limits the rate of probes."""

@@ -18,14 +18,14 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from impl.node import reasons
-from impl.node.alarms import Alarms
-from impl.node.replication.applier import Applier
-from impl.node.replication.driver import Driver
-from impl.node.replication.futures import DeadlineExceeded, Futures, Tokens
-from impl.node.service import Consistency, NotDone, detached
-from impl.raft.events import ReadReady, Reason, Refused
-from impl.runtime.event_loop import Wakeup, sleep
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import Alarms
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.replication.futures import DeadlineExceeded, Futures, Tokens
+from telegraft.impl.node.service import Consistency, NotDone, detached
+from telegraft.impl.raft.events import ReadReady, Reason, Refused
+from telegraft.impl.runtime.event_loop import Wakeup, sleep
 
 POLL_PAUSES_S: Final = (0.001, 0.004, 0.016)
 """Delays before each commit poll. The first may come before the commit; after the last, a heartbeat is due."""

@@ -23,15 +23,15 @@ from typing import Any, Generic, Literal, TypeVar
 import msgspec
 import trio
 
-from impl.node import reasons
-from impl.node.replication.driver import Driver
-from impl.node.replication.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
-from impl.node.service import Consistency, NotDone, OutcomeUnknown, detached
-from impl.raft.events import Token
-from impl.raft.messages import NOBODY, NodeId
-from impl.runtime.event_loop import current_time
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.transport.framing import BadFrame, Forward, ForwardReply, WireMessage
+from telegraft.impl.node import reasons
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.replication.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
+from telegraft.impl.node.service import Consistency, NotDone, OutcomeUnknown, detached
+from telegraft.impl.raft.events import Token
+from telegraft.impl.raft.messages import NOBODY, NodeId
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.transport.framing import BadFrame, Forward, ForwardReply, WireMessage
 
 LEADER_WAIT_S = 1.5
 """The longest time that a request waits for a known leader: about two election timeouts with the default ticks."""

@@ -1,14 +1,14 @@
 """Proposes writes on the leader and responds once their entries are applied.
 
-A write starts in ``execute``; ``impl.node.requests.request_routing`` handles forwarding and retries. If the entry
-applied at the write's index has the term in which it was accepted, the state machine's response is returned; otherwise
-the write was lost. A leader change fails all writes in the log with ``LeaderChanged``, since the next leader may still
-commit them.
+A write starts in ``execute``; ``telegraft.impl.node.requests.request_routing`` handles forwarding and retries. If the
+entry applied at the write's index has the term in which it was accepted, the state machine's response is returned;
+otherwise the write was lost. A leader change fails all writes in the log with ``LeaderChanged``, since the next leader
+may still commit them.
 
 Concurrent writes share an entry, and thus the cost of stamping, replicating and applying it. A write stays unencoded in
 the queue until the driver takes it, so each has its own deadline and outcome. One that times out or is cancelled in the
 queue is withdrawn and *not done*. One that times out in the log is *unknown*;
-``impl.node.replication.admission_control`` rejects writes early to avoid that.
+``telegraft.impl.node.replication.admission_control`` rejects writes early to avoid that.
 
 Followers forward writes one by one. If the leader refuses a shared entry, each of its writes is proposed alone.
 """
@@ -20,18 +20,18 @@ from typing import Any
 
 import msgspec
 
-from impl.node import reasons
-from impl.node.alarms import Alarms
-from impl.node.replication.admission_control import PendingWrite
-from impl.node.replication.driver import Driver
-from impl.node.replication.futures import CLOSED, LeaderChanged, Tokens
-from impl.node.requests.request_routing import RequestKind, RequestRouter
-from impl.node.service import NotDone, OutcomeUnknown, detached
-from impl.node.state_machine import Application
-from impl.raft.events import Accepted, Refused, Token
-from impl.raft.messages import Base, Entry
-from impl.runtime.event_loop import current_time
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import Alarms
+from telegraft.impl.node.replication.admission_control import PendingWrite
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.replication.futures import CLOSED, LeaderChanged, Tokens
+from telegraft.impl.node.requests.request_routing import RequestKind, RequestRouter
+from telegraft.impl.node.service import NotDone, OutcomeUnknown, detached
+from telegraft.impl.node.state_machine import Application
+from telegraft.impl.raft.events import Accepted, Refused, Token
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 QUEUE_FULL_DETAIL = "the leader is overloaded: too many writes are queued"
 

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 import structlog
 import trio
 
-from impl.node.replication.driver import Driver
-from impl.node.snapshots.retention import RetainedSnapshots
-from impl.node.snapshots.schedule import SnapshotSchedule
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.messages import Base
-from impl.storage.snapshots import Snapshot, SnapshotStore
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.snapshots.retention import RetainedSnapshots
+from telegraft.impl.node.snapshots.schedule import SnapshotSchedule
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
 
 log = structlog.get_logger()
 

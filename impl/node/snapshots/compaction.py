@@ -12,13 +12,13 @@ from __future__ import annotations
 from bisect import bisect_left
 from dataclasses import dataclass
 
-from impl.node.disk.log_reader import LogReader
-from impl.node.replication.driver import Driver
-from impl.node.snapshots.transfer_progress import TransferProgress
-from impl.raft.events import Compact
-from impl.raft.messages import Base
-from impl.runtime.config import NodeConfig
-from impl.storage.snapshots import Snapshot
+from telegraft.impl.node.disk.log_reader import LogReader
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.snapshots.transfer_progress import TransferProgress
+from telegraft.impl.raft.events import Compact
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.storage.snapshots import Snapshot
 
 
 @dataclass(eq=False, repr=False, kw_only=True)

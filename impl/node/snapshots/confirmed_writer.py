@@ -13,15 +13,15 @@ from functools import partial
 
 import trio
 
-from impl.node.comparison.rounds import Participation, ReadState
-from impl.node.snapshots.attempts import Attempts
-from impl.node.snapshots.retention import RetainedSnapshots
-from impl.node.snapshots.schedule import SnapshotSchedule
-from impl.node.snapshots.transfer_progress import TransferProgress
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.messages import Base
-from impl.storage.errors import DiskFull
-from impl.storage.snapshots import Snapshot, SnapshotStore, SnapshotWriter
+from telegraft.impl.node.comparison.rounds import Participation, ReadState
+from telegraft.impl.node.snapshots.attempts import Attempts
+from telegraft.impl.node.snapshots.retention import RetainedSnapshots
+from telegraft.impl.node.snapshots.schedule import SnapshotSchedule
+from telegraft.impl.node.snapshots.transfer_progress import TransferProgress
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore, SnapshotWriter
 
 
 class _Draft:

@@ -14,17 +14,23 @@ from typing import Any
 import structlog
 import trio
 
-from impl.node.alarms import DIVERGED, REBUILDING, SNAPSHOT_UNVERIFIED, Alarms
-from impl.node.comparison.suspicion import Suspicion
-from impl.node.replication.applier import Applier
-from impl.node.replication.driver import Driver
-from impl.node.snapshots.attempts import Attempts
-from impl.node.snapshots.retention import RetainedSnapshots
-from impl.node.snapshots.verifier import SnapshotVerifier, Written
-from impl.node.state_machine import CannotReplay, NotVerified, ReplayDisputed, SnapshotAbandoned, SnapshotSource
-from impl.runtime import log_events
-from impl.storage.errors import DiskFull, SnapshotDamaged
-from impl.storage.snapshots import Snapshot, SnapshotStore
+from telegraft.impl.node.alarms import DIVERGED, REBUILDING, SNAPSHOT_UNVERIFIED, Alarms
+from telegraft.impl.node.comparison.suspicion import Suspicion
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.snapshots.attempts import Attempts
+from telegraft.impl.node.snapshots.retention import RetainedSnapshots
+from telegraft.impl.node.snapshots.verifier import SnapshotVerifier, Written
+from telegraft.impl.node.state_machine import (
+    CannotReplay,
+    NotVerified,
+    ReplayDisputed,
+    SnapshotAbandoned,
+    SnapshotSource,
+)
+from telegraft.impl.runtime import log_events
+from telegraft.impl.storage.errors import DiskFull, SnapshotDamaged
+from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
 
 log = structlog.get_logger()
 

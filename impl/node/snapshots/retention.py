@@ -14,18 +14,18 @@ from dataclasses import dataclass
 import structlog
 import trio
 
-from impl.node import reasons
-from impl.node.alarms import DIVERGED, SNAPSHOT_LOST, SNAPSHOT_UNVERIFIED, Alarms
-from impl.node.disk.fatal_errors import FatalErrors
-from impl.node.service import NotDone
-from impl.node.snapshots.compaction import Compactor
-from impl.node.snapshots.schedule import SnapshotSchedule
-from impl.node.snapshots.transfer_progress import TransferProgress
-from impl.node.threads.disk_io import RunBlocking, run_once_space_allows
-from impl.raft.messages import Base
-from impl.runtime import log_events
-from impl.storage.errors import SnapshotMissing
-from impl.storage.snapshots import Snapshot, SnapshotStore
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import DIVERGED, SNAPSHOT_LOST, SNAPSHOT_UNVERIFIED, Alarms
+from telegraft.impl.node.disk.fatal_errors import FatalErrors
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.snapshots.compaction import Compactor
+from telegraft.impl.node.snapshots.schedule import SnapshotSchedule
+from telegraft.impl.node.snapshots.transfer_progress import TransferProgress
+from telegraft.impl.node.threads.disk_io import RunBlocking, run_once_space_allows
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime import log_events
+from telegraft.impl.storage.errors import SnapshotMissing
+from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
 
 log = structlog.get_logger()
 

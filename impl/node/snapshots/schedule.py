@@ -18,14 +18,14 @@ from collections.abc import Callable, Sequence
 
 import trio
 
-from impl.node.state_machine import (
+from telegraft.impl.node.state_machine import (
     Application,
 )
-from impl.raft.log import ENTRY_OVERHEAD_BYTES
-from impl.raft.messages import Base, Entry
-from impl.runtime.config import NodeConfig
-from impl.runtime.limits import Limits
-from impl.storage.snapshots import Snapshot
+from telegraft.impl.raft.log import ENTRY_OVERHEAD_BYTES
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.snapshots import Snapshot
 
 LOG_TO_SNAPSHOT_RATIO = 2
 """The log grows to this multiple of a large snapshot before the next is taken. The state then grows geometrically

@@ -12,21 +12,21 @@ from typing import Any
 import msgspec
 import trio
 
-from impl.node.alarms import SNAPSHOT_LOST, SNAPSHOT_UNVERIFIED, Alarms
-from impl.node.comparison.rounds import ASK_S, Comparisons
-from impl.node.comparison.suspicion import Suspicion
-from impl.node.replication.applier import Applier
-from impl.node.replication.driver import Driver
-from impl.node.snapshots.attempts import Attempts
-from impl.node.snapshots.compaction import Compactor
-from impl.node.snapshots.confirmed_writer import ConfirmedWriter
-from impl.node.snapshots.lone_writer import LoneWriter
-from impl.node.snapshots.retention import RetainedSnapshots
-from impl.node.snapshots.schedule import SnapshotSchedule
-from impl.node.snapshots.transfer_progress import TransferProgress
-from impl.raft.quorum import has_quorum
-from impl.runtime.limits import Limits
-from impl.storage.snapshots import Snapshot
+from telegraft.impl.node.alarms import SNAPSHOT_LOST, SNAPSHOT_UNVERIFIED, Alarms
+from telegraft.impl.node.comparison.rounds import ASK_S, Comparisons
+from telegraft.impl.node.comparison.suspicion import Suspicion
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.snapshots.attempts import Attempts
+from telegraft.impl.node.snapshots.compaction import Compactor
+from telegraft.impl.node.snapshots.confirmed_writer import ConfirmedWriter
+from telegraft.impl.node.snapshots.lone_writer import LoneWriter
+from telegraft.impl.node.snapshots.retention import RetainedSnapshots
+from telegraft.impl.node.snapshots.schedule import SnapshotSchedule
+from telegraft.impl.node.snapshots.transfer_progress import TransferProgress
+from telegraft.impl.raft.quorum import has_quorum
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.snapshots import Snapshot
 
 DISPUTED_REPLAY_PAUSE_S = 300.0
 """The pause after a disputed replay. Another one costs as much, and is unlikely to end differently."""

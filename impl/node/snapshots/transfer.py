@@ -20,15 +20,15 @@ import msgspec
 import structlog
 import trio
 
-from impl.node.replication.driver import Driver
-from impl.node.snapshots.transfer_progress import TransferProgress
-from impl.node.threads.disk_io import RunBlocking, run_once_space_allows
-from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
-from impl.raft.messages import Base, InstallSnapshot, Message, NodeId
-from impl.runtime.event_loop import Wakeup
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.errors import DiskFull, SnapshotMissing
-from impl.storage.snapshots import SnapshotStore
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.snapshots.transfer_progress import TransferProgress
+from telegraft.impl.node.threads.disk_io import RunBlocking, run_once_space_allows
+from telegraft.impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
+from telegraft.impl.raft.messages import Base, InstallSnapshot, Message, NodeId
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.storage.errors import DiskFull, SnapshotMissing
+from telegraft.impl.storage.snapshots import SnapshotStore
 
 T = TypeVar("T")
 log = structlog.get_logger()

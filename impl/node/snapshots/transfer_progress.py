@@ -9,9 +9,9 @@ from __future__ import annotations
 import msgspec
 import trio
 
-from impl.raft.events import SendChunk
-from impl.raft.messages import Base, NodeId
-from impl.runtime.limits import Limits
+from telegraft.impl.raft.events import SendChunk
+from telegraft.impl.raft.messages import Base, NodeId
+from telegraft.impl.runtime.limits import Limits
 
 
 class _Transfer(msgspec.Struct):

@@ -27,7 +27,7 @@ from typing import NamedTuple, TypeVar
 import structlog
 import trio
 
-from impl.node.state_machine import (
+from telegraft.impl.node.state_machine import (
     Application,
     CannotReplay,
     NotVerified,
@@ -36,12 +36,12 @@ from impl.node.state_machine import (
     SnapshotSource,
     StateDigest,
 )
-from impl.node.threads.disk_io import RunBlocking
-from impl.raft.log import RaftLog
-from impl.raft.messages import Base, Entry
-from impl.storage.errors import StorageError, StorageFailed
-from impl.storage.snapshots import Snapshot, SnapshotStore
-from impl.storage.wal import Wal
+from telegraft.impl.node.threads.disk_io import RunBlocking
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.storage.errors import StorageError, StorageFailed
+from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
+from telegraft.impl.storage.wal import Wal
 
 TEMPORARY_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EACCES, errno.EPERM})
 """A read that fails with one of these says nothing about the file's content."""

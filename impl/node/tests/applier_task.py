@@ -5,25 +5,25 @@ from __future__ import annotations
 import sqlite3
 from functools import partial
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     CreateUser,
     Reply,
     encode_command,
 )
-from impl.chat.node.data_directory import is_disk_full
-from impl.chat.rules.dispatch import is_short
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.logical_state import Progress
-from impl.node.replication.applier import (
+from telegraft.impl.chat.node.data_directory import is_disk_full
+from telegraft.impl.chat.rules.dispatch import is_short
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.logical_state import Progress
+from telegraft.impl.node.replication.applier import (
     Applier,
 )
-from impl.node.replication.futures import Tokens
-from impl.node.tests.chatting import application
-from impl.node.tests.inline_workers import InlineRunner
-from impl.node.threads.disk_io import DiskMonitor
-from impl.raft.events import Event
-from impl.raft.messages import Base, Entry
-from impl.tests.cleanup import closed_after_test
+from telegraft.impl.node.replication.futures import Tokens
+from telegraft.impl.node.tests.chatting import application
+from telegraft.impl.node.tests.inline_workers import InlineRunner
+from telegraft.impl.node.threads.disk_io import DiskMonitor
+from telegraft.impl.raft.events import Event
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.tests.cleanup import closed_after_test
 
 ANN = Entry(1, 1, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)))
 

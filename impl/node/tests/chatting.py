@@ -8,8 +8,8 @@ from typing import Any
 
 import trio
 
-from harness.simulation.cluster.machines import START_MS
-from impl.chat.commands import (
+from telegraft.harness.simulation.cluster.machines import START_MS
+from telegraft.impl.chat.commands import (
     RULES_V10,
     CreateChat,
     CreateUser,
@@ -24,10 +24,10 @@ from impl.chat.commands import (
     encode_command,
     encode_reply,
 )
-from impl.chat.node.node import ChatNode
-from impl.chat.secrets import digest_of
-from impl.node.state_machine import Application
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.node.state_machine import Application
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
 
 OFTEN: dict[str, Any] = {"snapshot_entries": 40, "keep_entries": 5}
 """Settings under which a node takes snapshots all the time, and keeps next to nothing of its log."""

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from impl.node.service import NotDone
-from impl.node.tests.scripted_cluster import OPTIONS
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.scripted_cluster import OPTIONS
 
 
 @pytest.fixture(params=["in the node", "apart"])

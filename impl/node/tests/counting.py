@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
-import impl
+from telegraft import impl
 
 SOURCES = str(Path(impl.__file__).parent)
 STATE_MACHINE = str(Path(SOURCES, "chat"))

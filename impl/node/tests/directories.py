@@ -8,18 +8,18 @@ from random import Random
 import trio
 from structlog.testing import capture_logs
 
-from harness.simulation.disk import SimulatedDisk
-from impl.node.alarms import FOREIGN_PEER, Alarms
-from impl.node.membership.foreign_peers import GONE_AFTER_S, ForeignPeers
-from impl.node.membership.lineage import lineage_of
-from impl.node.membership.peer_verification import PeerVerifier
-from impl.raft import Core, Settings
-from impl.raft.messages import Base, Configuration, HardState, Member
-from impl.runtime import log_events
-from impl.storage.identity import Identity
-from impl.storage.peer_pins import Pins
-from impl.transport.framing import WIRE_VERSION, Hello
-from impl.transport.tcp import NotAdmitted
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.node.alarms import FOREIGN_PEER, Alarms
+from telegraft.impl.node.membership.foreign_peers import GONE_AFTER_S, ForeignPeers
+from telegraft.impl.node.membership.lineage import lineage_of
+from telegraft.impl.node.membership.peer_verification import PeerVerifier
+from telegraft.impl.raft import Core, Settings
+from telegraft.impl.raft.messages import Base, Configuration, HardState, Member
+from telegraft.impl.runtime import log_events
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.peer_pins import Pins
+from telegraft.impl.transport.framing import WIRE_VERSION, Hello
+from telegraft.impl.transport.tcp import NotAdmitted
 
 DATA_DIR = Path("/data")
 LOG_ENTRIES = 100

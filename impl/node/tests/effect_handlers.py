@@ -1,6 +1,6 @@
 """Handlers for a driver that runs without a node."""
 
-from impl.node.replication.driver import EffectHandlers
+from telegraft.impl.node.replication.driver import EffectHandlers
 
 
 def handlers(**some):

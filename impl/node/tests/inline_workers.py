@@ -4,7 +4,7 @@ from functools import partial
 
 import trio
 
-from impl.node.threads.worker_thread import Worker
+from telegraft.impl.node.threads.worker_thread import Worker
 
 
 class InlineRunner:

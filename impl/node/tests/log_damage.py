@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import trio
 
-from harness.simulation.cluster.machines import DATA_DIR
-from harness.simulation.faults.file_damage import (
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.harness.simulation.faults.file_damage import (
     segments_of,
 )
 

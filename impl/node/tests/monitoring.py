@@ -2,7 +2,7 @@
 
 import msgspec
 
-from harness.simulation.faults.file_damage import snapshots_of
+from telegraft.harness.simulation.faults.file_damage import snapshots_of
 
 
 async def readiness(machine):

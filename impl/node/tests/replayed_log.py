@@ -2,12 +2,12 @@
 
 from functools import partial
 
-from harness.chat.replay.differences import contrast
-from harness.chat.replay.specified_log import commands_in, execute
-from impl.chat.snowflake import decode
-from model_checks.conformance.chat_lockstep import implemented_state, specified_state
-from spec import chat
-from spec.chat import service
+from telegraft.harness.chat.replay.differences import contrast
+from telegraft.harness.chat.replay.specified_log import commands_in, execute
+from telegraft.impl.chat.snowflake import decode
+from telegraft.model_checks.conformance.chat_lockstep import implemented_state, specified_state
+from telegraft.spec import chat
+from telegraft.spec.chat import service
 
 
 class ReplayedLog:

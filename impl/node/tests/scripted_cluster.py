@@ -16,9 +16,9 @@ import trio
 from msgspec import structs
 from structlog.testing import capture_logs
 
-from harness.simulation.cluster.environment import SimulatedThreads, SimulatedWorker
-from harness.simulation.cluster.http_transport import SmallTransport
-from harness.simulation.cluster.machines import (
+from telegraft.harness.simulation.cluster.environment import SimulatedThreads, SimulatedWorker
+from telegraft.harness.simulation.cluster.http_transport import SmallTransport
+from telegraft.harness.simulation.cluster.machines import (
     DATA_DIR,
     PEER_PORT,
     SIMULATED_LIMITS,
@@ -26,16 +26,16 @@ from harness.simulation.cluster.machines import (
     SimulatedCluster,
     node_host,
 )
-from harness.simulation.runtime.scheduler import CURRENT_PROCESS, VirtualClock, wait_out
-from impl.chat.node.node import ChatNode
-from impl.cli.node_process import NodeServer
-from impl.node.environment import Environment
-from impl.node.membership.cluster_clock import CHECK_INTERVAL_MS
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.raft.messages import Member
-from impl.runtime.output import leaf_exceptions
-from impl.storage.identity import IDENTITY_FILE
-from impl.transport.framing import Forward, FrameReader, Hello, Ping, PingHello
+from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS, VirtualClock, wait_out
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.cli.node_process import NodeServer
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.membership.cluster_clock import CHECK_INTERVAL_MS
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.raft.messages import Member
+from telegraft.impl.runtime.output import leaf_exceptions
+from telegraft.impl.storage.identity import IDENTITY_FILE
+from telegraft.impl.transport.framing import Forward, FrameReader, Hello, Ping, PingHello
 
 OPTIONS = {"check_invariants": True, "tick_ms": 20, "heartbeat_ticks": 3, "election_ticks": 15}
 """The production timeouts with half as many ticks."""

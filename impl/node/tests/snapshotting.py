@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import OFTEN
-from impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import OFTEN
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
 
 SELDOM = {**OFTEN, "snapshot_entries": 100_000}
 """Settings under which a node takes a snapshot when it must, and else none."""

@@ -6,9 +6,9 @@ import trio
 from hypothesis import strategies as st
 from trio.testing import wait_all_tasks_blocked
 
-from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
-from impl.node.replication.futures import DeadlineExceeded, LeaderChanged
-from impl.node.service import NotDone, OutcomeUnknown
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from telegraft.impl.node.replication.futures import DeadlineExceeded, LeaderChanged
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
 
 MS = 1 / 1024
 """About a millisecond. Sums of it are exact, so events can coincide."""

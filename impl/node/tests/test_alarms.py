@@ -3,12 +3,12 @@
 import pytest
 import trio
 
-from impl.api.schemas.response_builders import cluster_health
-from impl.chat.commands import Send
-from impl.node import alarms
-from impl.node.alarms import Action, AlarmKind
-from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
+from telegraft.impl.api.schemas.response_builders import cluster_health
+from telegraft.impl.chat.commands import Send
+from telegraft.impl.node import alarms
+from telegraft.impl.node.alarms import Action, AlarmKind
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import chatting
 
 BLOCKING = AlarmKind("broken", Action.FIX, "Check it", stops_service=True)
 ADVISORY = AlarmKind("worn", Action.FIX, "Check it", stops_service=False)

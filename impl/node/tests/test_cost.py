@@ -7,10 +7,10 @@ from collections import Counter
 import pytest
 import trio
 
-from impl.chat.commands import ReadMessages, Send
-from impl.node.tests.chatting import chatting
-from impl.node.tests.counting import counted_calls
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.chat.commands import ReadMessages, Send
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.counting import counted_calls
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 CLIENTS = 50
 IDLE_S = 60
@@ -68,7 +68,7 @@ async def test_the_driver_of_a_leader_is_woken_once_for_a_write_and_that_of_a_fo
         for turn in range(ROUNDS):
             await chat.leader.execute(Send(chat.user, chat.chat, f"alone {turn}", "x"), timeout_s=3.0)
         trio.lowlevel.remove_instrument(counted)
-        assert counted.of["impl.node.replication.driver.Driver.run"] == ROUNDS
+        assert counted.of["telegraft.impl.node.replication.driver.Driver.run"] == ROUNDS
 
 
 @pytest.mark.long
@@ -82,15 +82,19 @@ async def test_an_idle_cluster_wakes_only_for_heartbeats(tmp_path, virtual_clock
         trio.lowlevel.add_instrument(counted)
         await trio.sleep(IDLE_S)
         trio.lowlevel.remove_instrument(counted)
-    rounds = counted.of.pop("impl.node.replication.driver.Driver.tick")
+    rounds = counted.of.pop("telegraft.impl.node.replication.driver.Driver.tick")
     assert rounds == pytest.approx(IDLE_S / 0.06, abs=1)
-    assert counted.of.pop("impl.transport.tcp.TcpNetwork._serve") == 4 * rounds, "two heartbeats and their answers"
-    assert counted.of.pop("impl.http.server.Connections._close_idle") <= 6, "each server sweeps twice a minute"
+    assert counted.of.pop("telegraft.impl.transport.tcp.TcpNetwork._serve") == 4 * rounds, (
+        "two heartbeats and their answers"
+    )
+    assert counted.of.pop("telegraft.impl.http.server.Connections._close_idle") <= 6, (
+        "each server sweeps twice a minute"
+    )
     checks = 3 * (IDLE_S / DEFAULT_LIMITS.disk_check_s + 1)
-    assert counted.of.pop("impl.node.disk.disk_watchdog.DiskWatchdog.run") <= 2 * checks, (
+    assert counted.of.pop("telegraft.impl.node.disk.disk_watchdog.DiskWatchdog.run") <= 2 * checks, (
         "each disk is inspected on a thread"
     )
-    nodes = {name: turns for name, turns in counted.of.items() if name.startswith("impl.")}
+    nodes = {name: turns for name, turns in counted.of.items() if name.startswith("telegraft.impl.")}
     assert sum(nodes.values()) <= 1, nodes
 
 

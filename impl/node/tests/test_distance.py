@@ -7,17 +7,17 @@ from itertools import count, permutations
 import pytest
 import trio
 
-from harness.simulation.cluster.machines import SIMULATED_LIMITS
-from harness.simulation.runtime.links import Link
-from impl.node.integrity.tests import summing_cluster
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import direct, until
-from impl.node.tests.snapshotting import files
-from impl.raft.messages import AppendEntries, ReadIndex
-from impl.raft.window import Window
-from impl.runtime.socket_progress import PathStatistics
-from impl.transport.framing import Ping
-from impl.transport.stream import DirectStream
+from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
+from telegraft.harness.simulation.runtime.links import Link
+from telegraft.impl.node.integrity.tests import summing_cluster
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import direct, until
+from telegraft.impl.node.tests.snapshotting import files
+from telegraft.impl.raft.messages import AppendEntries, ReadIndex
+from telegraft.impl.raft.window import Window
+from telegraft.impl.runtime.socket_progress import PathStatistics
+from telegraft.impl.transport.framing import Ping
+from telegraft.impl.transport.stream import DirectStream
 
 pytestmark = pytest.mark.long
 

@@ -11,18 +11,18 @@ import trio
 import trio.testing
 from msgspec import structs
 
-from impl.chat.commands import CreateUser, ReadMessages, Rejected, UserCreated
-from impl.chat.snowflake import TIME_MAX_MS
-from impl.http.limits import PAGE_MAX_ITEMS, TEXT_MAX_CHARACTERS
-from impl.node.requests.request_routing import RequestKind
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
-from impl.raft.events import DiskSpace
-from impl.raft.messages import AppendEntriesResponse, TimeoutNow
-from impl.storage.errors import EntriesLost
-from impl.storage.sync_marker import SYNC_MARKER_FILE
-from impl.transport.framing import MAX_FRAME_BYTES, Forward, ForwardReply
+from telegraft.impl.chat.commands import CreateUser, ReadMessages, Rejected, UserCreated
+from telegraft.impl.chat.snowflake import TIME_MAX_MS
+from telegraft.impl.http.limits import PAGE_MAX_ITEMS, TEXT_MAX_CHARACTERS
+from telegraft.impl.node.requests.request_routing import RequestKind
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.raft.events import DiskSpace
+from telegraft.impl.raft.messages import AppendEntriesResponse, TimeoutNow
+from telegraft.impl.storage.errors import EntriesLost
+from telegraft.impl.storage.sync_marker import SYNC_MARKER_FILE
+from telegraft.impl.transport.framing import MAX_FRAME_BYTES, Forward, ForwardReply
 
 pytestmark = pytest.mark.long
 

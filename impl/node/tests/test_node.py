@@ -9,17 +9,17 @@ import pytest
 import trio
 import trio.testing
 
-from impl.chat.commands import CreateUser, ListChats, Posted, Rejected, Send, SetMuted, UserCreated
-from impl.chat.store.logical_state import RETENTION_MS
-from impl.node.requests import request_routing
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
-from impl.raft.messages import RequestVote, RequestVoteResponse
-from impl.runtime.limits import Limits
-from impl.storage.errors import StorageFailed
-from model_checks.mutants import injected
-from model_checks.mutants.node import BUGS
+from telegraft.impl.chat.commands import CreateUser, ListChats, Posted, Rejected, Send, SetMuted, UserCreated
+from telegraft.impl.chat.store.logical_state import RETENTION_MS
+from telegraft.impl.node.requests import request_routing
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.raft.messages import RequestVote, RequestVoteResponse
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.node import BUGS
 
 pytestmark = pytest.mark.long
 

@@ -3,9 +3,17 @@
 import pytest
 import trio
 
-from impl.chat.commands import LogIn, MayOperate, QueryInSession, Register, SetAdministrator, SetProfile, WriteInSession
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask
+from telegraft.impl.chat.commands import (
+    LogIn,
+    MayOperate,
+    QueryInSession,
+    Register,
+    SetAdministrator,
+    SetProfile,
+    WriteInSession,
+)
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ask
 
 pytestmark = pytest.mark.long
 

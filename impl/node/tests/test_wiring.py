@@ -13,35 +13,35 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from harness.simulation.cluster import machines
-from impl.chat import snowflake
-from impl.chat.commands import SCHEMA_VERSION, CreateUser, FindUser, Users
-from impl.chat.node.node import ChatNode
-from impl.node import node as node_module
-from impl.node import reasons
-from impl.node.disk import data_directory
-from impl.node.disk.group_commit import SYNC_BUCKETS_S
-from impl.node.environment import Environment, monotonic_ms
-from impl.node.membership.changes import MembershipStatistics, role_in
-from impl.node.membership.peer_verification import PeerVerifierStatistics
-from impl.node.replication.driver import DriverStatistics
-from impl.node.requests.reads import ReadsStatistics
-from impl.node.requests.request_routing import RequestRouterStatistics
-from impl.node.requests.writes import WritesStatistics
-from impl.node.service import ClusterView, MemberView, OutcomeUnknown
-from impl.node.snapshots.taker import SnapshotStatistics
-from impl.node.snapshots.transfer import SnapshotTransferStatistics
-from impl.node.tests.chatting import OFTEN, chatting
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_time
-from impl.raft import CheckedCore, Core, ProtocolViolation, Settings
-from impl.raft.events import Reason
-from impl.raft.messages import Configuration, InstallSnapshot, Member
-from impl.runtime.formats import FORMAT
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.identity import Identity
-from impl.storage.peer_pins import Pin
-from impl.tests.cleanup import closed_after_test
-from impl.transport.framing import WIRE_VERSION, Forward, ForwardReply, Hello, Lineage
+from telegraft.harness.simulation.cluster import machines
+from telegraft.impl.chat import snowflake
+from telegraft.impl.chat.commands import SCHEMA_VERSION, CreateUser, FindUser, Users
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.node import node as node_module
+from telegraft.impl.node import reasons
+from telegraft.impl.node.disk import data_directory
+from telegraft.impl.node.disk.group_commit import SYNC_BUCKETS_S
+from telegraft.impl.node.environment import Environment, monotonic_ms
+from telegraft.impl.node.membership.changes import MembershipStatistics, role_in
+from telegraft.impl.node.membership.peer_verification import PeerVerifierStatistics
+from telegraft.impl.node.replication.driver import DriverStatistics
+from telegraft.impl.node.requests.reads import ReadsStatistics
+from telegraft.impl.node.requests.request_routing import RequestRouterStatistics
+from telegraft.impl.node.requests.writes import WritesStatistics
+from telegraft.impl.node.service import ClusterView, MemberView, OutcomeUnknown
+from telegraft.impl.node.snapshots.taker import SnapshotStatistics
+from telegraft.impl.node.snapshots.transfer import SnapshotTransferStatistics
+from telegraft.impl.node.tests.chatting import OFTEN, chatting
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_time
+from telegraft.impl.raft import CheckedCore, Core, ProtocolViolation, Settings
+from telegraft.impl.raft.events import Reason
+from telegraft.impl.raft.messages import Configuration, InstallSnapshot, Member
+from telegraft.impl.runtime.formats import FORMAT
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.peer_pins import Pin
+from telegraft.impl.tests.cleanup import closed_after_test
+from telegraft.impl.transport.framing import WIRE_VERSION, Forward, ForwardReply, Hello, Lineage
 
 OPTIONS = {"priority": 1, "lease_ms": 40, "heartbeat_ticks": 4, "election_ticks": 17}
 

@@ -5,18 +5,18 @@ from types import SimpleNamespace
 
 import trio
 
-from harness.simulation.checks.stored_log import LogState, read_segments, state_of
-from impl.node.alarms import Alarms
-from impl.node.disk.disk_watchdog import DiskWatchdog
-from impl.node.disk.group_commit import LogWriter
-from impl.node.environment import Environment
-from impl.node.tests.inline_workers import InlineWorker
-from impl.node.threads.disk_io import DiskMonitor
-from impl.raft.events import DiskSpace, Persist
-from impl.runtime.limits import Limits
-from impl.storage.identity import Identity
-from impl.storage.tests.faulty_host import CONFIG, DIRECTORY, Host
-from impl.storage.wal import Wal
+from telegraft.harness.simulation.checks.stored_log import LogState, read_segments, state_of
+from telegraft.impl.node.alarms import Alarms
+from telegraft.impl.node.disk.disk_watchdog import DiskWatchdog
+from telegraft.impl.node.disk.group_commit import LogWriter
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.tests.inline_workers import InlineWorker
+from telegraft.impl.node.threads.disk_io import DiskMonitor
+from telegraft.impl.raft.events import DiskSpace, Persist
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.tests.faulty_host import CONFIG, DIRECTORY, Host
+from telegraft.impl.storage.wal import Wal
 
 LIMITS = Limits(disk_check_s=1.0, max_group_bytes=300)
 CALL_S = 0.001

@@ -16,11 +16,11 @@ from typing import Any, Protocol, TypeVar
 import structlog
 import trio
 
-from impl.node.threads.thread_start import run_once_started
-from impl.raft.events import DiskSpace, Event
-from impl.runtime import log_events
-from impl.runtime.event_loop import current_time
-from impl.storage.errors import DiskFull
+from telegraft.impl.node.threads.thread_start import run_once_started
+from telegraft.impl.raft.events import DiskSpace, Event
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.event_loop import current_time
+from telegraft.impl.storage.errors import DiskFull
 
 RETRY_S = 0.5
 """Retry interval on a full disk."""

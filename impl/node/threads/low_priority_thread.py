@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 
 import trio
 
-from impl.node.threads.thread_start import run_once_started
+from telegraft.impl.node.threads.thread_start import run_once_started
 
 NICENESS: Final = 5
 """The nice increment of the thread. Next to a busy thread it gets a quarter of a core, so a login takes 0.25 s.

@@ -21,8 +21,8 @@ from typing import Any, Protocol, TypeVar, cast
 
 import trio
 
-from impl.node.threads.thread_start import pause_at_early_end
-from impl.runtime.event_loop import Readable
+from telegraft.impl.node.threads.thread_start import pause_at_early_end
+from telegraft.impl.runtime.event_loop import Readable
 
 T = TypeVar("T")
 

@@ -10,20 +10,20 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     CustomError,
     CustomQuery,
     CustomReply,
     ListCustomDigests,
     Rejected,
 )
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.logical_state import UnusableEntry
-from impl.chat.store.snapshots import prepare_state
-from impl.chat.tests.custom import KV, entry, program
-from impl.cli.tests.processes import require_end
-from impl.plugin import process
-from impl.plugin.process import PluginProcess
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.logical_state import UnusableEntry
+from telegraft.impl.chat.store.snapshots import prepare_state
+from telegraft.impl.chat.tests.custom import KV, entry, program
+from telegraft.impl.cli.tests.processes import require_end
+from telegraft.impl.plugin import process
+from telegraft.impl.plugin.process import PluginProcess
 
 TRUE = CustomReply("true")
 
@@ -236,7 +236,7 @@ def test_a_misbehaving_process_stops_the_node(own, monkeypatch, text, words):
 KILLED = """
 import os, sys
 from pathlib import Path
-from impl.plugin.process import PluginProcess
+from telegraft.impl.plugin.process import PluginProcess
 plugin = PluginProcess(Path(sys.argv[1]))
 plugin.start()
 print(plugin._process.pid, flush=True)

@@ -9,16 +9,16 @@ import sys
 import httpx2
 import pytest
 
-from impl.api.app import create_app
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import CustomCommand, CustomError, CustomQuery, CustomReply, encode_command
-from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.tests.custom import KV, entry, program
-from impl.client.client import Client
-from impl.plugin import process, rows
-from impl.plugin.process import ProcessTimedOut
-from impl.raft.messages import Entry
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat.commands import CustomCommand, CustomError, CustomQuery, CustomReply, encode_command
+from telegraft.impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.tests.custom import KV, entry, program
+from telegraft.impl.client.client import Client
+from telegraft.impl.plugin import process, rows
+from telegraft.impl.plugin.process import ProcessTimedOut
+from telegraft.impl.raft.messages import Entry
 
 pytestmark = pytest.mark.long
 

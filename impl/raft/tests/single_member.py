@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from impl.raft.configuration import all_voters, encode_configuration, initial_configuration
-from impl.raft.core import Core
-from impl.raft.events import Effects, Persisted, Receive, Reconfigure, Tick
-from impl.raft.messages import (
+from telegraft.impl.raft.configuration import all_voters, encode_configuration, initial_configuration
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Effects, Persisted, Receive, Reconfigure, Tick
+from telegraft.impl.raft.messages import (
     CONFIGURATION,
     AppendEntries,
     AppendEntriesResponse,
@@ -25,7 +25,7 @@ from impl.raft.messages import (
     RequestVote,
     RequestVoteResponse,
 )
-from impl.raft.settings import Settings
+from telegraft.impl.raft.settings import Settings
 
 
 def members(*ids: int) -> tuple[Member, ...]:

@@ -6,7 +6,7 @@ from itertools import chain, combinations
 
 import pytest
 
-from impl.raft.configuration import (
+from telegraft.impl.raft.configuration import (
     BadChange,
     all_voters,
     changed,
@@ -15,9 +15,9 @@ from impl.raft.configuration import (
     final,
     initial_configuration,
 )
-from impl.raft.messages import CONFIGURATION, Configuration, Entry, Member
-from impl.raft.quorum import has_quorum
-from impl.raft.tests.single_member import members
+from telegraft.impl.raft.messages import CONFIGURATION, Configuration, Entry, Member
+from telegraft.impl.raft.quorum import has_quorum
+from telegraft.impl.raft.tests.single_member import members
 
 NODES = (1, 2, 3, 4)
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from harness.simulation.core.world import World
-from impl.raft.events import ChunkStored, Forgot, Read, Receive, Tick
-from impl.raft.invariants import CheckedCore
-from impl.raft.messages import Base, Configuration, Member, RequestVoteResponse, TimeoutNow
-from impl.raft.tests.single_member import (
+from telegraft.harness.simulation.core.world import World
+from telegraft.impl.raft.events import ChunkStored, Forgot, Read, Receive, Tick
+from telegraft.impl.raft.invariants import CheckedCore
+from telegraft.impl.raft.messages import Base, Configuration, Member, RequestVoteResponse, TimeoutNow
+from telegraft.impl.raft.tests.single_member import (
     answer,
     append,
     ask,

@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 import pytest
 
-from impl.raft import Core, ProtocolViolation, Settings
-from impl.raft.configuration import encode_configuration, initial_configuration
-from impl.raft.events import Tick
-from impl.raft.invariants import (
+from telegraft.impl.raft import Core, ProtocolViolation, Settings
+from telegraft.impl.raft.configuration import encode_configuration, initial_configuration
+from telegraft.impl.raft.events import Tick
+from telegraft.impl.raft.invariants import (
     STATE_INVARIANTS,
     STEP_INVARIANTS,
     CheckedCore,
@@ -20,10 +20,10 @@ from impl.raft.invariants import (
     view,
     violations,
 )
-from impl.raft.leader import Leader, _Transfer
-from impl.raft.messages import CONFIGURATION, Base, Configuration, Entry, HardState, Member
-from impl.raft.progress import Progress
-from impl.raft.tests.single_member import committed, configuration_entry, entries_of, leader, members, started
+from telegraft.impl.raft.leader import Leader, _Transfer
+from telegraft.impl.raft.messages import CONFIGURATION, Base, Configuration, Entry, HardState, Member
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.raft.tests.single_member import committed, configuration_entry, entries_of, leader, members, started
 
 
 def broken_state(name: str) -> Core:

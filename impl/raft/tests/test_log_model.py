@@ -20,12 +20,12 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from impl.raft.configuration import configuration_of, initial_configuration
-from impl.raft.log import RaftLog
-from impl.raft.messages import Base, Configuration, Entry
-from impl.raft.progress import Progress
-from impl.raft.tests.single_member import configuration_entry, entries_of
-from impl.tests.budget import examples
+from telegraft.impl.raft.configuration import configuration_of, initial_configuration
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import Base, Configuration, Entry
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.raft.tests.single_member import configuration_entry, entries_of
+from telegraft.impl.tests.budget import examples
 
 GROUPS = [initial_configuration(range(1, size + 1)) for size in range(1, 6)]
 

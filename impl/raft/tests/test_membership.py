@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from impl.raft.configuration import initial_configuration
-from impl.raft.core import Core
-from impl.raft.events import Propose, Read, Receive, Reconfigure, Tick, Transfer, Unreachable
-from impl.raft.messages import (
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Propose, Read, Receive, Reconfigure, Tick, Transfer, Unreachable
+from telegraft.impl.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
     Base,
@@ -17,7 +17,7 @@ from impl.raft.messages import (
     Member,
     RequestVoteResponse,
 )
-from impl.raft.tests.single_member import (
+from telegraft.impl.raft.tests.single_member import (
     acknowledge,
     answer,
     append,

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import pytest
 
-from impl.raft import Core, ProtocolViolation, Settings
-from impl.raft.events import Effects, Persisted, Propose, Receive, Tick, Unreachable
-from impl.raft.leader import STALLED_ELECTION_TIMEOUTS
-from impl.raft.messages import AppendEntries, AppendEntriesResponse, Entry, HardState, RequestVoteResponse
-from impl.raft.tests.single_member import (
+from telegraft.impl.raft import Core, ProtocolViolation, Settings
+from telegraft.impl.raft.events import Effects, Persisted, Propose, Receive, Tick, Unreachable
+from telegraft.impl.raft.leader import STALLED_ELECTION_TIMEOUTS
+from telegraft.impl.raft.messages import AppendEntries, AppendEntriesResponse, Entry, HardState, RequestVoteResponse
+from telegraft.impl.raft.tests.single_member import (
     acknowledge,
     answer,
     append,

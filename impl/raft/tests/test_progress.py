@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from impl.raft.progress import Progress
+from telegraft.impl.raft.progress import Progress
 
 
 def replicating(match: int = 5, window: int = 3) -> Progress:

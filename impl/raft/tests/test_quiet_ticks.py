@@ -8,12 +8,21 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
-from harness.simulation.core.world import World
-from impl.raft import Core, Settings
-from impl.raft.events import DiskSpace, Effects, Persisted, Propose, Read, Receive, Tick
-from impl.raft.messages import NOBODY, RequestVoteResponse
-from impl.raft.tests.cluster_machine import SMALL, ClusterMachine, has_fresh_seed, run
-from impl.raft.tests.single_member import append, beat, committed, flushed, heard, leader, pre_candidate, started
+from telegraft.harness.simulation.core.world import World
+from telegraft.impl.raft import Core, Settings
+from telegraft.impl.raft.events import DiskSpace, Effects, Persisted, Propose, Read, Receive, Tick
+from telegraft.impl.raft.messages import NOBODY, RequestVoteResponse
+from telegraft.impl.raft.tests.cluster_machine import SMALL, ClusterMachine, has_fresh_seed, run
+from telegraft.impl.raft.tests.single_member import (
+    append,
+    beat,
+    committed,
+    flushed,
+    heard,
+    leader,
+    pre_candidate,
+    started,
+)
 
 
 class QuietCore(Core):

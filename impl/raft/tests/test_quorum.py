@@ -6,8 +6,8 @@ from itertools import combinations, product
 
 import pytest
 
-from impl.raft.messages import Configuration, Member
-from impl.raft.quorum import has_majority, has_quorum, majority, majority_index, quorum_index
+from telegraft.impl.raft.messages import Configuration, Member
+from telegraft.impl.raft.quorum import has_majority, has_quorum, majority, majority_index, quorum_index
 
 SIZES = range(1, 8)
 

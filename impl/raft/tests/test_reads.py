@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from impl.raft.configuration import initial_configuration
-from impl.raft.core import Core
-from impl.raft.events import Propose, Read, ReadReady, Receive, Tick, Withdraw
-from impl.raft.messages import (
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Propose, Read, ReadReady, Receive, Tick, Withdraw
+from telegraft.impl.raft.messages import (
     AppendEntriesResponse,
     Base,
     Configuration,
@@ -21,10 +21,10 @@ from impl.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from impl.raft.read_index_requests import ReadIndexRequests
-from impl.raft.reads import PendingReads
-from impl.raft.settings import Settings
-from impl.raft.tests.single_member import (
+from telegraft.impl.raft.read_index_requests import ReadIndexRequests
+from telegraft.impl.raft.reads import PendingReads
+from telegraft.impl.raft.settings import Settings
+from telegraft.impl.raft.tests.single_member import (
     acknowledge,
     answer,
     append,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from impl.raft.events import ChunkStored, Compact, Propose, Read, Receive, Transfer
-from impl.raft.messages import (
+from telegraft.impl.raft.events import ChunkStored, Compact, Propose, Read, Receive, Transfer
+from telegraft.impl.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
     Base,
@@ -20,8 +20,8 @@ from impl.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from impl.raft.settings import PeerStatistics, Statistics
-from impl.raft.tests.single_member import (
+from telegraft.impl.raft.settings import PeerStatistics, Statistics
+from telegraft.impl.raft.tests.single_member import (
     acknowledge,
     append,
     ask,

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from impl.raft.configuration import initial_configuration
-from impl.raft.core import Core
-from impl.raft.events import (
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import (
     ChunkStored,
     Compact,
     Effects,
@@ -23,7 +23,7 @@ from impl.raft.events import (
     Tick,
     Unreachable,
 )
-from impl.raft.messages import (
+from telegraft.impl.raft.messages import (
     AppendEntriesResponse,
     Base,
     Configuration,
@@ -31,8 +31,8 @@ from impl.raft.messages import (
     InstallSnapshot,
     InstallSnapshotResponse,
 )
-from impl.raft.settings import Settings
-from impl.raft.tests.single_member import (
+from telegraft.impl.raft.settings import Settings
+from telegraft.impl.raft.tests.single_member import (
     acknowledge,
     answer,
     append,

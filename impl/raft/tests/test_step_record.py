@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from impl.raft.configuration import initial_configuration
-from impl.raft.events import (
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.events import (
     Accepted,
     ChunkStored,
     Compact,
@@ -25,9 +25,9 @@ from impl.raft.events import (
     Transfer,
     Unreachable,
 )
-from impl.raft.messages import Base, Configuration, Entry, HardState, InstallSnapshot, Member, TimeoutNow
-from impl.raft.step_record import TraceEncoder, digest
-from impl.raft.tests.single_member import (
+from telegraft.impl.raft.messages import Base, Configuration, Entry, HardState, InstallSnapshot, Member, TimeoutNow
+from telegraft.impl.raft.step_record import TraceEncoder, digest
+from telegraft.impl.raft.tests.single_member import (
     append,
     committed,
     configuration_entry,

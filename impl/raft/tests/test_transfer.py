@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from impl.raft.core import Core
-from impl.raft.events import (
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import (
     DiskSpace,
     Effects,
     Persisted,
@@ -18,8 +18,8 @@ from impl.raft.events import (
     Transfer,
     Unreachable,
 )
-from impl.raft.messages import AppendEntriesResponse, RequestVote, RequestVoteResponse, TimeoutNow
-from impl.raft.tests.single_member import (
+from telegraft.impl.raft.messages import AppendEntriesResponse, RequestVote, RequestVoteResponse, TimeoutNow
+from telegraft.impl.raft.tests.single_member import (
     acknowledge,
     answer,
     append,

@@ -4,10 +4,10 @@ from collections import deque
 
 import pytest
 
-from impl.raft.core import CONTACT_ELECTION_TIMEOUTS
-from impl.raft.events import Contact, Read, Tick
-from impl.raft.tests.single_member import append, committed, heard, leader, started
-from impl.raft.window import INITIAL_WINDOW_BYTES, MESSAGES_PER_WINDOW, MIN_WINDOW_BYTES, Window
+from telegraft.impl.raft.core import CONTACT_ELECTION_TIMEOUTS
+from telegraft.impl.raft.events import Contact, Read, Tick
+from telegraft.impl.raft.tests.single_member import append, committed, heard, leader, started
+from telegraft.impl.raft.window import INITIAL_WINDOW_BYTES, MESSAGES_PER_WINDOW, MIN_WINDOW_BYTES, Window
 
 ELECTION_TICKS = 30
 MAX_BYTES = 8 << 20

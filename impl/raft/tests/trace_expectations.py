@@ -14,12 +14,12 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from impl.raft.core import Core
-from impl.raft.events import Token
-from impl.raft.messages import Entry, NodeId
-from impl.raft.tests import trace_formatting as words
-from impl.raft.tests.trace_language import CLAIMS, expand
-from impl.raft.tests.trace_world import TraceWorld
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Token
+from telegraft.impl.raft.messages import Entry, NodeId
+from telegraft.impl.raft.tests import trace_formatting as words
+from telegraft.impl.raft.tests.trace_language import CLAIMS, expand
+from telegraft.impl.raft.tests.trace_world import TraceWorld
 
 Parts = Mapping[str, str]
 

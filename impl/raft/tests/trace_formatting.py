@@ -14,10 +14,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import assert_never
 
-from impl.raft.configuration import configuration_of
-from impl.raft.core import Core
-from impl.raft.events import Persist
-from impl.raft.messages import (
+from telegraft.impl.raft.configuration import configuration_of
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Persist
+from telegraft.impl.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
     Configuration,

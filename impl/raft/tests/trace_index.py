@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from impl.raft.tests.trace_formatting import NOTATION
-from impl.raft.tests.trace_language import CLAIMS, FORMS, QUIETLY, Trace, parse
-from impl.raft.tests.trace_runner import SETTINGS
+from telegraft.impl.raft.tests.trace_formatting import NOTATION
+from telegraft.impl.raft.tests.trace_language import CLAIMS, FORMS, QUIETLY, Trace, parse
+from telegraft.impl.raft.tests.trace_runner import SETTINGS
 
 TRACES = Path(__file__).parent / "traces"
 PAGE = TRACES / "README.md"

@@ -18,15 +18,15 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from harness.simulation.core.invariants import Violation
-from impl.raft.core import Core
-from impl.raft.events import ProtocolViolation, Token
-from impl.raft.messages import Entry, HardState, Message, NodeId
-from impl.raft.tests import trace_formatting as words
-from impl.raft.tests.trace_expectations import Expectations
-from impl.raft.tests.trace_language import Command, Trace, TraceError
-from impl.raft.tests.trace_transcript import Transcript, observed
-from impl.raft.tests.trace_world import TraceWorld
+from telegraft.harness.simulation.core.invariants import Violation
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import ProtocolViolation, Token
+from telegraft.impl.raft.messages import Entry, HardState, Message, NodeId
+from telegraft.impl.raft.tests import trace_formatting as words
+from telegraft.impl.raft.tests.trace_expectations import Expectations
+from telegraft.impl.raft.tests.trace_language import Command, Trace, TraceError
+from telegraft.impl.raft.tests.trace_transcript import Transcript, observed
+from telegraft.impl.raft.tests.trace_world import TraceWorld
 
 SETTINGS = {
     "election": "election_ticks",

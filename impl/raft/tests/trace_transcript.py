@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from impl.raft.core import Core
-from impl.raft.events import (
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import (
     ChunkStored,
     Compact,
     DiskSpace,
@@ -30,9 +30,9 @@ from impl.raft.events import (
     Transfer,
     Unreachable,
 )
-from impl.raft.messages import Entry, Message, NodeId
-from impl.raft.tests import trace_formatting as words
-from impl.raft.tests.trace_world import TraceWorld
+from telegraft.impl.raft.messages import Entry, Message, NodeId
+from telegraft.impl.raft.tests import trace_formatting as words
+from telegraft.impl.raft.tests.trace_world import TraceWorld
 
 
 @dataclass(frozen=True, slots=True)

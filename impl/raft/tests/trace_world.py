@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass, field
 
-from harness.simulation.core.actions import TICK_MS
-from harness.simulation.core.member import Member
-from harness.simulation.core.world import World
-from impl.raft.events import Event, Persisted, SendChunk
-from impl.raft.messages import Base, Configuration, InstallSnapshot, Message, NodeId
-from impl.raft.messages import Member as Named
+from telegraft.harness.simulation.core.actions import TICK_MS
+from telegraft.harness.simulation.core.member import Member
+from telegraft.harness.simulation.core.world import World
+from telegraft.impl.raft.events import Event, Persisted, SendChunk
+from telegraft.impl.raft.messages import Base, Configuration, InstallSnapshot, Message, NodeId
+from telegraft.impl.raft.messages import Member as Named
 
 
 @dataclass(slots=True)

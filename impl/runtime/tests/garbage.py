@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from types import FrameType
 
-import impl
+from telegraft import impl
 
 LARGE_BYTES = 10_000
 
@@ -16,7 +16,7 @@ def _describe(item):
         file = Path(item.f_code.co_filename)
         is_ours = file.is_relative_to(Path(impl.__file__).parent) and "tests" not in file.parts
         return item.f_code.co_qualname if is_ours else None
-    is_ours = type(item).__module__.startswith("impl.")
+    is_ours = type(item).__module__.startswith("telegraft.impl.")
     sizes = [len(held) for held in gc.get_referents(item) if isinstance(held, bytes | bytearray)]
     return type(item).__name__ if is_ours and max(sizes, default=0) > LARGE_BYTES else None
 

@@ -3,9 +3,9 @@
 import google_crc32c
 from structlog.testing import capture_logs
 
-from impl.cli import node_process
-from impl.cli.doctor import report
-from impl.runtime.checksum import crc32c, extend_crc32c, slow_checksum_warning
+from telegraft.impl.cli import node_process
+from telegraft.impl.cli.doctor import report
+from telegraft.impl.runtime.checksum import crc32c, extend_crc32c, slow_checksum_warning
 
 
 def test_the_checksum_is_that_of_the_standard():

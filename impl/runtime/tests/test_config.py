@@ -2,9 +2,15 @@
 
 import pytest
 
-from impl.cli.dev_cluster_layout import node_config
-from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
-from impl.runtime.config import MAX_FILE_BYTES, ConfigError, is_configured_by_environment, load_config, read_toml
+from telegraft.impl.cli.dev_cluster_layout import node_config
+from telegraft.impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
+from telegraft.impl.runtime.config import (
+    MAX_FILE_BYTES,
+    ConfigError,
+    is_configured_by_environment,
+    load_config,
+    read_toml,
+)
 
 GOOD = """
 cluster = "tea"

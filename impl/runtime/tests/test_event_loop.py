@@ -13,10 +13,10 @@ from packaging.requirements import Requirement
 from structlog.testing import capture_logs
 from trio.testing import wait_all_tasks_blocked
 
-from impl.node.replication.futures import Futures, Tokens
-from impl.runtime import event_loop
-from impl.runtime.event_loop import MAX_EVENTS_PER_POLL, Alarm, Readable, Wakeup
-from impl.runtime.tests.garbage import leaving_no_cycles
+from telegraft.impl.node.replication.futures import Futures, Tokens
+from telegraft.impl.runtime import event_loop
+from telegraft.impl.runtime.event_loop import MAX_EVENTS_PER_POLL, Alarm, Readable, Wakeup
+from telegraft.impl.runtime.tests.garbage import leaving_no_cycles
 
 
 class Steps(trio.abc.Instrument):
@@ -300,7 +300,7 @@ async def test_a_wakeup_merges_notifications_before_its_task_runs(either_loop, n
 async def test_an_answer_is_not_held_up_by_requests_that_are_read_together(quick, nursery, monkeypatch):
     """More than the kernel reports together: the answer goes out before the rest is read, and the wakeup rings last."""
     for name in ("READ_TURN_S", "URGENT_INTERVAL_S"):  # a busy machine must not end the turn early
-        monkeypatch.setattr(f"impl.runtime.event_loop.{name}", 60.0)
+        monkeypatch.setattr(f"telegraft.impl.runtime.event_loop.{name}", 60.0)
     wakeup, slots, seen = Wakeup(), Futures(Tokens()), []
     pipes = [os.pipe() for _ in range(MAX_EVENTS_PER_POLL + 1)]
 
@@ -425,7 +425,7 @@ async def test_a_supported_release_of_trio_logs_nothing():
 
 
 def test_the_package_allows_only_the_supported_releases_of_trio():
-    project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((Path(__file__).resolve().parents[3] / "pyproject.toml").read_text())["project"]
     (required,) = [library for library in map(Requirement, project["dependencies"]) if library.name == "trio"]
     releases = [f"{major}.{minor}." for major in (0, 1) for minor in range(100)]
     assert tuple(release for release in releases if f"{release}0" in required.specifier) == event_loop.TRIO_RELEASES
@@ -433,7 +433,7 @@ def test_the_package_allows_only_the_supported_releases_of_trio():
 
 async def test_an_unsupported_trio_logs_an_error_and_runs_all_tasks_itself(monkeypatch, nursery, pipe):
     monkeypatch.setattr(trio, "__version__", "0.99.0")
-    specification = find_spec("impl.runtime.event_loop")
+    specification = find_spec("telegraft.impl.runtime.event_loop")
     other = module_from_spec(specification)
     specification.loader.exec_module(other)  # as it is imported beside that release
     with capture_logs() as logs:

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from impl.runtime.file_limit import open_file_limit
+from telegraft.impl.runtime.file_limit import open_file_limit
 
 NONE = resource.RLIM_INFINITY
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from impl.runtime import huge_pages
+from telegraft.impl.runtime import huge_pages
 
 MAPPINGS = b"""\
 00100000-00700000 rw-p 00000000 00:00 0                          [heap]

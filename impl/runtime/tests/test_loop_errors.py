@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from impl.runtime.output import EXIT_CRASHED
-from impl.transport.tests.endpoints import free_port
+from telegraft.impl.runtime.output import EXIT_CRASHED
+from telegraft.impl.transport.tests.endpoints import free_port
 
 pytestmark = pytest.mark.long
 
@@ -18,14 +18,14 @@ PATIENCE_S = 60
 PRELUDE = """
 import sys, threading, trio
 from trio._core._run import TheIOManager
-from impl.runtime.event_loop import InnerLoop
+from telegraft.impl.runtime.event_loop import InnerLoop
 
 def fail(*_):
     raise MemoryError("injected")
 """
 
 NODE = """
-from impl.cli import node_process, startup
+from telegraft.impl.cli import node_process, startup
 
 async def block_in_cleanup():
     try:
@@ -47,7 +47,7 @@ sys.exit(startup.run_node("node.toml", bootstrap=True, end_with_parent=True))
 
 EMBEDDED = """
 import asyncio, pathlib
-from impl.embedded.tests.clusters import alone
+from telegraft.impl.embedded.tests.clusters import alone
 
 async def main():
     try:
@@ -68,7 +68,7 @@ asyncio.run(main())
 
 CLIENT = """
 import httpx2
-from impl.client.transport_thread import TransportThread
+from telegraft.impl.client.transport_thread import TransportThread
 
 async def inject():
     TheIOManager.get_events = fail

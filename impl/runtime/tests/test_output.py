@@ -5,7 +5,7 @@ import resource
 import signal
 from contextlib import contextmanager
 
-from impl.runtime.output import ERROR, EXIT_USAGE, OUT, Stream, print_confirmation, print_result
+from telegraft.impl.runtime.output import ERROR, EXIT_USAGE, OUT, Stream, print_confirmation, print_result
 
 
 @contextmanager
@@ -68,7 +68,7 @@ def test_unwritable_output_exits_without_success_or_verdict(monkeypatch, capsys)
     reader, writer = os.pipe()
     os.close(reader)
     with os.fdopen(writer, "w") as pipe:
-        monkeypatch.setattr("impl.runtime.output.OUT", Stream("stdout", pipe))
+        monkeypatch.setattr("telegraft.impl.runtime.output.OUT", Stream("stdout", pipe))
         assert print_result("healthy", 1) == EXIT_USAGE
         print_confirmation("formatted")
     said = "error: cannot write the result to standard output: Broken pipe\nformatted\n"

@@ -11,14 +11,14 @@ from contextlib import suppress
 
 import pytest
 
-from impl.runtime import output_queue
-from impl.runtime.output import EXIT_CRASHED, Stream
-from impl.runtime.output_queue import OutputQueue
+from telegraft.impl.runtime import output_queue
+from telegraft.impl.runtime.output import EXIT_CRASHED, Stream
+from telegraft.impl.runtime.output_queue import OutputQueue
 
 SERVER = """
 import sys, warnings
-from impl.runtime import output_queue
-from impl.runtime.output import ERROR, OUT
+from telegraft.impl.runtime import output_queue
+from telegraft.impl.runtime.output import ERROR, OUT
 output_queue.EXIT_TIMEOUT_S = float(sys.argv[1])
 with output_queue.queued_output():
     for number in range(3000):
@@ -30,8 +30,8 @@ with output_queue.queued_output():
 
 WITH_PLUGIN = """
 import pathlib, sys
-from impl.plugin.process import PluginProcess
-from impl.runtime import output_queue
+from telegraft.impl.plugin.process import PluginProcess
+from telegraft.impl.runtime import output_queue
 output_queue.EXIT_TIMEOUT_S = 0
 with output_queue.queued_output():
     plugin = PluginProcess(pathlib.Path(sys.argv[1]))
@@ -41,7 +41,7 @@ with output_queue.queued_output():
 
 EMBEDDED = """
 import sys, trio, types
-from impl.runtime import output_queue
+from telegraft.impl.runtime import output_queue
 from telegraft.embedded import open_node
 output_queue.EXIT_TIMEOUT_S = 0
 async def main():

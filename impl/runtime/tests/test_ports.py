@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from impl.runtime import port_conflicts
-from impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, holder, port_conflict
+from telegraft.impl.runtime import port_conflicts
+from telegraft.impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, holder, port_conflict
 
 HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
 

@@ -8,8 +8,8 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from impl.runtime import event_loop
-from impl.runtime.event_loop import Alarm, Readable, Waiter, Wakeup, next_turn
+from telegraft.impl.runtime import event_loop
+from telegraft.impl.runtime.event_loop import Alarm, Readable, Waiter, Wakeup, next_turn
 
 CLIENTS = 100
 REQUEST_S = 0.003

@@ -7,7 +7,7 @@ import httpx2
 import pytest
 from pydantic import AnyUrl
 
-from impl.runtime.push_hosts import BROWSER_SERVICES, checked_entry, destination_of
+from telegraft.impl.runtime.push_hosts import BROWSER_SERVICES, checked_entry, destination_of
 
 ENTRIES = [checked_entry(text) for text in ("Push.Example", "*.wild.example", "HTTP://127.0.0.1:8090/")]
 

@@ -8,7 +8,7 @@ import sys
 import pytest
 import trio
 
-from impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
 
 
 @pytest.fixture(params=[signal.default_int_handler, signal.SIG_IGN], ids=["terminal", "background"])
@@ -38,7 +38,7 @@ def test_tasks_end_in_order_at_sigterm(ctrl_c):
 
 IGNORING = """
 import os, signal
-from impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
 
 signal.signal(signal.SIGINT, signal.SIG_IGN)
 with sigterm_as_interrupt():

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from impl.runtime.stall import POLL_S, run_until_stalled
+from telegraft.impl.runtime.stall import POLL_S, run_until_stalled
 
 
 @pytest.mark.parametrize(("stalls_s", "result", "ends_s"), [(1000, "done", 100), (50, None, 55)])

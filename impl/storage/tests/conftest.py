@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.simulation.disk import SimulatedDisk
-from impl.storage.disk import Disk, RealDisk
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.storage.disk import Disk, RealDisk
 
 
 @pytest.fixture(params=["simulated", "real"])

@@ -13,13 +13,13 @@ from pathlib import Path
 from random import Random
 from typing import TypeAlias
 
-from harness.simulation.checks.stored_log import LogState, Record
-from harness.simulation.disk import PowerLost, SimulatedDisk
-from impl.raft.messages import Base, Configuration, Entry, HardState, Member
-from impl.storage.disk import Disk
-from impl.storage.errors import DiskFull, LogDamaged, StorageError, StorageFailed
-from impl.storage.identity import Identity
-from impl.storage.wal import Recovered, Wal, WalStatistics
+from telegraft.harness.simulation.checks.stored_log import LogState, Record
+from telegraft.harness.simulation.disk import PowerLost, SimulatedDisk
+from telegraft.impl.raft.messages import Base, Configuration, Entry, HardState, Member
+from telegraft.impl.storage.disk import Disk
+from telegraft.impl.storage.errors import DiskFull, LogDamaged, StorageError, StorageFailed
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.wal import Recovered, Wal, WalStatistics
 
 IDENTITY = Identity("town", 1)
 DIRECTORY = Path("/var/node-1")

@@ -3,9 +3,9 @@
 import msgspec
 from hypothesis import strategies as st
 
-from harness.simulation.checks.stored_log import FRAME_HEADER, SEGMENT_PREAMBLE, padded
-from impl.runtime import formats
-from impl.runtime.checksum import crc32c
+from telegraft.harness.simulation.checks.stored_log import FRAME_HEADER, SEGMENT_PREAMBLE, padded
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.checksum import crc32c
 
 FILE_DAMAGE = ("flip", "cut", "extra byte")
 LOG_DAMAGE = (

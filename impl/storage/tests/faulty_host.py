@@ -14,12 +14,12 @@ from hypothesis import strategies as st
 from hypothesis.stateful import run_state_machine_as_test
 from structlog.testing import capture_logs
 
-from harness.simulation.disk import TEAR_BYTES, SimulatedDisk
-from harness.simulation.failing_disk import FailingDisk
-from impl.node.disk.data_directory import open_directory
-from impl.runtime.config import NodeConfig
-from impl.storage.errors import DiskFull, StorageFailed
-from impl.tests.budget import examples
+from telegraft.harness.simulation.disk import TEAR_BYTES, SimulatedDisk
+from telegraft.harness.simulation.failing_disk import FailingDisk
+from telegraft.impl.node.disk.data_directory import open_directory
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.storage.errors import DiskFull, StorageFailed
+from telegraft.impl.tests.budget import examples
 
 DIRECTORY = Path("/srv/telegraft/node")
 CONFIG = NodeConfig(cluster="town", node_id=1, data_dir=DIRECTORY, http="127.0.0.1:8101", peer="127.0.0.1:9101")

@@ -5,10 +5,10 @@ from typing import NamedTuple
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from harness.simulation.checks.stored_log import Record
-from impl.raft.configuration import configuration_of, encode_configuration
-from impl.raft.messages import CONFIGURATION, Configuration, Entry, HardState, Member
-from impl.storage.codec import FRAME_MAGIC
+from telegraft.harness.simulation.checks.stored_log import Record
+from telegraft.impl.raft.configuration import configuration_of, encode_configuration
+from telegraft.impl.raft.messages import CONFIGURATION, Configuration, Entry, HardState, Member
+from telegraft.impl.storage.codec import FRAME_MAGIC
 
 PAYLOADS = {
     "short": b"w" * 5,

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import msgspec
 
-from harness.simulation.disk import SimulatedDisk
-from impl.raft.messages import Base, Configuration, Member
-from impl.runtime import formats
-from impl.runtime.checksum import crc32c, extend_crc32c
-from impl.storage.identity import Identity
-from impl.storage.snapshot_file import read_header
-from impl.storage.snapshots import ReceiveProgress, SnapshotStore
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.raft.messages import Base, Configuration, Member
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.checksum import crc32c, extend_crc32c
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.snapshot_file import read_header
+from telegraft.impl.storage.snapshots import ReceiveProgress, SnapshotStore
 
 DATA = Path("/d")
 DIRECTORY = DATA / "snapshots"

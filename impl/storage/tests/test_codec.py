@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from impl.raft.messages import Base, Configuration, Entry, HardState, Member
-from impl.storage.codec import (
+from telegraft.impl.raft.messages import Base, Configuration, Entry, HardState, Member
+from telegraft.impl.storage.codec import (
     MAX_BODY_BYTES,
     MAX_SEGMENT_BODY_BYTES,
     SEGMENT_PREAMBLE_BYTES,
@@ -23,7 +23,7 @@ from impl.storage.codec import (
     frame_seed,
     segment_name,
 )
-from impl.storage.identity import MAX_CLUSTER_NAME_BYTES, Identity
+from telegraft.impl.storage.identity import MAX_CLUSTER_NAME_BYTES, Identity
 
 SEED = frame_seed(Identity("town", 1))
 

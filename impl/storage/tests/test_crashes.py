@@ -5,8 +5,8 @@ from itertools import chain
 
 import pytest
 
-from impl.storage import reserved_space
-from impl.storage.tests.crash_checks import (
+from telegraft.impl.storage import reserved_space
+from telegraft.impl.storage.tests.crash_checks import (
     BASE_SCRIPT,
     SCRIPT,
     after_failures,

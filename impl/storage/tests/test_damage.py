@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from harness.simulation.checks.stored_log import read_segments
-from harness.simulation.disk import SimulatedDisk
-from impl.raft.messages import Entry
-from impl.storage.codec import (
+from telegraft.harness.simulation.checks.stored_log import read_segments
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.storage.codec import (
     MAX_FRAME_BYTES,
     decode_segment_header,
     encode_frame,
@@ -20,12 +20,21 @@ from impl.storage.codec import (
     frame_seed,
     segment_name,
 )
-from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, StorageError
-from impl.storage.identity import Identity
-from impl.storage.recovery import Recovery, segment_header
-from impl.storage.tests.crash_checks import DIRECTORY, IDENTITY, SCRIPT, SEGMENT_BYTES, STATES, Write, entry, state_of
-from impl.storage.wal import Wal
-from impl.tests.budget import examples
+from telegraft.impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, StorageError
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.recovery import Recovery, segment_header
+from telegraft.impl.storage.tests.crash_checks import (
+    DIRECTORY,
+    IDENTITY,
+    SCRIPT,
+    SEGMENT_BYTES,
+    STATES,
+    Write,
+    entry,
+    state_of,
+)
+from telegraft.impl.storage.wal import Wal
+from telegraft.impl.tests.budget import examples
 
 
 @dataclass(frozen=True)

@@ -15,19 +15,19 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 from msgspec.structs import replace
 
-from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base, Entry, HardState
-from impl.runtime import formats
-from impl.runtime.checksum import crc32c
-from impl.runtime.limits import Limits
-from impl.storage import errors
-from impl.storage.identity import Identity, note_accounts, read_identity, read_identity_file
-from impl.storage.initialization import check_formatted, format_directory
-from impl.storage.integrity_file import Integrity, Mark
-from impl.storage.peer_pins import MAX_PINS_PER_NODE, PeerVersion, Pin
-from impl.storage.quarantine import set_aside
-from impl.storage.tests.damaged_files import FILE_DAMAGE, damaged_file, places
-from impl.storage.tests.faulty_host import (
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.checksum import crc32c
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage import errors
+from telegraft.impl.storage.identity import Identity, note_accounts, read_identity, read_identity_file
+from telegraft.impl.storage.initialization import check_formatted, format_directory
+from telegraft.impl.storage.integrity_file import Integrity, Mark
+from telegraft.impl.storage.peer_pins import MAX_PINS_PER_NODE, PeerVersion, Pin
+from telegraft.impl.storage.quarantine import set_aside
+from telegraft.impl.storage.tests.damaged_files import FILE_DAMAGE, damaged_file, places
+from telegraft.impl.storage.tests.faulty_host import (
     DIRECTORY,
     ERROR,
     KILL,
@@ -41,7 +41,7 @@ from impl.storage.tests.faulty_host import (
     run_machine,
     seeds,
 )
-from impl.storage.wal import Wal
+from telegraft.impl.storage.wal import Wal
 
 pytestmark = pytest.mark.long
 

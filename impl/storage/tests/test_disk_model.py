@@ -11,11 +11,11 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from harness.simulation.call_sites import CallSites
-from harness.simulation.disk import SimulatedDisk, SimulatedFile, SimulatedLock
-from harness.simulation.failing_disk import FailingDisk, FailingFile
-from impl.storage.disk import AlreadyLocked, Disk, DiskFile, DiskLock, RealDisk, RealFile, RealLock, find_file
-from impl.tests.budget import examples
+from telegraft.harness.simulation.call_sites import CallSites
+from telegraft.harness.simulation.disk import SimulatedDisk, SimulatedFile, SimulatedLock
+from telegraft.harness.simulation.failing_disk import FailingDisk, FailingFile
+from telegraft.impl.storage.disk import AlreadyLocked, Disk, DiskFile, DiskLock, RealDisk, RealFile, RealLock, find_file
+from telegraft.impl.tests.budget import examples
 
 NAMES = ("a", "b", "folder/c")
 FILE_OPERATIONS = ("create", "write", "allocate", "truncate")

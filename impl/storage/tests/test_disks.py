@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from harness.simulation.disk import PowerLost, SimulatedDisk, SimulatedFile
+from telegraft.harness.simulation.disk import PowerLost, SimulatedDisk, SimulatedFile
 
 ROOT = Path("/d")
 

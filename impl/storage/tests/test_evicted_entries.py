@@ -5,12 +5,12 @@ from random import Random
 
 import pytest
 
-from harness.simulation.disk import SimulatedDisk
-from impl.raft.configuration import encode_configuration, initial_configuration
-from impl.raft.log import RaftLog
-from impl.raft.messages import CONFIGURATION, Base, Entry
-from impl.storage.identity import Identity
-from impl.storage.wal import Wal
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.raft.configuration import encode_configuration, initial_configuration
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import CONFIGURATION, Base, Entry
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.wal import Wal
 
 pytestmark = pytest.mark.long
 

@@ -8,16 +8,16 @@ from random import Random
 
 import pytest
 
-from harness.simulation.disk import PowerLost, SimulatedDisk
-from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base, Entry, HardState
-from impl.storage.checksummed_file import read_if_exists, replace_file
-from impl.storage.errors import AlreadyFormatted, DiskFull, StorageFailed
-from impl.storage.identity import Identity, note_accounts, read_identity_file
-from impl.storage.initialization import format_directory
-from impl.storage.peer_pins import Pin, Pins
-from impl.storage.snapshots import SnapshotStore
-from impl.storage.wal import Wal
+from telegraft.harness.simulation.disk import PowerLost, SimulatedDisk
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.storage.checksummed_file import read_if_exists, replace_file
+from telegraft.impl.storage.errors import AlreadyFormatted, DiskFull, StorageFailed
+from telegraft.impl.storage.identity import Identity, note_accounts, read_identity_file
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.storage.peer_pins import Pin, Pins
+from telegraft.impl.storage.snapshots import SnapshotStore
+from telegraft.impl.storage.wal import Wal
 
 pytestmark = pytest.mark.long
 

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from harness.simulation.disk import SimulatedDisk
-from impl.storage.errors import LogDamaged, StorageFailed
-from impl.storage.identity import (
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.storage.errors import LogDamaged, StorageFailed
+from telegraft.impl.storage.identity import (
     Identity,
     IdentityFile,
     decode_identity,
@@ -21,8 +21,8 @@ from impl.storage.identity import (
     ensure_directory_id,
     new_incarnation,
 )
-from impl.storage.initialization import format_directory
-from impl.tests.budget import examples
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.tests.budget import examples
 
 FILE = Path("/d/identity")
 

@@ -9,23 +9,23 @@ from random import Random
 
 import pytest
 
-from harness.simulation.disk import PowerLost, SimulatedDisk
-from impl.raft.messages import Base, Entry, HardState
-from impl.storage.disk import Disk, RealDisk
-from impl.storage.errors import (
+from telegraft.harness.simulation.disk import PowerLost, SimulatedDisk
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.storage.disk import Disk, RealDisk
+from telegraft.impl.storage.errors import (
     DirectoryInUse,
     NotFormatted,
     StorageFailed,
 )
-from impl.storage.identity import Identity, read_identity
-from impl.storage.initialization import format_directory
-from impl.storage.tests.crash_checks import (
+from telegraft.impl.storage.identity import Identity, read_identity
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.storage.tests.crash_checks import (
     IDENTITY,
     SEGMENT_BYTES,
     base,
     state_of,
 )
-from impl.storage.wal import Wal
+from telegraft.impl.storage.wal import Wal
 
 
 @pytest.mark.long
@@ -35,8 +35,9 @@ def test_a_second_process_is_locked_out_until_the_first_exits(tmp_path: Path) ->
             sys.executable,
             "-P",
             "-c",
-            "import sys; from pathlib import Path; from impl.raft.messages import *; from impl.storage.disk import *\n"
-            "from impl.storage.identity import *; from impl.storage.wal import *\n"
+            "import sys; from pathlib import Path; from telegraft.impl.raft.messages import *\n"
+            "from telegraft.impl.storage.disk import *\n"
+            "from telegraft.impl.storage.identity import *; from telegraft.impl.storage.wal import *\n"
             "wal, _ = Wal.open(RealDisk(), Path(sys.argv[1]), Identity('town', 1), format_new=True)\n"
             "wal.append(HardState(1, 1), [Entry(1, 1, b'kept')]); wal.sync()\n"
             "print('ready', flush=True); sys.stdin.read()",

@@ -10,17 +10,17 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
-from harness.simulation.checks.stored_log import FRAME_HEADER, LogState, Record, read_segments, state_of
-from impl.raft.log import ENTRY_OVERHEAD_BYTES, RaftLog
-from impl.raft.messages import CONFIGURATION, Base, Entry, HardState
-from impl.storage import reserved_space
-from impl.storage.codec import encode_record
-from impl.storage.errors import DirectoryInUse, DiskFull, LogDamaged, StorageFailed
-from impl.storage.identity import Identity
-from impl.storage.record_validation import Discontinuity
-from impl.storage.segments import DRAFT_NAME, EXTENT_PART, RESERVE_PART
-from impl.storage.sync_marker import read_sync_marker
-from impl.storage.tests.faulty_host import (
+from telegraft.harness.simulation.checks.stored_log import FRAME_HEADER, LogState, Record, read_segments, state_of
+from telegraft.impl.raft.log import ENTRY_OVERHEAD_BYTES, RaftLog
+from telegraft.impl.raft.messages import CONFIGURATION, Base, Entry, HardState
+from telegraft.impl.storage import reserved_space
+from telegraft.impl.storage.codec import encode_record
+from telegraft.impl.storage.errors import DirectoryInUse, DiskFull, LogDamaged, StorageFailed
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.record_validation import Discontinuity
+from telegraft.impl.storage.segments import DRAFT_NAME, EXTENT_PART, RESERVE_PART
+from telegraft.impl.storage.sync_marker import read_sync_marker
+from telegraft.impl.storage.tests.faulty_host import (
     DIRECTORY,
     ERROR,
     FINE_TEAR,
@@ -36,8 +36,8 @@ from impl.storage.tests.faulty_host import (
     run_machine,
     seeds,
 )
-from impl.storage.tests.log_changes import Change, changes
-from impl.storage.wal import Wal
+from telegraft.impl.storage.tests.log_changes import Change, changes
+from telegraft.impl.storage.wal import Wal
 
 pytestmark = pytest.mark.long
 

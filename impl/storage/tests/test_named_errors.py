@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from harness.simulation.disk import SimulatedDisk, SimulatedFile
-from impl.raft.messages import Base
-from impl.storage.errors import DiskFull, SnapshotDamaged, StorageFailed, is_out_of_space, space_advice
-from impl.storage.identity import Identity
-from impl.storage.initialization import format_directory
-from impl.storage.quarantine import set_aside
-from impl.storage.snapshot_file import read_header
-from impl.storage.snapshots import SnapshotStore
-from impl.storage.tests.snapshot_files import encode
+from telegraft.harness.simulation.disk import SimulatedDisk, SimulatedFile
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.storage.errors import DiskFull, SnapshotDamaged, StorageFailed, is_out_of_space, space_advice
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.storage.quarantine import set_aside
+from telegraft.impl.storage.snapshot_file import read_header
+from telegraft.impl.storage.snapshots import SnapshotStore
+from telegraft.impl.storage.tests.snapshot_files import encode
 
 IDENTITY = Identity("town", 1)
 DIRECTORY = Path("/node")

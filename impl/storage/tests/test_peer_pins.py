@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.simulation.disk import SimulatedDisk
-from impl.storage.errors import LogDamaged
-from impl.storage.peer_pins import PINS_FILE, Pin, Pins
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.storage.errors import LogDamaged
+from telegraft.impl.storage.peer_pins import PINS_FILE, Pin, Pins
 
 DIRECTORY = Path("/d")
 

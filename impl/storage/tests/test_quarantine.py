@@ -7,14 +7,14 @@ from random import Random
 
 import pytest
 
-from harness.simulation.disk import PowerLost, SimulatedDisk
-from impl.raft.messages import Base, HardState
-from impl.storage.errors import LogDamaged, NotFormatted, QuarantineInterrupted, WrongIdentity
-from impl.storage.identity import Identity, read_identity
-from impl.storage.initialization import format_directory
-from impl.storage.quarantine import set_aside
-from impl.storage.tests.crash_checks import IDENTITY, SCRIPT, SEGMENT_BYTES
-from impl.storage.wal import Wal
+from telegraft.harness.simulation.disk import PowerLost, SimulatedDisk
+from telegraft.impl.raft.messages import Base, HardState
+from telegraft.impl.storage.errors import LogDamaged, NotFormatted, QuarantineInterrupted, WrongIdentity
+from telegraft.impl.storage.identity import Identity, read_identity
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.storage.quarantine import set_aside
+from telegraft.impl.storage.tests.crash_checks import IDENTITY, SCRIPT, SEGMENT_BYTES
+from telegraft.impl.storage.wal import Wal
 
 DIRECTORY = Path("/d")
 

@@ -13,10 +13,17 @@ from unittest.mock import Mock, create_autospec
 
 import pytest
 
-from impl.raft.messages import Entry, HardState
-from impl.storage.disk import FREE_STEP_BYTES, ZEROS_BYTES, AlreadyLocked, RealDisk, RealFile, sync_output_directory
-from impl.storage.tests.crash_checks import IDENTITY
-from impl.storage.wal import Wal
+from telegraft.impl.raft.messages import Entry, HardState
+from telegraft.impl.storage.disk import (
+    FREE_STEP_BYTES,
+    ZEROS_BYTES,
+    AlreadyLocked,
+    RealDisk,
+    RealFile,
+    sync_output_directory,
+)
+from telegraft.impl.storage.tests.crash_checks import IDENTITY
+from telegraft.impl.storage.wal import Wal
 
 
 def test_a_read_ahead_error_is_raised_by_the_read(tmp_path: Path) -> None:
@@ -183,7 +190,7 @@ def test_an_allocation_writes_each_zero_once_unless_it_can_reserve_the_space(
 @pytest.mark.parametrize("calls", [["sync_file_range", "mallopt"], []])
 def test_hints_use_the_calls_that_the_c_library_has(tmp_path, monkeypatch, calls):
     library = Mock(spec=calls)
-    monkeypatch.setattr("impl.storage.disk._LIBC", library)
+    monkeypatch.setattr("telegraft.impl.storage.disk._LIBC", library)
     with closing(RealDisk().open_file(tmp_path / "file", create=True)) as file:
         file.write_back()
         assert not calls or os.path.samefile(library.sync_file_range.call_args.args[0], tmp_path / "file")
@@ -199,7 +206,7 @@ def test_a_file_is_read_ahead_on_a_thread_that_cannot_block_an_exit(tmp_path, mo
         threading.Event().wait(0.01)
         return b"ahead" if threading.current_thread().daemon else b""
 
-    monkeypatch.setattr("impl.storage.disk.os", Mock(wraps=os, O_RDONLY=0, O_CLOEXEC=0, read=read_slowly))
+    monkeypatch.setattr("telegraft.impl.storage.disk.os", Mock(wraps=os, O_RDONLY=0, O_CLOEXEC=0, read=read_slowly))
     disk.read_ahead(tmp_path / "log")
     assert disk.read_file(tmp_path / "log") == b"ahead"
 

@@ -6,11 +6,11 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from harness.simulation.checks.stored_log import LogState, Record
-from impl.raft.messages import Base, Entry, HardState
-from impl.storage.record_validation import Discontinuity, LogEnd
-from impl.storage.tests.log_changes import Change, changes
-from impl.tests.budget import examples
+from telegraft.harness.simulation.checks.stored_log import LogState, Record
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.storage.record_validation import Discontinuity, LogEnd
+from telegraft.impl.storage.tests.log_changes import Change, changes
+from telegraft.impl.tests.budget import examples
 
 THREE_TERMS = Change(entries=("short", "short", "of a new term", "short", "short", "of a new term"), vote=1)
 

@@ -13,19 +13,19 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from harness.simulation.checks.stored_log import LogState, read_segments, state_of
-from impl.node.disk.copies import StoredState
-from impl.raft.configuration import initial_configuration
-from impl.raft.log import ENTRY_OVERHEAD_BYTES
-from impl.raft.messages import Base, Entry, HardState
-from impl.runtime import formats
-from impl.runtime.limits import Limits
-from impl.storage import errors, log_replacement
-from impl.storage.identity import Identity
-from impl.storage.initialization import format_directory
-from impl.storage.peer_pins import Pin, Pins
-from impl.storage.spans import Position
-from impl.storage.tests.damaged_files import (
+from telegraft.harness.simulation.checks.stored_log import LogState, read_segments, state_of
+from telegraft.impl.node.disk.copies import StoredState
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.log import ENTRY_OVERHEAD_BYTES
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage import errors, log_replacement
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.storage.peer_pins import Pin, Pins
+from telegraft.impl.storage.spans import Position
+from telegraft.impl.storage.tests.damaged_files import (
     FILE_DAMAGE,
     LOG_DAMAGE,
     damaged_file,
@@ -34,7 +34,7 @@ from impl.storage.tests.damaged_files import (
     with_frame,
     with_header,
 )
-from impl.storage.tests.faulty_host import (
+from telegraft.impl.storage.tests.faulty_host import (
     DIRECTORY,
     ERROR,
     KILL,
@@ -45,10 +45,10 @@ from impl.storage.tests.faulty_host import (
     at_every_call,
     fault_lists,
 )
-from impl.storage.tests.log_changes import Change, base_at, changes
-from impl.storage.tests.snapshot_files import encode, name_of
-from impl.storage.wal import Wal
-from impl.tests.budget import examples
+from telegraft.impl.storage.tests.log_changes import Change, base_at, changes
+from telegraft.impl.storage.tests.snapshot_files import encode, name_of
+from telegraft.impl.storage.wal import Wal
+from telegraft.impl.tests.budget import examples
 
 pytestmark = pytest.mark.long
 

@@ -5,8 +5,8 @@ from itertools import count
 from pathlib import Path
 from random import Random
 
-from harness.simulation.disk import PowerLost, SimulatedDisk
-from impl.storage.safety_copies import (
+from telegraft.harness.simulation.disk import PowerLost, SimulatedDisk
+from telegraft.impl.storage.safety_copies import (
     SET_ASIDE_FILE,
     erase_copy,
     keep_for_operator,

@@ -5,13 +5,13 @@ from contextlib import closing
 
 import pytest
 
-from impl.raft.messages import Base, Entry, HardState
-from impl.storage.disk import RealDisk
-from impl.storage.log_replacement import replace_log, segment_names
-from impl.storage.salvage import Salvage
-from impl.storage.spans import Position, longest_log
-from impl.storage.tests.crash_checks import IDENTITY
-from impl.storage.wal import Wal
+from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.log_replacement import replace_log, segment_names
+from telegraft.impl.storage.salvage import Salvage
+from telegraft.impl.storage.spans import Position, longest_log
+from telegraft.impl.storage.tests.crash_checks import IDENTITY
+from telegraft.impl.storage.wal import Wal
 
 
 def test_later_segment_header_links_entries_to_a_base_whose_frame_is_lost(tmp_path):

@@ -13,17 +13,17 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from msgspec.structs import asdict, replace
 
-from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base
-from impl.runtime import formats
-from impl.runtime.limits import Limits
-from impl.storage import snapshot_file, snapshots
-from impl.storage.errors import FormatTooNew, SnapshotDamaged, SnapshotMissing, StorageFailed
-from impl.storage.identity import Identity
-from impl.storage.safety_copies import copies_of
-from impl.storage.snapshots import ReceiveProgress, Snapshot, SnapshotStore
-from impl.storage.tests.damaged_files import FILE_DAMAGE, damaged_file, places
-from impl.storage.tests.faulty_host import (
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime import formats
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage import snapshot_file, snapshots
+from telegraft.impl.storage.errors import FormatTooNew, SnapshotDamaged, SnapshotMissing, StorageFailed
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.safety_copies import copies_of
+from telegraft.impl.storage.snapshots import ReceiveProgress, Snapshot, SnapshotStore
+from telegraft.impl.storage.tests.damaged_files import FILE_DAMAGE, damaged_file, places
+from telegraft.impl.storage.tests.faulty_host import (
     ERROR,
     KILL,
     NO_SPACE,
@@ -35,7 +35,7 @@ from impl.storage.tests.faulty_host import (
     run_machine,
     seeds,
 )
-from impl.storage.tests.snapshot_files import DIRECTORY, encode, intact_bytes, name_of, new_disk
+from telegraft.impl.storage.tests.snapshot_files import DIRECTORY, encode, intact_bytes, name_of, new_disk
 
 pytestmark = pytest.mark.long
 

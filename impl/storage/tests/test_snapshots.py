@@ -8,14 +8,14 @@ from random import Random
 
 import pytest
 
-from harness.simulation.disk import PowerLost, SimulatedDisk
-from impl.raft.messages import Base
-from impl.storage import snapshot_file, snapshots
-from impl.storage.disk import RealDisk
-from impl.storage.errors import DiskFull, SnapshotDamaged, SnapshotMissing
-from impl.storage.snapshot_file import FOOTER_BYTES, PREFIX_BYTES
-from impl.storage.snapshots import ReceiveProgress, SnapshotStore
-from impl.storage.tests.snapshot_files import (
+from telegraft.harness.simulation.disk import PowerLost, SimulatedDisk
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.storage import snapshot_file, snapshots
+from telegraft.impl.storage.disk import RealDisk
+from telegraft.impl.storage.errors import DiskFull, SnapshotDamaged, SnapshotMissing
+from telegraft.impl.storage.snapshot_file import FOOTER_BYTES, PREFIX_BYTES
+from telegraft.impl.storage.snapshots import ReceiveProgress, SnapshotStore
+from telegraft.impl.storage.tests.snapshot_files import (
     BASE,
     BLOCK_BYTES,
     DATA,

@@ -3,9 +3,9 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.raft.messages import Entry
-from impl.storage.spans import Position, longest_log, spans_of
-from impl.tests.budget import examples
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.storage.spans import Position, longest_log, spans_of
+from telegraft.impl.tests.budget import examples
 
 
 @st.composite

@@ -7,10 +7,10 @@ from random import Random
 
 import pytest
 
-from impl.raft.messages import Entry, HardState
-from impl.storage.codec import encode_frame, encode_record
-from impl.storage.tests.damaged_files import flipped, overwritten
-from impl.storage.torn_write import is_torn
+from telegraft.impl.raft.messages import Entry, HardState
+from telegraft.impl.storage.codec import encode_frame, encode_record
+from telegraft.impl.storage.tests.damaged_files import flipped, overwritten
+from telegraft.impl.storage.torn_write import is_torn
 
 CHAIN = (7, 16, 0x1234_5678)
 

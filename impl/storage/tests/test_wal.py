@@ -8,14 +8,14 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from harness.simulation.disk import SimulatedDisk
-from impl.raft.messages import HardState
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.storage import wal as wal_module
-from impl.storage.codec import RecordTooLarge, decode_segment_header, encode_record, segment_name
-from impl.storage.disk import Disk, RealDisk
-from impl.storage.errors import DiskFull
-from impl.storage.tests.crash_checks import (
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.raft.messages import HardState
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.storage import wal as wal_module
+from telegraft.impl.storage.codec import RecordTooLarge, decode_segment_header, encode_record, segment_name
+from telegraft.impl.storage.disk import Disk, RealDisk
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.tests.crash_checks import (
     EMPTY,
     IDENTITY,
     SCRIPT,
@@ -26,7 +26,7 @@ from impl.storage.tests.crash_checks import (
     state_of,
     write,
 )
-from impl.storage.wal import Wal
+from telegraft.impl.storage.wal import Wal
 
 
 @pytest.mark.long

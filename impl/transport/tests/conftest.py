@@ -2,4 +2,4 @@
 
 import pytest
 
-pytest.register_assert_rewrite("impl.transport.tests.mesh")
+pytest.register_assert_rewrite("telegraft.impl.transport.tests.mesh")

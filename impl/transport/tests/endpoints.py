@@ -8,12 +8,12 @@ from random import Random
 
 import trio
 
-from harness.cluster.network.ports import free_ports
-from impl.raft.messages import AppendEntriesResponse
-from impl.runtime import event_loop
-from impl.transport.framing import WIRE_VERSION, Hello, WireMessage, encode
-from impl.transport.peer_tls import PeerSecurity
-from impl.transport.tcp import Identity, TcpNetwork
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.impl.raft.messages import AppendEntriesResponse
+from telegraft.impl.runtime import event_loop
+from telegraft.impl.transport.framing import WIRE_VERSION, Hello, WireMessage, encode
+from telegraft.impl.transport.peer_tls import PeerSecurity
+from telegraft.impl.transport.tcp import Identity, TcpNetwork
 
 PATIENCE_S = 60.0
 """For what takes milliseconds on an idle machine."""

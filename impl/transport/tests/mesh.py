@@ -19,12 +19,12 @@ import trio
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from impl.runtime import log_events
-from impl.runtime.limits import Limits
-from impl.transport.framing import Forward
-from impl.transport.tcp import OVERFLOW_REPORT_INTERVAL_S, RECONNECT_MAX_S, LinkStatistics, NetworkStatistics
-from impl.transport.tests.simulated_hosts import PROMPT_S, is_closed, simulated_hosts
-from impl.transport.tests.simulated_peers import RUN_ID, Peer, address_of
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.transport.framing import Forward
+from telegraft.impl.transport.tcp import OVERFLOW_REPORT_INTERVAL_S, RECONNECT_MAX_S, LinkStatistics, NetworkStatistics
+from telegraft.impl.transport.tests.simulated_hosts import PROMPT_S, is_closed, simulated_hosts
+from telegraft.impl.transport.tests.simulated_peers import RUN_ID, Peer, address_of
 
 NODES = (1, 2, 3)
 UNKNOWN_NODE = 9

@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager, suppress
 import trio
 from structlog.testing import capture_logs
 
-from harness.simulation.runtime.network import LinkConditions, Network, Socket
-from harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, VirtualClock, run_deterministically
-from impl.runtime.direct_socket import direct_socket
+from telegraft.harness.simulation.runtime.network import LinkConditions, Network, Socket
+from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, VirtualClock, run_deterministically
+from telegraft.impl.runtime.direct_socket import direct_socket
 
 PROMPT_S = 0.08
 """The time for anything that waits for no timer: dozens of round trips."""

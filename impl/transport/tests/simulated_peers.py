@@ -8,11 +8,11 @@ from random import Random
 import trio
 from msgspec import msgpack
 
-from impl.runtime.checksum import crc32c
-from impl.runtime.formats import PEER_PROTOCOL
-from impl.transport.tcp import Identity, NotAdmitted, TcpNetwork
-from impl.transport.tests.simulated_hosts import host_of
-from impl.transport.tls.tests.authority import CLUSTER
+from telegraft.impl.runtime.checksum import crc32c
+from telegraft.impl.runtime.formats import PEER_PROTOCOL
+from telegraft.impl.transport.tcp import Identity, NotAdmitted, TcpNetwork
+from telegraft.impl.transport.tests.simulated_hosts import host_of
+from telegraft.impl.transport.tls.tests.authority import CLUSTER
 
 RUN_ID = "run"
 

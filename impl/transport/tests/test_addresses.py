@@ -10,8 +10,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from impl.transport.tcp import AddressUnusable
-from impl.transport.tests.endpoints import PATIENCE_S, End, free_port, pair, reply, running
+from telegraft.impl.transport.tcp import AddressUnusable
+from telegraft.impl.transport.tests.endpoints import PATIENCE_S, End, free_port, pair, reply, running
 
 
 async def test_an_address_in_use_is_named() -> None:

@@ -7,9 +7,19 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from impl.storage.errors import StorageFailed
-from impl.transport import tcp
-from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.impl.transport import tcp
+from telegraft.impl.transport.tests.endpoints import (
+    HELLO,
+    PATIENCE_S,
+    End,
+    dial,
+    ended,
+    free_port,
+    pair,
+    reply,
+    running,
+)
 
 
 def fail_once(monkeypatch, owner, name, error):

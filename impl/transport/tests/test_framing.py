@@ -6,14 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.raft.messages import (
+from telegraft.impl.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
     Entry,
     RequestVote,
     RequestVoteResponse,
 )
-from impl.transport.framing import (
+from telegraft.impl.transport.framing import (
     MAX_FRAME_BYTES,
     WIRE_VERSION,
     BadFrame,

@@ -7,18 +7,18 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from harness.simulation.cluster.tls import AUTHORITY, certified_name, write_files
-from harness.simulation.runtime.certificates import Certificate
-from harness.simulation.runtime.network import ERRORS
-from impl.tests.budget import examples
-from impl.transport import tcp
-from impl.transport.links import LINGER_S
-from impl.transport.peer_tls import PeerSecurity
-from impl.transport.tests.mesh import LONGEST_PAUSE_S, NODES, UNKNOWN_NODE, connected_mesh
-from impl.transport.tests.simulated_hosts import PROMPT_S, host_of, is_closed, run_virtually
-from impl.transport.tests.simulated_peers import ADMIT_S, address_of
-from impl.transport.tls.certificates import CertificateFiles
-from impl.transport.tls.tests.authority import CLUSTER
+from telegraft.harness.simulation.cluster.tls import AUTHORITY, certified_name, write_files
+from telegraft.harness.simulation.runtime.certificates import Certificate
+from telegraft.harness.simulation.runtime.network import ERRORS
+from telegraft.impl.tests.budget import examples
+from telegraft.impl.transport import tcp
+from telegraft.impl.transport.links import LINGER_S
+from telegraft.impl.transport.peer_tls import PeerSecurity
+from telegraft.impl.transport.tests.mesh import LONGEST_PAUSE_S, NODES, UNKNOWN_NODE, connected_mesh
+from telegraft.impl.transport.tests.simulated_hosts import PROMPT_S, host_of, is_closed, run_virtually
+from telegraft.impl.transport.tests.simulated_peers import ADMIT_S, address_of
+from telegraft.impl.transport.tls.certificates import CertificateFiles
+from telegraft.impl.transport.tls.tests.authority import CLUSTER
 
 pytestmark = pytest.mark.long
 

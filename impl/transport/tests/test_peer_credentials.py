@@ -6,12 +6,12 @@ import ssl
 import pytest
 import trio
 
-from impl.transport.peer_tls import PLAINTEXT_FALLBACK_S, PeerSecurity, node_name
-from impl.transport.tcp import HELLO_TIMEOUT_S, SECURE_CONNECT_TIMEOUT_S
-from impl.transport.tests.simulated_hosts import PROMPT_S, Wire, host_of, simulated_hosts
-from impl.transport.tests.simulated_peers import Peer, address_of, hello_frame, is_hello_to, message_frame
-from impl.transport.tls.error_log import REPEAT_INTERVAL_S
-from impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
+from telegraft.impl.transport.peer_tls import PLAINTEXT_FALLBACK_S, PeerSecurity, node_name
+from telegraft.impl.transport.tcp import HELLO_TIMEOUT_S, SECURE_CONNECT_TIMEOUT_S
+from telegraft.impl.transport.tests.simulated_hosts import PROMPT_S, Wire, host_of, simulated_hosts
+from telegraft.impl.transport.tests.simulated_peers import Peer, address_of, hello_frame, is_hello_to, message_frame
+from telegraft.impl.transport.tls.error_log import REPEAT_INTERVAL_S
+from telegraft.impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
 
 pytestmark = pytest.mark.long
 

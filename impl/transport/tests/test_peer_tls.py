@@ -11,15 +11,15 @@ import structlog
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from impl.raft.messages import AppendEntries, Entry
-from impl.runtime import event_loop
-from impl.runtime.config import ConfigError
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.transport.framing import FrameReader, encode
-from impl.transport.peer_tls import PeerSecurity, node_name
-from impl.transport.tcp import SEND_TIMEOUT_S, NotAdmitted
-from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, free_port, reply, running
-from impl.transport.tls.tests.authority import CLUSTER, files_of_node
+from telegraft.impl.raft.messages import AppendEntries, Entry
+from telegraft.impl.runtime import event_loop
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.transport.framing import FrameReader, encode
+from telegraft.impl.transport.peer_tls import PeerSecurity, node_name
+from telegraft.impl.transport.tcp import SEND_TIMEOUT_S, NotAdmitted
+from telegraft.impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, free_port, reply, running
+from telegraft.impl.transport.tls.tests.authority import CLUSTER, files_of_node
 
 
 def security(folder, node_id, *, allow_plain=False, **more):
@@ -120,7 +120,7 @@ async def test_round_trips_over_tls_take_no_step_of_trio(tmp_path):
         one.network.send_together([next(conversation)])
         with trio.fail_after(PATIENCE_S):
             await done.wait()
-        assert [name for name in steps if name.startswith("impl.transport.tcp")] == []
+        assert [name for name in steps if name.startswith("telegraft.impl.transport.tcp")] == []
 
 
 @pytest.mark.parametrize("is_admitted", [True, False])

@@ -7,15 +7,15 @@ import structlog.testing
 import trio
 from msgspec import msgpack, structs
 
-from impl.runtime import log_events
-from impl.runtime.formats import PEER_PROTOCOL
-from impl.runtime.node_ids import MAX_NODE_ID
-from impl.transport.framing import Forward, Ping, PingHello, encode
-from impl.transport.links import MAX_STRANGERS
-from impl.transport.stream import LINGER_TIMEOUT_S
-from impl.transport.tcp import FRAME_STEP_BYTES, FRAME_TIMEOUT_S, HELLO_TIMEOUT_S
-from impl.transport.tests.simulated_hosts import PROMPT_S, Wire, host_of, simulated_hosts
-from impl.transport.tests.simulated_peers import (
+from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.formats import PEER_PROTOCOL
+from telegraft.impl.runtime.node_ids import MAX_NODE_ID
+from telegraft.impl.transport.framing import Forward, Ping, PingHello, encode
+from telegraft.impl.transport.links import MAX_STRANGERS
+from telegraft.impl.transport.stream import LINGER_TIMEOUT_S
+from telegraft.impl.transport.tcp import FRAME_STEP_BYTES, FRAME_TIMEOUT_S, HELLO_TIMEOUT_S
+from telegraft.impl.transport.tests.simulated_hosts import PROMPT_S, Wire, host_of, simulated_hosts
+from telegraft.impl.transport.tests.simulated_peers import (
     RUN_ID,
     Peer,
     address_of,

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from impl.runtime.socket_progress import PathStatistics, path_statistics
-from impl.transport.retransmissions import Retransmissions
+from telegraft.impl.runtime.socket_progress import PathStatistics, path_statistics
+from telegraft.impl.transport.retransmissions import Retransmissions
 
 
 def test_losses_explain_a_delay_while_they_recur_on_a_link_that_is_not_full():

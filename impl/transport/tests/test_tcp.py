@@ -14,11 +14,21 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from impl.raft.messages import AppendEntries, Entry
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.transport.framing import WIRE_VERSION, BadFrame, Hello, WireMessage, encode
-from impl.transport.tcp import KEEPALIVE_OPTIONS
-from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
+from telegraft.impl.raft.messages import AppendEntries, Entry
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.transport.framing import WIRE_VERSION, BadFrame, Hello, WireMessage, encode
+from telegraft.impl.transport.tcp import KEEPALIVE_OPTIONS
+from telegraft.impl.transport.tests.endpoints import (
+    HELLO,
+    PATIENCE_S,
+    End,
+    dial,
+    ended,
+    free_port,
+    pair,
+    reply,
+    running,
+)
 
 
 async def test_messages_arrive_in_order() -> None:

@@ -20,8 +20,8 @@ from typing import Any, Generic, NamedTuple, TypeVar
 import structlog
 import trio
 
-from impl.transport.tls.chain import read_chain
-from impl.transport.tls.expiry import Expiry
+from telegraft.impl.transport.tls.chain import read_chain
+from telegraft.impl.transport.tls.expiry import Expiry
 
 POLL_INTERVAL_S = 2.0
 """Polling interval. Renewal is not urgent, but an operator expects to see the result within seconds."""

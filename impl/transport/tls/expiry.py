@@ -8,7 +8,7 @@ from typing import Final
 
 import structlog
 
-from impl.transport.tls.chain import read_chain
+from telegraft.impl.transport.tls.chain import read_chain
 
 WARNING_DAYS: Final = (30, 7, 0)
 """Days before the expiry at which a warning is logged."""

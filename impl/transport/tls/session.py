@@ -10,7 +10,7 @@ import ssl
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-from impl.transport.tls.certificates import names_in
+from telegraft.impl.transport.tls.certificates import names_in
 
 RECORD_BYTES = 16 * 1024
 """The maximum payload of a TLS record."""

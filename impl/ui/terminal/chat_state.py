@@ -9,15 +9,15 @@ from typing import ParamSpec, TypeVar
 
 import trio
 
-from impl.chat.commands import DESCRIBE, MESSAGE_KINDS, Message, OwnChat, Quote, Timeline, TimelineItem
-from impl.chat.commands.traits import Text
-from impl.chat.subscriptions.subscriber import ChatPresence
-from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.subscriptions import CLUSTER_RESTORED, Link
-from impl.runtime.event_loop import Wakeup
-from impl.ui.terminal.seen_messages import SeenMessages
-from impl.ui.terminal.timeline_window import TimelineWindow
+from telegraft.impl.chat.commands import DESCRIBE, MESSAGE_KINDS, Message, OwnChat, Quote, Timeline, TimelineItem
+from telegraft.impl.chat.commands.traits import Text
+from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.subscriptions import CLUSTER_RESTORED, Link
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.ui.terminal.seen_messages import SeenMessages
+from telegraft.impl.ui.terminal.timeline_window import TimelineWindow
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -19,24 +19,24 @@ from typing import NamedTuple, cast
 
 import trio
 
-from impl.chat.commands import NOTIFICATION_LEVELS, Posted, TimelineItem
-from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
-from impl.client.options import NotificationLevel
-from impl.http.header_formats import ID_MAX
-from impl.http.limits import TEXT_MAX_CHARACTERS
-from impl.runtime.event_loop import Wakeup
-from impl.ui.files import format_size
-from impl.ui.links import parse_link
-from impl.ui.terminal.chat_state import PAGE, TEXTS, USER_KINDS, Chat, ChatList, subject_of
-from impl.ui.terminal.error_text import describe_error
-from impl.ui.terminal.invitations import Invitations
-from impl.ui.terminal.line_editor import LineEditor, trim
-from impl.ui.terminal.screen import Tab, View
-from impl.ui.terminal.scroll_position import Row, ScrollPosition
-from impl.ui.terminal.text_layout import shorten
-from impl.ui.terminal.timeline_window import TimelineWindow
-from impl.ui.terminal.transfers import Transfers, parse_path
+from telegraft.impl.chat.commands import NOTIFICATION_LEVELS, Posted, TimelineItem
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
+from telegraft.impl.client.options import NotificationLevel
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.http.limits import TEXT_MAX_CHARACTERS
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.ui.files import format_size
+from telegraft.impl.ui.links import parse_link
+from telegraft.impl.ui.terminal.chat_state import PAGE, TEXTS, USER_KINDS, Chat, ChatList, subject_of
+from telegraft.impl.ui.terminal.error_text import describe_error
+from telegraft.impl.ui.terminal.invitations import Invitations
+from telegraft.impl.ui.terminal.line_editor import LineEditor, trim
+from telegraft.impl.ui.terminal.screen import Tab, View
+from telegraft.impl.ui.terminal.scroll_position import Row, ScrollPosition
+from telegraft.impl.ui.terminal.text_layout import shorten
+from telegraft.impl.ui.terminal.timeline_window import TimelineWindow
+from telegraft.impl.ui.terminal.transfers import Transfers, parse_path
 
 STATUS_INTERVAL_S = 2.0
 STATUS_TIMEOUT_S = 3.0

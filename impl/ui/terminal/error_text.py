@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from impl.client.errors import RequestRejected
+from telegraft.impl.client.errors import RequestRejected
 
 
 def describe_error(error: Exception) -> str:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from contextlib import suppress
 
-from impl.chat.commands import Unchanged
-from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.runtime.event_loop import Wakeup
-from impl.ui.terminal.chat_state import CLOSED_ACCOUNT, PAGE
+from telegraft.impl.chat.commands import Unchanged
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.ui.terminal.chat_state import CLOSED_ACCOUNT, PAGE
 
 
 class Invitations:

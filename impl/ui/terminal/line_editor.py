@@ -7,7 +7,7 @@ import re
 
 from rich.cells import split_graphemes
 
-from impl.ui.terminal.text_layout import CODE_POINTS_PER_CELL
+from telegraft.impl.ui.terminal.text_layout import CODE_POINTS_PER_CELL
 
 CONTROLS = {
     "\r": "enter",

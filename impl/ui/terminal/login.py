@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from getpass import getpass
 
-from impl.client.client import Client
-from impl.client.errors import RequestInvalid, RequestRejected
-from impl.http.limits import PASSWORD_MIN_CHARACTERS
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import RequestInvalid, RequestRejected
+from telegraft.impl.http.limits import PASSWORD_MIN_CHARACTERS
 
 LABEL = "telegraft chat"
 """The label of this client's sessions in the user's session list."""

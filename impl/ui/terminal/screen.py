@@ -10,8 +10,8 @@ from rich.cells import cell_len, set_cell_size, split_graphemes
 from rich.console import Console
 from rich.text import Text
 
-from impl.ui.terminal.scroll_position import Row, ScrollPosition
-from impl.ui.terminal.text_layout import CODE_POINTS_PER_CELL, sanitize, shorten, wrap
+from telegraft.impl.ui.terminal.scroll_position import Row, ScrollPosition
+from telegraft.impl.ui.terminal.text_layout import CODE_POINTS_PER_CELL, sanitize, shorten, wrap
 
 NAME_CELLS = 10
 """The least width of the name column. A longer name may take a third of the line."""

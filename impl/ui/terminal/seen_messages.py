@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from impl.ui.terminal.scroll_position import VisibleRow
+from telegraft.impl.ui.terminal.scroll_position import VisibleRow
 
 MAX_REMEMBERED = 5000
 """The most messages after the read marker that are remembered. Newer ones stay unread until they are shown again."""

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from impl.chat.commands import Timeline, TimelineItem
-from impl.ui.terminal.screen import MAX_MESSAGE_LINES
-from impl.ui.terminal.scroll_position import ScrollPosition
+from telegraft.impl.chat.commands import Timeline, TimelineItem
+from telegraft.impl.ui.terminal.screen import MAX_MESSAGE_LINES
+from telegraft.impl.ui.terminal.scroll_position import ScrollPosition
 
 SPARE_ROWS = 50
 """The rows of a page beyond those that can be on screen."""

@@ -15,14 +15,14 @@ from typing import IO, NamedTuple
 
 import trio
 
-from impl.chat.commands import File, Posted
-from impl.client.client import Client
-from impl.client.errors import TelegraftError, Unsendable
-from impl.runtime.event_loop import Wakeup
-from impl.ui.files import copy_for_upload, explain_full_quota, format_size
-from impl.ui.terminal.chat_state import ChatList
-from impl.ui.terminal.error_text import describe_error
-from impl.ui.terminal.text_layout import shorten
+from telegraft.impl.chat.commands import File, Posted
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import TelegraftError, Unsendable
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.ui.files import copy_for_upload, explain_full_quota, format_size
+from telegraft.impl.ui.terminal.chat_state import ChatList
+from telegraft.impl.ui.terminal.error_text import describe_error
+from telegraft.impl.ui.terminal.text_layout import shorten
 
 NAME_CELLS = 24
 

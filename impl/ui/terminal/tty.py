@@ -12,12 +12,12 @@ from contextlib import contextmanager
 
 import trio
 
-from impl.client.client import Client
-from impl.runtime.event_loop import Wakeup
-from impl.ui.terminal.controller import Controller
-from impl.ui.terminal.line_editor import MAX_PASTE_CHARACTERS, KeyDecoder
-from impl.ui.terminal.login import ChatStartError, log_in
-from impl.ui.terminal.screen import Screen
+from telegraft.impl.client.client import Client
+from telegraft.impl.runtime.event_loop import Wakeup
+from telegraft.impl.ui.terminal.controller import Controller
+from telegraft.impl.ui.terminal.line_editor import MAX_PASTE_CHARACTERS, KeyDecoder
+from telegraft.impl.ui.terminal.login import ChatStartError, log_in
+from telegraft.impl.ui.terminal.screen import Screen
 
 ENTER_UI = "\x1b[?1049h\x1b[?2004h\x1b[?7l"
 """Enables the alternate screen and bracketed paste. Disables automatic wrapping, so that a character that the terminal

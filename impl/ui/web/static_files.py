@@ -17,12 +17,12 @@ from importlib.resources import files
 from importlib.resources.abc import Traversable
 from typing import NamedTuple
 
-from impl.http.application import Response
-from impl.http.etags import etag_of, is_not_modified
-from impl.http.origins import DEFAULT_PORTS, split_url
-from impl.http.parser import list_items
-from impl.ui.web import scripts
-from impl.ui.web.emoji_table import emoji_module
+from telegraft.impl.http.application import Response
+from telegraft.impl.http.etags import etag_of, is_not_modified
+from telegraft.impl.http.origins import DEFAULT_PORTS, split_url
+from telegraft.impl.http.parser import list_items
+from telegraft.impl.ui.web import scripts
+from telegraft.impl.ui.web.emoji_table import emoji_module
 
 ASSET_PREFIX = "/page/"
 PAGE = "index.html"
@@ -80,7 +80,7 @@ class Served(NamedTuple):
 def assets() -> dict[str, Asset]:
     """Return the source files by name. Their URLs have no folders, because a node of release 0.6 serves none."""
     found = {"emoji_table.js": Asset(emoji_module(), MEDIA_TYPES[".js"])}
-    for file in _files_in(files("impl.ui.web").joinpath("assets")):
+    for file in _files_in(files("telegraft.impl.ui.web").joinpath("assets")):
         media_type = MEDIA_TYPES.get(file.name[file.name.rfind(".") :])
         if media_type:
             found[file.name] = Asset(file.read_bytes(), media_type)

@@ -27,7 +27,7 @@ import atexit, gc, json, sys
 at_start = set(sys.modules)
 {setup}
 atexit.register(lambda: print(json.dumps({expression})))
-from impl.__main__ import main
+from telegraft.impl.__main__ import main
 main()
 """
     command = [sys.executable, "-P", "-c", program, "check", *words]

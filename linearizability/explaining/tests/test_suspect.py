@@ -2,11 +2,11 @@
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape, history
-from harness.bench.histories.own_models import Server, StoreWithHooks, Stream, with_stale_read
 from linearizability import History, check
 from linearizability.command.summary import json_summary, text_summary
 from linearizability.report.page import render
+from telegraft.harness.bench.histories.concurrent_clients import Shape, history
+from telegraft.harness.bench.histories.own_models import Server, StoreWithHooks, Stream, with_stale_read
 
 
 class Described(Stream):

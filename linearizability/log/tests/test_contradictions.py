@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape
-from harness.bench.histories.objects import log_history
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from linearizability.log.contradictions import ANOMALIES as CLASSES
 from linearizability.log.diagnosis import widened
 from linearizability.log.tests.corners import ANOMALIES, Anomaly
 from linearizability.models.log import Log
+from telegraft.harness.bench.histories.concurrent_clients import Shape
+from telegraft.harness.bench.histories.objects import log_history
 
 
 def test_every_class_has_an_example() -> None:

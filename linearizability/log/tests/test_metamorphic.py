@@ -8,14 +8,14 @@ from dataclasses import replace
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape
-from harness.bench.histories.objects import log_history
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.history import UNKNOWN
 from linearizability.log.diagnosis import widened
 from linearizability.log.tests.corners import ANOMALIES
 from linearizability.log.tests.histories import draw
 from linearizability.models.log import Log, Logs
+from telegraft.harness.bench.histories.concurrent_clients import Shape
+from telegraft.harness.bench.histories.objects import log_history
 
 pytestmark = pytest.mark.long
 

@@ -7,8 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape
-from harness.bench.histories.objects import log_history
 from linearizability import HistoryError, Operation, Outcome, Verdict
 from linearizability.history import UNKNOWN
 from linearizability.log.check import check_log
@@ -16,6 +14,8 @@ from linearizability.log.online import FIRST_CAPACITY, Following, _RunningBounds
 from linearizability.log.tests.corners import ANOMALIES, Anomaly
 from linearizability.log.tests.seeded_histories import history
 from linearizability.tests.support import no_tick
+from telegraft.harness.bench.histories.concurrent_clients import Shape
+from telegraft.harness.bench.histories.objects import log_history
 
 DETECTED_IMMEDIATELY = {"stale-read", "time-travel", "diverged", "duplicate", "impossible-reply"}
 """The anomalies that the online check detects immediately. The others may depend on holes."""

@@ -7,8 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape
-from harness.bench.histories.objects import log_history
 from linearizability import HistoryError, Operation, Outcome, check
 from linearizability.history import UNKNOWN
 from linearizability.log.check import MutableLog, check_log, replay_error
@@ -16,6 +14,8 @@ from linearizability.log.tests.seeded_histories import history
 from linearizability.models.log import EMPTY, Entries, Log
 from linearizability.search import witness
 from linearizability.tests.support import no_tick
+from telegraft.harness.bench.histories.concurrent_clients import Shape
+from telegraft.harness.bench.histories.objects import log_history
 
 GOOD = log_history(Shape(300, clients=6))
 

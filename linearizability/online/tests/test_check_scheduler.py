@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape, history
-from harness.bench.histories.objects import SUBJECTS
 from linearizability import UNKNOWN, History, Operation, Outcome, Verdict
 from linearizability.checker import check_part
 from linearizability.models import find
 from linearizability.online import check_scheduler
 from linearizability.online.tests.recordings import events
 from linearizability.search.frontier import Frontier
+from telegraft.harness.bench.histories.concurrent_clients import Shape, history
+from telegraft.harness.bench.histories.objects import SUBJECTS
 
 IMPOSSIBLE = {
     "register": (("read", None), 99),

@@ -2,8 +2,6 @@
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape, json_lines
-from harness.bench.histories.violations import MODELS, with_violation
 from linearizability import HistoryError, Operation, Verdict, check
 from linearizability.models import find
 from linearizability.models.bounded_queue import BoundedQueue
@@ -14,6 +12,8 @@ from linearizability.monitors.tests.support import sequential
 from linearizability.online import check_scheduler
 from linearizability.online.follow import StopReason, follow
 from linearizability.online.tests.recordings import Recording, drawn, lines_of
+from telegraft.harness.bench.histories.concurrent_clients import Shape, json_lines
+from telegraft.harness.bench.histories.violations import MODELS, with_violation
 
 HARD = Shape(700, clients=20, unknown=0.02)
 

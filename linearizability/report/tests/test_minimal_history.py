@@ -9,9 +9,6 @@ from typing import Any
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape
-from harness.bench.histories.objects import log_history
-from harness.bench.histories.violations import MODELS, with_violation
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, formats, models
 from linearizability.log.tests import histories as logs
 from linearizability.model import initial_operations
@@ -27,6 +24,9 @@ from linearizability.report.minimal_history import (
 from linearizability.report.page import render
 from linearizability.report.tests.fixtures import STALE_LOG, done, history, lost
 from linearizability.tests.histories import SUBJECTS, draw
+from telegraft.harness.bench.histories.concurrent_clients import Shape
+from telegraft.harness.bench.histories.objects import log_history
+from telegraft.harness.bench.histories.violations import MODELS, with_violation
 
 HISTORIES = 150
 """Random ones per model; about half are invalid."""

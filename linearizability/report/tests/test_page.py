@@ -11,8 +11,6 @@ from typing import Any
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape
-from harness.bench.histories.objects import log_history
 from linearizability import History, Operation, Outcome
 from linearizability.report.minimal_history import to_json_lines
 from linearizability.report.sections import script
@@ -31,6 +29,8 @@ from linearizability.report.tests.fixtures import (
     page_of,
     without_script,
 )
+from telegraft.harness.bench.histories.concurrent_clients import Shape
+from telegraft.harness.bench.histories.objects import log_history
 
 
 def keys(expected: str) -> History:

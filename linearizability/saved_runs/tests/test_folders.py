@@ -6,10 +6,6 @@ import shlex
 
 import pytest
 
-from harness.chat.params import ChatParams, PluginParams
-from harness.faults.schedule import draw_schedule
-from harness.run.run_folder import create
-from harness.systems.params import params_for
 from linearizability.saved_runs.tests.stores import (
     CRASHED,
     ECHOES,
@@ -25,6 +21,10 @@ from linearizability.saved_runs.tests.stores import (
     read,
     save,
 )
+from telegraft.harness.chat.params import ChatParams, PluginParams
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.run.run_folder import create
+from telegraft.harness.systems.params import params_for
 
 EARLIER = "20250102T040405.000+0300"  # sorts after STAMP, but is an hour older
 

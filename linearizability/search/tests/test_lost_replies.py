@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape, history
-from harness.bench.histories.own_models import MODELS, Server, with_stale_read
 from linearizability import UNKNOWN, Operation, Outcome, check
 from linearizability.models import find
 from linearizability.tests.brute_force import explainable
+from telegraft.harness.bench.histories.concurrent_clients import Shape, history
+from telegraft.harness.bench.histories.own_models import MODELS, Server, with_stale_read
 
 each_model = pytest.mark.parametrize("models", MODELS.values(), ids=MODELS)
 

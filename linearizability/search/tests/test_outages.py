@@ -7,14 +7,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.bench.histories.concurrent_clients import Shape
-from harness.bench.histories.outages import EFFECTS, MODELS, Counter, List, with_outage
-from harness.bench.histories.own_models import Stream, StreamWithHooks
 from linearizability import Operation, Outcome, check
 from linearizability.search import dives, just_in_time, outages
 from linearizability.search.tests.comparison import compare_with_brute_force
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import SUBJECTS
+from telegraft.harness.bench.histories.concurrent_clients import Shape
+from telegraft.harness.bench.histories.outages import EFFECTS, MODELS, Counter, List, with_outage
+from telegraft.harness.bench.histories.own_models import Stream, StreamWithHooks
 
 BUSY = Shape(40, 4, 0)
 

@@ -20,15 +20,15 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from impl.http.server import AddressInUse, serve
-from impl.runtime.port_conflicts import holder
 from linearizability.report import html_document
-from model_checks.cli.state_browser import page
-from model_checks.cli.state_browser.path_replay import InvalidPath, StateBrowser, parse_choices, state_digest
-from model_checks.counterexamples import page as trace_page
-from model_checks.counterexamples.annotated_trace import build_trace
-from model_checks.counterexamples.path_file import dumps
-from model_checks.explorer.result import Path
+from telegraft.impl.http.server import AddressInUse, serve
+from telegraft.impl.runtime.port_conflicts import holder
+from telegraft.model_checks.cli.state_browser import page
+from telegraft.model_checks.cli.state_browser.path_replay import InvalidPath, StateBrowser, parse_choices, state_digest
+from telegraft.model_checks.counterexamples import page as trace_page
+from telegraft.model_checks.counterexamples.annotated_trace import build_trace
+from telegraft.model_checks.counterexamples.path_file import dumps
+from telegraft.model_checks.explorer.result import Path
 
 log = structlog.get_logger("telegraft.explore")
 

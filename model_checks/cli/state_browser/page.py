@@ -13,15 +13,22 @@ from urllib.parse import urlencode
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import document
-from model_checks.cli.state_browser.path_replay import NextStep, StateBrowser, format_choices, state_digest
-from model_checks.counterexamples.annotated_trace import build_trace
-from model_checks.counterexamples.disabled_actions import Enablement, Explanation
-from model_checks.counterexamples.notation import action_name, action_text
-from model_checks.counterexamples.page import banner, constants, headline, state_tables, status_table, step_body
-from model_checks.counterexamples.property_results import Outcome
-from model_checks.counterexamples.sequence_diagram import draw
-from model_checks.counterexamples.spec_introspection import Narration
-from model_checks.explorer.result import Path
+from telegraft.model_checks.cli.state_browser.path_replay import NextStep, StateBrowser, format_choices, state_digest
+from telegraft.model_checks.counterexamples.annotated_trace import build_trace
+from telegraft.model_checks.counterexamples.disabled_actions import Enablement, Explanation
+from telegraft.model_checks.counterexamples.notation import action_name, action_text
+from telegraft.model_checks.counterexamples.page import (
+    banner,
+    constants,
+    headline,
+    state_tables,
+    status_table,
+    step_body,
+)
+from telegraft.model_checks.counterexamples.property_results import Outcome
+from telegraft.model_checks.counterexamples.sequence_diagram import draw
+from telegraft.model_checks.counterexamples.spec_introspection import Narration
+from telegraft.model_checks.explorer.result import Path
 
 MAX_NEXT_STEPS = 400
 """Maximum enabled actions shown; more than any model with a few servers has."""

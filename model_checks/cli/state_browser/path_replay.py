@@ -13,17 +13,17 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from linearizability.named_tuples import exact
-from model_checks.counterexamples.annotated_trace import Step, build_trace
-from model_checks.counterexamples.disabled_actions import (
+from telegraft.model_checks.counterexamples.annotated_trace import Step, build_trace
+from telegraft.model_checks.counterexamples.disabled_actions import (
     Enablement,
     Explanation,
     actions_near_start,
     explain_action,
     vocabulary_of,
 )
-from model_checks.counterexamples.notation import NotationError, action_text, digest_of, text_of
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.explorer.result import Path
+from telegraft.model_checks.counterexamples.notation import NotationError, action_text, digest_of, text_of
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.explorer.result import Path
 
 MAX_STEPS = 1000
 """Maximum path length. Its URL is then a quarter of what the server accepts."""

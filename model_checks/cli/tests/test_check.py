@@ -12,15 +12,15 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner, Result
 
-from model_checks import profiles
-from model_checks.cli import model_app
-from model_checks.cli.check import free_cores, progress_printer
-from model_checks.explorer import bounded_memory
-from model_checks.explorer.limits import Progress
-from model_checks.explorer.tests.toys import NO_LEADER
-from model_checks.explorer.transition_system import ExplorerError, WorkerLost
-from spec import raft_tla
-from spec.language import Always
+from telegraft.model_checks import profiles
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.cli.check import free_cores, progress_printer
+from telegraft.model_checks.explorer import bounded_memory
+from telegraft.model_checks.explorer.limits import Progress
+from telegraft.model_checks.explorer.tests.toys import NO_LEADER
+from telegraft.model_checks.explorer.transition_system import ExplorerError, WorkerLost
+from telegraft.spec import raft_tla
+from telegraft.spec.language import Always
 
 
 def run(*arguments: str) -> Result:
@@ -180,7 +180,7 @@ def test_a_search_that_runs_out_of_memory_is_unknown(monkeypatch: pytest.MonkeyP
     def exhausting(*arguments: Any, **options: Any) -> None:
         raise MemoryError
 
-    monkeypatch.setattr("model_checks.cli.check.explore", exhausting)
+    monkeypatch.setattr("telegraft.model_checks.cli.check.explore", exhausting)
     result = run("--profile", "two-phase-3", "--json")
     assert result.exit_code == 3
     assert json.loads(result.stdout)["verdict"] == "unknown"
@@ -191,7 +191,7 @@ def test_a_worker_that_is_lost_is_unknown(monkeypatch: pytest.MonkeyPatch) -> No
     def losing(*arguments: Any, **options: Any) -> None:
         raise WorkerLost
 
-    monkeypatch.setattr("model_checks.cli.check.explore", losing)
+    monkeypatch.setattr("telegraft.model_checks.cli.check.explore", losing)
     result = run("--profile", "two-phase-3")
     assert result.exit_code == 3
     assert "--jobs 1" in result.stderr

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 import pytest
 from typer.testing import CliRunner
 
-from model_checks.cli import model_app
+from telegraft.model_checks.cli import model_app
 
 
 @pytest.fixture(autouse=True)

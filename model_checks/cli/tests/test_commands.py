@@ -14,18 +14,18 @@ from typing import Literal
 import pytest
 from typer.testing import CliRunner, Result
 
-from model_checks import profiles
-from model_checks.cli import model_app, saved_paths
-from model_checks.cli.saved_paths import find_model
-from model_checks.counterexamples import disabled_actions
-from model_checks.counterexamples.path_file import write
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.counterexamples.tests import lock, paths
-from model_checks.counterexamples.tests.html_parser import Document
-from model_checks.explorer.result import Path
-from spec import raft, raft_tla
-from spec.raft import state
-from spec.raft_tla.state_and_actions import Action
+from telegraft.model_checks import profiles
+from telegraft.model_checks.cli import model_app, saved_paths
+from telegraft.model_checks.cli.saved_paths import find_model
+from telegraft.model_checks.counterexamples import disabled_actions
+from telegraft.model_checks.counterexamples.path_file import write
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.counterexamples.tests import lock, paths
+from telegraft.model_checks.counterexamples.tests.html_parser import Document
+from telegraft.model_checks.explorer.result import Path
+from telegraft.spec import raft, raft_tla
+from telegraft.spec.raft import state
+from telegraft.spec.raft_tla.state_and_actions import Action
 
 LOCK = ModelInstance("lock", lock, paths.BUGGY)
 
@@ -299,7 +299,7 @@ def test_an_internal_error_never_exits_like_a_violation(
     def failing(*arguments: object, **options: object) -> None:
         raise accident
 
-    monkeypatch.setattr("model_checks.cli.saved_paths.as_text", failing)
+    monkeypatch.setattr("telegraft.model_checks.cli.saved_paths.as_text", failing)
     result = run("replay", election)
     assert result.exit_code == exit_code
     assert words in result.stderr
@@ -347,7 +347,7 @@ def test_explore_requires_a_profile_or_a_path(arguments: list[str]) -> None:
 @pytest.mark.nightly
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_explore_prints_its_url_and_exits_on_a_signal(election: File, number: signal.Signals) -> None:
-    code = "from model_checks.cli import model_app; model_app(prog_name='telegraft model')"
+    code = "from telegraft.model_checks.cli import model_app; model_app(prog_name='telegraft model')"
     arguments = ["explore", "--path", str(election), "--port", "0", "--json"]
     command = [sys.executable, "-P", "-c", code, *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process, ExitStack() as end:

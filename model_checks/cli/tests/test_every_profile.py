@@ -11,15 +11,15 @@ import msgspec
 import pytest
 from typer.testing import CliRunner, Result
 
-from model_checks import profiles
-from model_checks.cli import model_app
-from model_checks.cli.saved_paths import find_model
-from model_checks.counterexamples import disabled_actions, path_file
-from model_checks.counterexamples.notation import Vocabulary, action_text, digest_of, text_of
-from model_checks.counterexamples.path_file import read, write
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.explorer.result import Path
-from spec import raft
+from telegraft.model_checks import profiles
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.cli.saved_paths import find_model
+from telegraft.model_checks.counterexamples import disabled_actions, path_file
+from telegraft.model_checks.counterexamples.notation import Vocabulary, action_text, digest_of, text_of
+from telegraft.model_checks.counterexamples.path_file import read, write
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.explorer.result import Path
+from telegraft.spec import raft
 
 pytestmark = pytest.mark.long
 

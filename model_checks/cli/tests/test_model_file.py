@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from model_checks.cli import model_app
+from telegraft.model_checks.cli import model_app
 
 TANK = """
 from dataclasses import dataclass
@@ -111,7 +111,7 @@ def test_a_search_that_ends_at_a_limit_says_what_to_do():
 
 
 def test_an_interrupted_search_is_not_told_to_raise_its_limit(monkeypatch):
-    monkeypatch.setattr("model_checks.cli.check.deferred_interrupt", lambda: nullcontext(lambda: True))
+    monkeypatch.setattr("telegraft.model_checks.cli.check.deferred_interrupt", lambda: nullcontext(lambda: True))
     printed = check(TANK, "--deadline 600").stdout
     assert "an interrupt" in printed
     assert "raise the limit" not in printed
@@ -211,9 +211,9 @@ def test_wrong_arguments_are_usage_errors(arguments, message):
 
 WITH_WORKERS = """
 import os, pathlib
-from model_checks.explorer.explore import explore
-from model_checks.profiles.model_file import load
-from spec.language import Always
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.profiles.model_file import load
+from telegraft.spec.language import Always
 
 model = load(pathlib.Path("tank.py"))
 model.specification.actions = lambda c, tank: [1, 2] if tank.level < 20 else []

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner, Result
 
-from model_checks.cli import model_app
-from model_checks.cli.mutants import check_mutant
-from model_checks.mutants.specification import SPECIFICATION_BUGS
-from model_checks.profiles import PROFILES
-from spec import raft
-from spec.language import Sometimes, SometimesStep
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.cli.mutants import check_mutant
+from telegraft.model_checks.mutants.specification import SPECIFICATION_BUGS
+from telegraft.model_checks.profiles import PROFILES
+from telegraft.spec import raft
+from telegraft.spec.language import Sometimes, SometimesStep
 
 SLOW = {
     "a shorter log is as good",

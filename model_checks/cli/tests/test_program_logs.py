@@ -12,10 +12,10 @@ from xml.etree import ElementTree
 import pytest
 from typer.testing import CliRunner
 
-from model_checks.cli import model_app
-from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.validation import validate
-from model_checks.model_source import load_model
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.conformance.program_logs.model import LogModel
+from telegraft.model_checks.conformance.program_logs.validation import validate
+from telegraft.model_checks.model_source import load_model
 
 TANK = """
 from typing import NamedTuple
@@ -288,7 +288,7 @@ def test_page_does_not_overwrite_a_log():
     assert Path("log.jsonl").read_text() == FILL
 
 
-MANUAL = Path(__file__).parents[3] / "docs/conformance/program_logs.md"
+MANUAL = Path(__file__).resolve().parents[3] / "docs/conformance/program_logs.md"
 
 
 def documented_filter():
@@ -432,7 +432,7 @@ def test_runs_of_the_manual_drive_a_program_and_find_its_bug():
 
 @pytest.fixture
 def short_survey(monkeypatch):
-    monkeypatch.setattr("model_checks.explorer.model_audit.SURVEYED_STEPS", 10)
+    monkeypatch.setattr("telegraft.model_checks.explorer.model_audit.SURVEYED_STEPS", 10)
 
 
 DEEP = """

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from model_checks.cli import model_app
-from model_checks.cli.saved_paths import read_path
-from model_checks.counterexamples.path_file import dumps
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.cli.saved_paths import read_path
+from telegraft.model_checks.counterexamples.path_file import dumps
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any, TypeAlias, get_args, get_type_hints
 
-from model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver
-from spec import chat
-from spec.chat import account_types, notifications
+from telegraft.model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types, notifications
 
 REQUESTS: tuple[Any, ...] = get_args(account_types.Request)
 """The types of all commands and queries."""

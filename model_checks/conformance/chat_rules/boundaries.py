@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import cycle, islice, product
 
-from impl.chat.rules.erasure import MAX_FORGOTTEN_MEMBERSHIPS
-from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import (
+from telegraft.impl.chat.rules.erasure import MAX_FORGOTTEN_MEMBERSHIPS
+from telegraft.model_checks.conformance.chat_rules import steps
+from telegraft.model_checks.conformance.chat_rules.arguments import (
     REQUESTS,
     UNKNOWN_ID,
     Values,
@@ -19,13 +19,13 @@ from model_checks.conformance.chat_rules.arguments import (
     choices_for,
     each_file,
 )
-from model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver, Scenario
-from model_checks.conformance.chat_rules.join_links import use_link
-from model_checks.conformance.chat_rules.notifications import ask_at_each_level
-from model_checks.conformance.chat_rules.steps import Event
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat import (
+from telegraft.model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver, Scenario
+from telegraft.model_checks.conformance.chat_rules.join_links import use_link
+from telegraft.model_checks.conformance.chat_rules.notifications import ask_at_each_level
+from telegraft.model_checks.conformance.chat_rules.steps import Event
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat import (
     erasure,
     file_types,
     files,
@@ -38,7 +38,7 @@ from spec.chat import (
     unread,
     user_views,
 )
-from spec.chat.account_types import InSession
+from telegraft.spec.chat.account_types import InSession
 
 EVERYTHING = chat.Page(0, 100)
 

@@ -15,8 +15,8 @@ from functools import partial
 from types import ModuleType
 from typing import Literal, NamedTuple
 
-from model_checks.conformance.chat_lockstep import MISMATCHES, Divergence
-from model_checks.conformance.chat_rules import (
+from telegraft.model_checks.conformance.chat_lockstep import MISMATCHES, Divergence
+from telegraft.model_checks.conformance.chat_rules import (
     boundaries,
     counterexample,
     files,
@@ -32,12 +32,12 @@ from model_checks.conformance.chat_rules import (
     timelines,
     walks,
 )
-from model_checks.conformance.chat_rules.arguments import REQUESTS
-from model_checks.conformance.chat_rules.branches import BranchCoverage
-from model_checks.conformance.chat_rules.counterexample import Counterexample
-from model_checks.conformance.chat_rules.driver import Driver, Scenario
-from model_checks.conformance.chat_rules.steps import Event, Step
-from spec import chat
+from telegraft.model_checks.conformance.chat_rules.arguments import REQUESTS
+from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
+from telegraft.model_checks.conformance.chat_rules.counterexample import Counterexample
+from telegraft.model_checks.conformance.chat_rules.driver import Driver, Scenario
+from telegraft.model_checks.conformance.chat_rules.steps import Event, Step
+from telegraft.spec import chat
 
 
 class Size(NamedTuple):

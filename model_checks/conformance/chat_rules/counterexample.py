@@ -7,12 +7,12 @@ from contextlib import closing
 from itertools import combinations, permutations, product
 from typing import Any, NamedTuple
 
-from model_checks.conformance.chat_lockstep import Divergence, request_of
-from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.executor import Executor
-from model_checks.conformance.chat_rules.steps import Step
-from spec import chat
-from spec.chat.account_types import InSession
+from telegraft.model_checks.conformance.chat_lockstep import Divergence, request_of
+from telegraft.model_checks.conformance.chat_rules import steps
+from telegraft.model_checks.conformance.chat_rules.executor import Executor
+from telegraft.model_checks.conformance.chat_rules.steps import Step
+from telegraft.spec import chat
+from telegraft.spec.chat.account_types import InSession
 
 MAX_WORK = 100_000
 """The work after which the shrinking of one trace stops, in replayed steps: about ten seconds."""

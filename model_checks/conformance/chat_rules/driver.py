@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, TypeAlias
 
-from model_checks.conformance.chat_lockstep import request_of, stamped
-from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.branches import BranchCoverage
-from model_checks.conformance.chat_rules.executor import Executor
-from model_checks.conformance.chat_rules.steps import Event, Step
-from spec import chat
-from spec.chat.account_types import (
+from telegraft.model_checks.conformance.chat_lockstep import request_of, stamped
+from telegraft.model_checks.conformance.chat_rules import steps
+from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
+from telegraft.model_checks.conformance.chat_rules.executor import Executor
+from telegraft.model_checks.conformance.chat_rules.steps import Event, Step
+from telegraft.spec import chat
+from telegraft.spec.chat.account_types import (
     Command,
     DoneInPart,
     InSession,
@@ -25,8 +25,8 @@ from spec.chat.account_types import (
     State,
     SubscribePush,
 )
-from spec.chat.file_types import BeginUpload, PutChunk, SendFiles
-from spec.chat.files import CHUNK_BYTES
+from telegraft.spec.chat.file_types import BeginUpload, PutChunk, SendFiles
+from telegraft.spec.chat.files import CHUNK_BYTES
 
 PASSWORD = "hash"
 

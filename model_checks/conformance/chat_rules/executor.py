@@ -11,18 +11,18 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple, assert_never
 
-from impl.chat import commands as impl
-from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import IN_MEMORY, read_pragma, update_user_version
-from impl.chat.store.epochs import Epoch, save_epoch
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, attempt, expect, request_of
-from model_checks.conformance.chat_rules import plugin, reads, side_effects, steps
-from model_checks.conformance.chat_rules.steps import Event, Step
-from spec import chat
-from spec.chat import account_types, erasure, file_types, notifications
-from spec.chat.plugin import State as PluginState
+from telegraft.impl.chat import commands as impl
+from telegraft.impl.chat.search_index import SearchIndex
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import IN_MEMORY, read_pragma, update_user_version
+from telegraft.impl.chat.store.epochs import Epoch, save_epoch
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, attempt, expect, request_of
+from telegraft.model_checks.conformance.chat_rules import plugin, reads, side_effects, steps
+from telegraft.model_checks.conformance.chat_rules.steps import Event, Step
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types, erasure, file_types, notifications
+from telegraft.spec.chat.plugin import State as PluginState
 
 SMALL_LIMITS = Limits(
     max_cached_members=4,

@@ -10,15 +10,23 @@ from collections.abc import Sequence
 from itertools import product
 from typing import get_args
 
-from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests, each_file
-from model_checks.conformance.chat_rules.driver import CONTENTS, QUOTA_BYTES, Driver
-from model_checks.conformance.chat_rules.steps import Event
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat import file_types, timeline, user_views
-from spec.chat.file_types import BeginUpload, FindFileUsage, ListFiles, PutChunk, ReadChunk, RemoveFiles, SendFiles
-from spec.chat.files import CHUNK_BYTES
+from telegraft.model_checks.conformance.chat_rules import steps
+from telegraft.model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests, each_file
+from telegraft.model_checks.conformance.chat_rules.driver import CONTENTS, QUOTA_BYTES, Driver
+from telegraft.model_checks.conformance.chat_rules.steps import Event
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat import file_types, timeline, user_views
+from telegraft.spec.chat.file_types import (
+    BeginUpload,
+    FindFileUsage,
+    ListFiles,
+    PutChunk,
+    ReadChunk,
+    RemoveFiles,
+    SendFiles,
+)
+from telegraft.spec.chat.files import CHUNK_BYTES
 
 FILE_REQUESTS = get_args(file_types.FileWrite | file_types.FileQuery)
 

@@ -6,14 +6,14 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import product
 
-from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import all_requests
-from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
-from model_checks.conformance.chat_rules.steps import Event
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat.account_types import InSession
-from spec.chat.erasure import WITHDRAWAL_UNITS
+from telegraft.model_checks.conformance.chat_rules import steps
+from telegraft.model_checks.conformance.chat_rules.arguments import all_requests
+from telegraft.model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
+from telegraft.model_checks.conformance.chat_rules.steps import Event
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat.account_types import InSession
+from telegraft.spec.chat.erasure import WITHDRAWAL_UNITS
 
 VERSIONS = (chat.RULES_V6, chat.RULES_V7)
 

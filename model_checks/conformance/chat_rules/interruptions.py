@@ -8,7 +8,7 @@ from __future__ import annotations
 from functools import partial
 from random import Random
 
-from model_checks.conformance.chat_rules import (
+from telegraft.model_checks.conformance.chat_rules import (
     boundaries,
     files,
     grants,
@@ -18,8 +18,8 @@ from model_checks.conformance.chat_rules import (
     sequences,
     walks,
 )
-from model_checks.conformance.chat_rules.driver import Driver, Scenario
-from model_checks.conformance.chat_rules.steps import Event
+from telegraft.model_checks.conformance.chat_rules.driver import Driver, Scenario
+from telegraft.model_checks.conformance.chat_rules.steps import Event
 
 EVENTS = (Event.ROLL_BACK, Event.RESTART, Event.NEW_TERM)
 RATE = 0.15

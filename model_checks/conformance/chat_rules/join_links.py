@@ -5,14 +5,14 @@ from __future__ import annotations
 from functools import partial
 from itertools import product
 
-from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests
-from model_checks.conformance.chat_rules.driver import PASSWORD, Driver
-from model_checks.conformance.chat_rules.steps import Event
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat import user_views
-from spec.chat.account_types import InSession
+from telegraft.model_checks.conformance.chat_rules import steps
+from telegraft.model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests
+from telegraft.model_checks.conformance.chat_rules.driver import PASSWORD, Driver
+from telegraft.model_checks.conformance.chat_rules.steps import Event
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat import user_views
+from telegraft.spec.chat.account_types import InSession
 
 LASTS_MS = 2 * chat.RETENTION_MS
 

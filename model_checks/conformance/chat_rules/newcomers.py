@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import product
 
-from model_checks.conformance.chat_rules.arguments import Values, all_requests
-from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
-from model_checks.conformance.chat_rules.steps import Event
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat.account_types import InSession
+from telegraft.model_checks.conformance.chat_rules.arguments import Values, all_requests
+from telegraft.model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
+from telegraft.model_checks.conformance.chat_rules.steps import Event
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat.account_types import InSession
 
 VERSIONS = (chat.RULES_V7, chat.RULES_V10)
 

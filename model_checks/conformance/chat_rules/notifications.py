@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import product
 
-from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, all_requests
-from model_checks.conformance.chat_rules.driver import PASSWORD, Driver
-from model_checks.conformance.chat_rules.steps import Event
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat import timeline, user_views
-from spec.chat.account_types import InSession
-from spec.chat.notifications import LEVELS
+from telegraft.model_checks.conformance.chat_rules import steps
+from telegraft.model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, all_requests
+from telegraft.model_checks.conformance.chat_rules.driver import PASSWORD, Driver
+from telegraft.model_checks.conformance.chat_rules.steps import Event
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat import timeline, user_views
+from telegraft.spec.chat.account_types import InSession
+from telegraft.spec.chat.notifications import LEVELS
 
 EVERYTHING = chat.Page(0, 100)
 

@@ -8,16 +8,16 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from impl.chat import commands as impl
-from impl.chat.snowflake import EPOCH_MS
-from impl.chat.store.logical_state import UnusableEntry
-from impl.plugin.process import Outcome, PluginProcess, ProcessFailed
-from impl.plugin.rows import Rows
-from model_checks.conformance.chat_lockstep import Lockstep, attempt, expect, to_spec
-from model_checks.conformance.chat_rules.reads import session_rejection
-from model_checks.conformance.chat_rules.steps import CallPlugin
-from spec import chat
-from spec.chat import plugin
+from telegraft.impl.chat import commands as impl
+from telegraft.impl.chat.snowflake import EPOCH_MS
+from telegraft.impl.chat.store.logical_state import UnusableEntry
+from telegraft.impl.plugin.process import Outcome, PluginProcess, ProcessFailed
+from telegraft.impl.plugin.rows import Rows
+from telegraft.model_checks.conformance.chat_lockstep import Lockstep, attempt, expect, to_spec
+from telegraft.model_checks.conformance.chat_rules.reads import session_rejection
+from telegraft.model_checks.conformance.chat_rules.steps import CallPlugin
+from telegraft.spec import chat
+from telegraft.spec.chat import plugin
 
 COMMAND_ATTEMPTS = 3
 QUERY_ATTEMPTS = 2

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from itertools import product
 
-from model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests
-from model_checks.conformance.chat_rules.driver import PASSWORD, Driver
-from model_checks.conformance.chat_rules.steps import Event
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat import sessions
-from spec.chat.account_types import InSession
+from telegraft.model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests
+from telegraft.model_checks.conformance.chat_rules.driver import PASSWORD, Driver
+from telegraft.model_checks.conformance.chat_rules.steps import Event
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat import sessions
+from telegraft.spec.chat.account_types import InSession
 
 LIST_ALL = account.ListPushSubscriptions(chat.Page(0, 100))
 

@@ -6,14 +6,14 @@ from contextlib import closing
 
 import msgspec
 
-from impl.chat import commands as impl
-from impl.chat import text as impl_text
-from impl.chat.search_index import SearchIndex, SearchQuery
-from impl.chat.store.epochs import Epoch
-from model_checks.conformance.chat_lockstep import Lockstep, attempt, check_derived, expect, to_spec
-from model_checks.conformance.chat_rules.steps import CatchUp, Search, Tokenize
-from spec import chat
-from spec.chat import account_types, mentions, search, service, subscriptions
+from telegraft.impl.chat import commands as impl
+from telegraft.impl.chat import text as impl_text
+from telegraft.impl.chat.search_index import SearchIndex, SearchQuery
+from telegraft.impl.chat.store.epochs import Epoch
+from telegraft.model_checks.conformance.chat_lockstep import Lockstep, attempt, check_derived, expect, to_spec
+from telegraft.model_checks.conformance.chat_rules.steps import CatchUp, Search, Tokenize
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types, mentions, search, service, subscriptions
 
 MAX_PAGES = 2000
 """More pages than any read of these small states needs."""

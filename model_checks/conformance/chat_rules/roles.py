@@ -14,12 +14,12 @@ from itertools import product
 from random import Random
 from typing import Any, NamedTuple
 
-from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests
-from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
-from spec import chat
-from spec.chat import account_types, file_types, permissions, user_views
-from spec.chat.permissions import Action
+from telegraft.model_checks.conformance.chat_rules import steps
+from telegraft.model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests
+from telegraft.model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types, file_types, permissions, user_views
+from telegraft.spec.chat.permissions import Action
 
 USERS = (1, 2, 3)
 NAMES = ("ann", "bob", "cat")

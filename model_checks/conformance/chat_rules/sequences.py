@@ -5,15 +5,15 @@ from __future__ import annotations
 from itertools import product
 from typing import Any
 
-from model_checks.conformance.chat_rules import plugin, steps
-from model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests
-from model_checks.conformance.chat_rules.driver import Driver
-from model_checks.conformance.chat_rules.steps import Event
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat import timeline, user_views
-from spec.chat.account_types import InSession
-from spec.chat.plugin import MAX_REPLY_BYTES
+from telegraft.model_checks.conformance.chat_rules import plugin, steps
+from telegraft.model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests
+from telegraft.model_checks.conformance.chat_rules.driver import Driver
+from telegraft.model_checks.conformance.chat_rules.steps import Event
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat import timeline, user_views
+from telegraft.spec.chat.account_types import InSession
+from telegraft.spec.chat.plugin import MAX_REPLY_BYTES
 
 
 def retries(driver: Driver) -> None:

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from collections import Counter
 
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import derived
-from impl.chat.store.change_log import Change
-from impl.chat.store.database import FORMAT_2_USER_VERSION, FORMAT_BY_TABLE, VERSION_BY_TABLE, read_pragma
-from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES, Progress
-from impl.chat.store.snapshots import decode_header, read_blocks
-from impl.runtime.formats import CHAT_VERSIONS
-from model_checks.conformance.chat_lockstep import (
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import derived
+from telegraft.impl.chat.store.change_log import Change
+from telegraft.impl.chat.store.database import FORMAT_2_USER_VERSION, FORMAT_BY_TABLE, VERSION_BY_TABLE, read_pragma
+from telegraft.impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES, Progress
+from telegraft.impl.chat.store.snapshots import decode_header, read_blocks
+from telegraft.impl.runtime.formats import CHAT_VERSIONS
+from telegraft.model_checks.conformance.chat_lockstep import (
     Divergence,
     check_derived,
     check_stored_chunks,
@@ -23,9 +23,9 @@ from model_checks.conformance.chat_lockstep import (
     request_of,
     to_spec,
 )
-from spec import chat
-from spec.chat import account_types
-from spec.chat.account_types import Command, State
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types
+from telegraft.spec.chat.account_types import Command, State
 
 _NEEDED_VERSION = "SELECT max({})".format(
     ", ".join(

@@ -5,9 +5,9 @@ from __future__ import annotations
 from enum import Enum
 from typing import NamedTuple, TypeAlias
 
-from spec import chat
-from spec.chat import RULES_V10, user_views
-from spec.chat.account_types import Command
+from telegraft.spec import chat
+from telegraft.spec.chat import RULES_V10, user_views
+from telegraft.spec.chat.account_types import Command
 
 SHARING = (chat.Send, chat.SendAsBot, chat.SendAbout, user_views.MoveMarker)
 """The writes of which a leader puts concurrent ones into one entry."""

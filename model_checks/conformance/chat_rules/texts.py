@@ -5,9 +5,9 @@ from __future__ import annotations
 from itertools import chain
 from random import Random
 
-from model_checks.conformance.chat_rules.driver import Driver
-from model_checks.conformance.chat_rules.steps import Tokenize
-from spec.chat import mentions, search
+from telegraft.model_checks.conformance.chat_rules.driver import Driver
+from telegraft.model_checks.conformance.chat_rules.steps import Tokenize
+from telegraft.spec.chat import mentions, search
 
 MARKDOWN = (
     *("@ann", "@Bob", " @cat", " @d.e-", "@", "a", ".", "_", "-", "\u00e9", "\ub2d8"),

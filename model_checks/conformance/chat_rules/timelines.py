@@ -5,11 +5,11 @@ from __future__ import annotations
 from itertools import product
 from random import Random
 
-from model_checks.conformance.chat_rules.driver import Driver
-from model_checks.conformance.chat_rules.steps import Event
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat import reactions, timeline, user_views
+from telegraft.model_checks.conformance.chat_rules.driver import Driver
+from telegraft.model_checks.conformance.chat_rules.steps import Event
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat import reactions, timeline, user_views
 
 HEARTS = ("\u2764", "\u2764\ufe0e", "\u2764\ufe0f", "\u2764\ufe0e\ufe0f", "\u2764\ufe0f\ufe0e")
 """Spellings of one reaction, one more than ``MAX_OWN_SPELLINGS``."""

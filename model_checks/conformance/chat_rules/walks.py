@@ -9,15 +9,15 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from impl.chat.commands.batch_entry import can_batch
-from model_checks.conformance.chat_lockstep import request_of, stamped, to_impl
-from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, choices_for, each_file
-from model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver
-from model_checks.conformance.chat_rules.steps import Event
-from spec import chat
-from spec.chat import account_types, file_types, sessions, timeline, user_views
-from spec.chat.account_types import Command, InSession
+from telegraft.impl.chat.commands.batch_entry import can_batch
+from telegraft.model_checks.conformance.chat_lockstep import request_of, stamped, to_impl
+from telegraft.model_checks.conformance.chat_rules import steps
+from telegraft.model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, choices_for, each_file
+from telegraft.model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver
+from telegraft.model_checks.conformance.chat_rules.steps import Event
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types, file_types, sessions, timeline, user_views
+from telegraft.spec.chat.account_types import Command, InSession
 
 LENGTH = 300
 

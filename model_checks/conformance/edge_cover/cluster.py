@@ -13,18 +13,18 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any
 
-from impl.raft.configuration import initial_configuration
-from impl.raft.core import Core
-from impl.raft.events import ChunkStored, Compact, Effects, Event, Receive, Token
-from impl.raft.messages import Base, HardState, InstallSnapshot, Message
-from impl.raft.messages import Entry as CoreEntry
-from impl.raft.observation import HiddenState, hidden_state, observed
-from impl.raft.settings import Settings
-from model_checks.conformance import client_replies, refinement_mapping
-from model_checks.conformance.lockstep import Lockstep
-from spec.raft import state as values
-from spec.raft.constants import Constants
-from spec.raft.state import Action, Id, State
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import ChunkStored, Compact, Effects, Event, Receive, Token
+from telegraft.impl.raft.messages import Base, HardState, InstallSnapshot, Message
+from telegraft.impl.raft.messages import Entry as CoreEntry
+from telegraft.impl.raft.observation import HiddenState, hidden_state, observed
+from telegraft.impl.raft.settings import Settings
+from telegraft.model_checks.conformance import client_replies, refinement_mapping
+from telegraft.model_checks.conformance.lockstep import Lockstep
+from telegraft.spec.raft import state as values
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.state import Action, Id, State
 
 ELECTION_TICKS = 3
 HEARTBEAT_TICKS = 2

@@ -12,8 +12,8 @@ A node sees only messages, so trial results are cached per node. Nodes are equiv
 ``_unspecified`` state and pending requests match.
 
 The core sends entries in nearly every step, and each send is an edge of its own. Sends may be delayed (see
-``impl.raft.events``), so a path is also followed with any subset of them, which reaches states where a leader has sent
-nothing yet. An omitted message may be sent later, wherever the specification would send it.
+``telegraft.impl.raft.events``), so a path is also followed with any subset of them, which reaches states where a leader
+has sent nothing yet. An omitted message may be sent later, wherever the specification would send it.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
-from impl.raft.core import Core
-from impl.raft.events import (
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import (
     ChunkStored,
     Compact,
     DiskSpace,
@@ -38,9 +38,9 @@ from impl.raft.events import (
     Transfer,
     Unreachable,
 )
-from impl.raft.leader import STALLED_ELECTION_TIMEOUTS
-from impl.raft.messages import AppendEntries, InstallSnapshot, Member, RequestVote
-from model_checks.conformance.edge_cover.cluster import (
+from telegraft.impl.raft.leader import STALLED_ELECTION_TIMEOUTS
+from telegraft.impl.raft.messages import AppendEntries, InstallSnapshot, Member, RequestVote
+from telegraft.model_checks.conformance.edge_cover.cluster import (
     ELECTION_TICKS,
     SNAPSHOT,
     Cluster,
@@ -49,17 +49,17 @@ from model_checks.conformance.edge_cover.cluster import (
     Trial,
     TrialResult,
 )
-from model_checks.conformance.edge_cover.excluded_edges import (
+from telegraft.model_checks.conformance.edge_cover.excluded_edges import (
     NO_ATTEMPT,
     NOTHING,
     OTHER_ENTRIES,
     MissedEdge,
     is_intended,
 )
-from model_checks.conformance.edge_cover.models import Graph, StateId
-from model_checks.conformance.lockstep import NotRefined
-from spec.raft.constants import Features
-from spec.raft.state import Action, Id, Message, State
+from telegraft.model_checks.conformance.edge_cover.models import Graph, StateId
+from telegraft.model_checks.conformance.lockstep import NotRefined
+from telegraft.spec.raft.constants import Features
+from telegraft.spec.raft.state import Action, Id, Message, State
 
 Attempt: TypeAlias = tuple[str, Callable[[Trial], object]]
 """A description, unique among the attempts from one state, and the function that executes it."""

@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from impl.raft.core import Core
-from impl.raft.messages import NOBODY
-from model_checks.conformance.edge_cover.cluster import Node
-from spec.raft import state
-from spec.raft.constants import Constants
-from spec.raft.rules import configuration_index, configuration_of, is_quorum
-from spec.raft.state import Action, Configuration, Server
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.messages import NOBODY
+from telegraft.model_checks.conformance.edge_cover.cluster import Node
+from telegraft.spec.raft import state
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.rules import configuration_index, configuration_of, is_quorum
+from telegraft.spec.raft.state import Action, Configuration, Server
 
 NOTHING = "nothing happens"
 OTHER_ENTRIES = "other entries instead"

@@ -12,13 +12,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
-from model_checks.conformance.lockstep import FEATURES
-from model_checks.explorer.compiled_steps import GroupedSystem
-from spec import raft
-from spec.language import Disabled, Group
-from spec.raft.cluster_steps import server_step
-from spec.raft.constants import Constants, Features
-from spec.raft.state import Action, Id, State
+from telegraft.model_checks.conformance.lockstep import FEATURES
+from telegraft.model_checks.explorer.compiled_steps import GroupedSystem
+from telegraft.spec import raft
+from telegraft.spec.language import Disabled, Group
+from telegraft.spec.raft.cluster_steps import server_step
+from telegraft.spec.raft.constants import Constants, Features
+from telegraft.spec.raft.state import Action, Id, State
 
 StateId: TypeAlias = int
 
@@ -79,7 +79,7 @@ def build_graph(constants: Constants, changes: tuple[Change, ...] = (), max_stat
 
 
 class RaftForCores:
-    """Adapts ``spec.raft`` to a core's requests: byte payloads, and membership changes with learners."""
+    """Adapts ``telegraft.spec.raft`` to a core's requests: byte payloads, and membership changes with learners."""
 
     def __init__(self, changes: tuple[Change, ...]) -> None:
         self._changes = changes

@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from impl.raft.core import Core
-from model_checks.conformance.edge_cover.driver import Failure, cover
-from model_checks.conformance.edge_cover.excluded_edges import BY_DESIGN
-from model_checks.conformance.edge_cover.models import Model, build_graph
-from spec.raft.server_actions import RULES
+from telegraft.impl.raft.core import Core
+from telegraft.model_checks.conformance.edge_cover.driver import Failure, cover
+from telegraft.model_checks.conformance.edge_cover.excluded_edges import BY_DESIGN
+from telegraft.model_checks.conformance.edge_cover.models import Model, build_graph
+from telegraft.spec.raft.server_actions import RULES
 
 NETWORK = ("DropMessage", "DuplicateMessage")
 """Network actions, which are executed but not counted."""

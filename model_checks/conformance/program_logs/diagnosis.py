@@ -7,9 +7,9 @@ import unicodedata
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from model_checks.conformance.program_logs.logged_step import LoggedStep, json_text
-from model_checks.conformance.program_logs.search import Candidate, Search
-from model_checks.conformance.program_logs.values import (
+from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep, json_text
+from telegraft.model_checks.conformance.program_logs.search import Candidate, Search
+from telegraft.model_checks.conformance.program_logs.values import (
     class_key,
     distinct_text,
     matches,
@@ -17,8 +17,8 @@ from model_checks.conformance.program_logs.values import (
     record_fields,
     resolve,
 )
-from model_checks.counterexamples.disabled_actions import Enablement, actions_near, explain_action
-from model_checks.counterexamples.notation import (
+from telegraft.model_checks.counterexamples.disabled_actions import Enablement, actions_near, explain_action
+from telegraft.model_checks.counterexamples.notation import (
     NotationError,
     action_name,
     action_parameters,

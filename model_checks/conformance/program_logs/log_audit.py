@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from typing import Any
 
-from model_checks.counterexamples.notation import action_name
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.explorer.audit.mistake import Mistake
-from model_checks.explorer.model_audit import audit_model
-from model_checks.explorer.named_tuples import watching
-from spec.language import Property
+from telegraft.model_checks.counterexamples.notation import action_name
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.explorer.audit.mistake import Mistake
+from telegraft.model_checks.explorer.model_audit import audit_model
+from telegraft.model_checks.explorer.named_tuples import watching
+from telegraft.spec.language import Property
 
 FIRST_USES = 50
 USES_BETWEEN_SAMPLES = 97

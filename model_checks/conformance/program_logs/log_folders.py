@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from linearizability.formats.files import open_history
 from linearizability.history import HistoryError
-from model_checks.conformance.program_logs.values import resolve
+from telegraft.model_checks.conformance.program_logs.values import resolve
 
 SUFFIXES = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 

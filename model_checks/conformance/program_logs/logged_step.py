@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from model_checks.conformance.program_logs.values import (
+from telegraft.model_checks.conformance.program_logs.values import (
     ANY,
     Unnamed,
     class_key,
@@ -15,7 +15,7 @@ from model_checks.conformance.program_logs.values import (
     names_other_class,
     resolve,
 )
-from model_checks.counterexamples.notation import (
+from telegraft.model_checks.counterexamples.notation import (
     action_name,
     action_parameters,
     defaults_of,

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from model_checks.conformance.program_logs.values import folded
-from model_checks.conformance.program_logs.writers import Writers
-from model_checks.counterexamples.notation import action_name
+from telegraft.model_checks.conformance.program_logs.values import folded
+from telegraft.model_checks.conformance.program_logs.writers import Writers
+from telegraft.model_checks.counterexamples.notation import action_name
 
 BASE_WORK = 200_000
 WORK_PER_LINE = 50

@@ -13,11 +13,11 @@ from collections.abc import Iterator
 from typing import IO, Any
 
 from linearizability.history import HistoryError
-from model_checks.conformance.program_logs.logged_step import LoggedStep
-from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.reader import LogReader
-from model_checks.conformance.program_logs.values import ANY, folded, resolve
-from model_checks.counterexamples.notation import fields_of
+from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
+from telegraft.model_checks.conformance.program_logs.model import LogModel
+from telegraft.model_checks.conformance.program_logs.reader import LogReader
+from telegraft.model_checks.conformance.program_logs.values import ANY, folded, resolve
+from telegraft.model_checks.counterexamples.notation import fields_of
 
 MAX_SUGGESTED_KEYS = 20
 

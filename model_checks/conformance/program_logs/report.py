@@ -10,12 +10,12 @@ from typing import Any
 
 from linearizability.report.formatting import visible
 from linearizability.verdict import Verdict
-from model_checks.conformance.program_logs.model import SURVEYED_STATES, LogModel
-from model_checks.conformance.program_logs.validation import LogResult
-from model_checks.counterexamples.annotated_trace import Conclusion, Trace, build_trace
-from model_checks.counterexamples.text import missed_lines
-from model_checks.explorer.result import Path
-from spec.language import Liveness, Sometimes, SometimesStep
+from telegraft.model_checks.conformance.program_logs.model import SURVEYED_STATES, LogModel
+from telegraft.model_checks.conformance.program_logs.validation import LogResult
+from telegraft.model_checks.counterexamples.annotated_trace import Conclusion, Trace, build_trace
+from telegraft.model_checks.counterexamples.text import missed_lines
+from telegraft.model_checks.explorer.result import Path
+from telegraft.spec.language import Liveness, Sometimes, SometimesStep
 
 MAX_LISTED = 20
 MAX_CHARACTERS = 600

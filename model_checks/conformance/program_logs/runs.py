@@ -6,14 +6,14 @@ from collections.abc import Callable, Hashable, Iterable
 from typing import Any, NamedTuple
 
 from linearizability.report.formatting import visible
-from model_checks.conformance.program_logs.logged_step import LoggedStep
-from model_checks.conformance.program_logs.lost_lines import LostLines, TooMuchWork
-from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.parts import Parts
-from model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates
-from model_checks.counterexamples.notation import action_text
-from model_checks.counterexamples.snapshot import snapshot
-from model_checks.explorer.transition_system import MODEL_ERRORS
+from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
+from telegraft.model_checks.conformance.program_logs.lost_lines import LostLines, TooMuchWork
+from telegraft.model_checks.conformance.program_logs.model import LogModel
+from telegraft.model_checks.conformance.program_logs.parts import Parts
+from telegraft.model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates
+from telegraft.model_checks.counterexamples.notation import action_text
+from telegraft.model_checks.counterexamples.snapshot import snapshot
+from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS
 
 MAX_REMEMBERED_ENDS = 100_000
 """How many pairs of a shared line and a set of states are known to lead to no violation."""

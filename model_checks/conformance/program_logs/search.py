@@ -16,13 +16,13 @@ from functools import reduce
 from typing import Any, NamedTuple
 
 from linearizability.named_tuples import exact
-from model_checks.conformance.program_logs.logged_step import LoggedStep
-from model_checks.conformance.program_logs.lost_lines import Losses, LostLines, Needs, either
-from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.stray_fields import stray_field
-from model_checks.conformance.program_logs.values import Unnamed, matches, resolve
-from model_checks.counterexamples.notation import action_name
-from spec.language import Property
+from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
+from telegraft.model_checks.conformance.program_logs.lost_lines import Losses, LostLines, Needs, either
+from telegraft.model_checks.conformance.program_logs.model import LogModel
+from telegraft.model_checks.conformance.program_logs.stray_fields import stray_field
+from telegraft.model_checks.conformance.program_logs.values import Unnamed, matches, resolve
+from telegraft.model_checks.counterexamples.notation import action_name
+from telegraft.spec.language import Property
 
 SHOWN_STEPS = 12
 """How many steps of a behavior are kept for the report."""

@@ -10,10 +10,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-from model_checks.conformance.program_logs.logged_step import LoggedStep, json_text
-from model_checks.conformance.program_logs.values import Unnamed, as_logged, folded, matches, record_fields, resolve
-from model_checks.conformance.program_logs.writers import WRITER_KEY
-from model_checks.counterexamples.notation import text_of
+from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep, json_text
+from telegraft.model_checks.conformance.program_logs.values import (
+    Unnamed,
+    as_logged,
+    folded,
+    matches,
+    record_fields,
+    resolve,
+)
+from telegraft.model_checks.conformance.program_logs.writers import WRITER_KEY
+from telegraft.model_checks.counterexamples.notation import text_of
 
 _MISSING = object()
 

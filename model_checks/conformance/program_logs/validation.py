@@ -13,20 +13,20 @@ from typing import Any
 
 from linearizability.report.formatting import visible
 from linearizability.verdict import Verdict
-from model_checks.conformance.program_logs.diagnosis import diagnose
-from model_checks.conformance.program_logs.log_folders import is_rotated_from, older_pieces
-from model_checks.conformance.program_logs.logged_step import LoggedStep
-from model_checks.conformance.program_logs.lost_lines import Kill, LostLines
-from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.parts import Parts
-from model_checks.conformance.program_logs.reader import LogReader
-from model_checks.conformance.program_logs.runs import Ending, PartRuns, failure_text, follow
-from model_checks.conformance.program_logs.search import Candidate, Search
-from model_checks.conformance.program_logs.values import distinct_text, resolve
-from model_checks.conformance.program_logs.writers import Writers
-from model_checks.counterexamples.notation import NotationError, action_name, action_text, suggestion
-from model_checks.explorer.result import OUR_BUG
-from model_checks.explorer.transition_system import MODEL_ERRORS
+from telegraft.model_checks.conformance.program_logs.diagnosis import diagnose
+from telegraft.model_checks.conformance.program_logs.log_folders import is_rotated_from, older_pieces
+from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
+from telegraft.model_checks.conformance.program_logs.lost_lines import Kill, LostLines
+from telegraft.model_checks.conformance.program_logs.model import LogModel
+from telegraft.model_checks.conformance.program_logs.parts import Parts
+from telegraft.model_checks.conformance.program_logs.reader import LogReader
+from telegraft.model_checks.conformance.program_logs.runs import Ending, PartRuns, failure_text, follow
+from telegraft.model_checks.conformance.program_logs.search import Candidate, Search
+from telegraft.model_checks.conformance.program_logs.values import distinct_text, resolve
+from telegraft.model_checks.conformance.program_logs.writers import Writers
+from telegraft.model_checks.counterexamples.notation import NotationError, action_name, action_text, suggestion
+from telegraft.model_checks.explorer.result import OUR_BUG
+from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS
 
 MAX_IGNORED_KEYS = 100
 PROGRESS_EVERY_STEPS = 1000

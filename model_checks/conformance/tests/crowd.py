@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from model_checks.conformance.tests.lockstep_program import BothSides
-from spec import chat as spec
-from spec.chat import user_views
-from spec.chat.account_types import DoneInPart
+from telegraft.model_checks.conformance.tests.lockstep_program import BothSides
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import user_views
+from telegraft.spec.chat.account_types import DoneInPart
 
 USERS = 6
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.snapshots import prepare_state
-from model_checks.conformance.chat_lockstep import Lockstep
-from spec import chat as spec
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.snapshots import prepare_state
+from telegraft.model_checks.conformance.chat_lockstep import Lockstep
+from telegraft.spec import chat as spec
 
 
 class BothSides:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from impl.chat import commands, snowflake
-from impl.chat.commands import Send
-from impl.chat.state_machine import ChatStateMachine
-from impl.tests.cleanup import closed_after_test
-from model_checks.conformance.chat_lockstep import Lockstep, same, to_impl, to_spec
-from spec import chat as spec
-from spec.chat import user_views
-from spec.chat.account_types import CloseAccount
+from telegraft.impl.chat import commands, snowflake
+from telegraft.impl.chat.commands import Send
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.tests.cleanup import closed_after_test
+from telegraft.model_checks.conformance.chat_lockstep import Lockstep, same, to_impl, to_spec
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import user_views
+from telegraft.spec.chat.account_types import CloseAccount
 
 
 def test_a_text_that_was_read_before_is_gone_with_its_deletion() -> None:

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from impl.raft.events import Effects, Event, Read, ReadReady, Receive, Refused, Tick
-from impl.raft.messages import ReadIndex, ReadIndexResponse
-from model_checks.conformance.client_replies import (
+from telegraft.impl.raft.events import Effects, Event, Read, ReadReady, Receive, Refused, Tick
+from telegraft.impl.raft.messages import ReadIndex, ReadIndexResponse
+from telegraft.model_checks.conformance.client_replies import (
     CoreStep,
     Pending,
     Reader,
@@ -16,10 +16,10 @@ from model_checks.conformance.client_replies import (
     WrongResponse,
     check_responses,
 )
-from spec.raft import state
-from spec.raft.constants import Constants
-from spec.raft.server_actions import new_server
-from spec.raft.state import Server
+from telegraft.spec.raft import state
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.server_actions import new_server
+from telegraft.spec.raft.state import Server
 
 CONSTANTS = Constants(servers=3)
 FOLLOWER = new_server(CONSTANTS)._replace(leader=1)

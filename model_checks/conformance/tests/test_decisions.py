@@ -19,23 +19,23 @@ import pytest
 from msgspec import Struct
 from msgspec.structs import replace
 
-from harness.campaign.raft_core import lockstep
-from harness.campaign.raft_core.detectors import Probes
-from harness.campaign.raft_core.lockstep import LockstepWorld
-from harness.simulation.core import contract
-from harness.simulation.core.invariants import Violation
-from harness.simulation.core.world import World
-from impl import raft
-from impl.raft import divergence
-from impl.raft.core import Core
-from impl.raft.events import Effects, Event, ProtocolViolation, Reason, Receive
-from impl.raft.messages import NORMAL, AppendEntries, Configuration, Entry, InstallSnapshot, Message
-from impl.raft.observation import HiddenState, Observed, hidden_state, observed
-from impl.raft.progress import Progress
-from impl.raft.settings import Settings
-from model_checks.conformance.lockstep import NotRefined
-from model_checks.conformance.tests import conditions
-from spec.raft.obligations import Breach
+from telegraft.harness.campaign.raft_core import lockstep
+from telegraft.harness.campaign.raft_core.detectors import Probes
+from telegraft.harness.campaign.raft_core.lockstep import LockstepWorld
+from telegraft.harness.simulation.core import contract
+from telegraft.harness.simulation.core.invariants import Violation
+from telegraft.harness.simulation.core.world import World
+from telegraft.impl import raft
+from telegraft.impl.raft import divergence
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Effects, Event, ProtocolViolation, Reason, Receive
+from telegraft.impl.raft.messages import NORMAL, AppendEntries, Configuration, Entry, InstallSnapshot, Message
+from telegraft.impl.raft.observation import HiddenState, Observed, hidden_state, observed
+from telegraft.impl.raft.progress import Progress
+from telegraft.impl.raft.settings import Settings
+from telegraft.model_checks.conformance.lockstep import NotRefined
+from telegraft.model_checks.conformance.tests import conditions
+from telegraft.spec.raft.obligations import Breach
 
 pytestmark = pytest.mark.long
 
@@ -379,9 +379,9 @@ def scenes_of(function):
 
 
 def detector_mutants():
-    for found in pkgutil.iter_modules(raft.__path__, "impl.raft."):
+    for found in pkgutil.iter_modules(raft.__path__, "telegraft.impl.raft."):
         # ``CheckedCore`` raises only after a wrong step, which lockstep rejects in its own right.
-        if found.ispkg or found.name == "impl.raft.invariants":
+        if found.ispkg or found.name == "telegraft.impl.raft.invariants":
             continue
         module = import_module(found.name)
         for function, tree in conditions.functions_of(module):
@@ -494,6 +494,6 @@ def test_applying_before_the_term_is_synced_is_rejected(monkeypatch):
 
 
 def test_campaign_probes_the_detectors(monkeypatch):
-    monkeypatch.setattr("impl.raft.core.check_recovered", lambda *recovered: None)
+    monkeypatch.setattr("telegraft.impl.raft.core.check_recovered", lambda *recovered: None)
     with pytest.raises(Violation, match=r"^missed-alarm:"):
         lockstep.LOCKSTEP_CAMPAIGNS["faults"](1, 3).run()

@@ -6,12 +6,12 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.store import database, snapshots
-from impl.runtime.formats import CHAT_VERSIONS
-from model_checks.conformance.tests.lockstep_program import ThreeUsers
-from spec import chat as spec
-from spec.chat import account_types as accounts
-from spec.chat import directory, sessions, user_views
+from telegraft.impl.chat.store import database, snapshots
+from telegraft.impl.runtime.formats import CHAT_VERSIONS
+from telegraft.model_checks.conformance.tests.lockstep_program import ThreeUsers
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import account_types as accounts
+from telegraft.spec.chat import directory, sessions, user_views
 
 pytestmark = pytest.mark.long
 

@@ -1,14 +1,14 @@
-"""The actions of ``spec.chat.permissions`` in lockstep, under both versions of the rules, with their queries."""
+"""The actions of ``spec/chat/permissions.py`` in lockstep, under both versions of the rules, with their queries."""
 
 from __future__ import annotations
 
 import pytest
 
-from model_checks.conformance.tests.lockstep_program import BothSides
-from spec import chat as spec
-from spec.chat import permissions, user_views
-from spec.chat.account_types import DeleteChat, DoneInPart
-from spec.chat.permissions import Action
+from telegraft.model_checks.conformance.tests.lockstep_program import BothSides
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import permissions, user_views
+from telegraft.spec.chat.account_types import DeleteChat, DoneInPart
+from telegraft.spec.chat.permissions import Action
 
 pytestmark = pytest.mark.long
 

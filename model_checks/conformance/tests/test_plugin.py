@@ -1,4 +1,4 @@
-"""The state machine's way with a program of somebody else, against ``spec.chat.plugin``, in lockstep.
+"""The state machine's way with a program of somebody else, against ``telegraft.spec.chat.plugin``, in lockstep.
 
 The program carries out what the command lists: so hypothesis writes the programs. The process is killed now and then,
 and some commands kill it themselves at their first attempt.
@@ -14,14 +14,14 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from impl.chat import commands as impl
-from impl.chat.rules import plugin as plugin_rules
-from impl.chat.snowflake import TIME_SHIFT
-from impl.chat.state_machine import ChatStateMachine
-from impl.plugin.process import PluginProcess
-from impl.raft.messages import Entry
-from spec.chat import Rejected
-from spec.chat import plugin as spec
+from telegraft.impl.chat import commands as impl
+from telegraft.impl.chat.rules import plugin as plugin_rules
+from telegraft.impl.chat.snowflake import TIME_SHIFT
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.plugin.process import PluginProcess
+from telegraft.impl.raft.messages import Entry
+from telegraft.spec.chat import Rejected
+from telegraft.spec.chat import plugin as spec
 
 pytestmark = pytest.mark.long
 

@@ -10,15 +10,15 @@ from random import Random
 
 import pytest
 
-from impl.chat import commands
-from impl.chat.state_machine import ChatStateMachine
-from impl.raft.messages import Entry
-from impl.tests.cleanup import closed_after_test
-from model_checks.conformance.chat_lockstep import request_of, stamped, to_impl, to_spec
-from model_checks.mutants import Bug, injected, wrap
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat import administrators, join_links, notifications, push, service, user_views
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.tests.cleanup import closed_after_test
+from telegraft.model_checks.conformance.chat_lockstep import request_of, stamped, to_impl, to_spec
+from telegraft.model_checks.mutants import Bug, injected, wrap
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat import administrators, join_links, notifications, push, service, user_views
 
 pytestmark = pytest.mark.long
 

@@ -1,11 +1,11 @@
-"""``spec.raft`` with its features off is raft.tla in larger steps."""
+"""``telegraft.spec.raft`` with its features off is raft.tla in larger steps."""
 
 from __future__ import annotations
 
 import pytest
 
-from model_checks.conformance.raft_tla_refinement import NotRefined, Refinement
-from spec.raft.constants import Constants, Features
+from telegraft.model_checks.conformance.raft_tla_refinement import NotRefined, Refinement
+from telegraft.spec.raft.constants import Constants, Features
 
 TWO = Constants(servers=2, max_term=3, max_log=2, max_messages=2, max_copies=2)
 THREE = Constants(servers=3, standing=(1,), max_term=2, max_log=1, max_messages=3)

@@ -2,9 +2,9 @@
 
 import pytest
 
-from model_checks.conformance.tests.crowd import Crowd
-from spec import chat as spec
-from spec.chat.account_types import Done, ForgetTexts
+from telegraft.model_checks.conformance.tests.crowd import Crowd
+from telegraft.spec import chat as spec
+from telegraft.spec.chat.account_types import Done, ForgetTexts
 
 pytestmark = pytest.mark.long
 

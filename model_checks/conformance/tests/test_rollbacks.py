@@ -8,18 +8,18 @@ from typing import get_args
 
 import pytest
 
-from impl.chat import commands
-from impl.chat.out_of_process import proxy
-from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
-from impl.chat.state_machine import ChatStateMachine, writes_of
-from impl.chat.store.database import IN_MEMORY, StateUnusable, open_database
-from impl.chat.store.epochs import Epoch, save_epoch
-from impl.chat.tests.custom import KV
-from impl.chat.tests.logs import entries_of, stamp
-from impl.plugin.process import PluginProcess
-from model_checks.conformance.chat_rules.branches import BranchCoverage
-from model_checks.conformance.chat_rules.driver import Driver
-from model_checks.conformance.chat_rules.walks import walk
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.out_of_process import proxy
+from telegraft.impl.chat.out_of_process.tests.in_thread import InThread, opened, served
+from telegraft.impl.chat.state_machine import ChatStateMachine, writes_of
+from telegraft.impl.chat.store.database import IN_MEMORY, StateUnusable, open_database
+from telegraft.impl.chat.store.epochs import Epoch, save_epoch
+from telegraft.impl.chat.tests.custom import KV
+from telegraft.impl.chat.tests.logs import entries_of, stamp
+from telegraft.impl.plugin.process import PluginProcess
+from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
+from telegraft.model_checks.conformance.chat_rules.driver import Driver
+from telegraft.model_checks.conformance.chat_rules.walks import walk
 
 pytestmark = pytest.mark.long
 

@@ -1,4 +1,4 @@
-"""The search index against ``spec.chat.search``, a plain search of everything, over random programs."""
+"""The search index against ``telegraft.spec.chat.search``, a plain search of everything, over random programs."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from impl.chat import search_index as search
-from impl.chat.search_index import SearchIndex, SearchQuery, words_in
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.snapshots import prepare_state
-from impl.runtime.limits import Limits
-from model_checks.conformance.chat_lockstep import Lockstep
-from spec import chat as spec
-from spec.chat import account_types
-from spec.chat import search as searching
+from telegraft.impl.chat import search_index as search
+from telegraft.impl.chat.search_index import SearchIndex, SearchQuery, words_in
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.snapshots import prepare_state
+from telegraft.impl.runtime.limits import Limits
+from telegraft.model_checks.conformance.chat_lockstep import Lockstep
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import account_types
+from telegraft.spec.chat import search as searching
 
 pytestmark = pytest.mark.long
 

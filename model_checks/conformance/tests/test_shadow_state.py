@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from model_checks.conformance.shadow_state import LongLog, empty_log
-from spec.raft.rules import configuration_index
-from spec.raft.state import Configuration, Entry, Log
+from telegraft.model_checks.conformance.shadow_state import LongLog, empty_log
+from telegraft.spec.raft.rules import configuration_index
+from telegraft.spec.raft.state import Configuration, Entry, Log
 
 
 def entry(chance: random.Random) -> Entry:

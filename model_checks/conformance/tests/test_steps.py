@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from impl.chat.tests.logs import stamp
-from model_checks.conformance.tests.crowd import USERS, Crowd
-from spec import chat as spec
-from spec.chat import account_types, user_views
-from spec.chat.account_types import CloseAccount, DeleteChat, Done, DoneInPart, ForgetTexts
+from telegraft.impl.chat.tests.logs import stamp
+from telegraft.model_checks.conformance.tests.crowd import USERS, Crowd
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import account_types, user_views
+from telegraft.spec.chat.account_types import CloseAccount, DeleteChat, Done, DoneInPart, ForgetTexts
 
 pytestmark = pytest.mark.long
 

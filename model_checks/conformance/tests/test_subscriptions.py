@@ -1,4 +1,4 @@
-"""Subscriptions against ``spec.chat.subscriptions``, with subscribers that reconnect and lag, and injected bugs."""
+"""Subscriptions against ``spec/chat/subscriptions.py``, with subscribers that reconnect and lag, and injected bugs."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ import trio
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from impl.chat.commands import CatchUp, Cursor, QueryInSession
-from impl.chat.rules import accounts as account_rules
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.subscriptions import dispatcher as feed_module
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
-from impl.http.header_formats import ID_MAX
-from impl.runtime.limits import Limits
-from impl.tests.budget import examples
-from impl.tests.cleanup import closed_after_test
-from model_checks.conformance.chat_lockstep import Lockstep, to_spec
-from spec import chat
-from spec.chat import account_types
-from spec.chat.subscriptions import Event, events_after
+from telegraft.impl.chat.commands import CatchUp, Cursor, QueryInSession
+from telegraft.impl.chat.rules import accounts as account_rules
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.subscriptions import dispatcher as feed_module
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.tests.budget import examples
+from telegraft.impl.tests.cleanup import closed_after_test
+from telegraft.model_checks.conformance.chat_lockstep import Lockstep, to_spec
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types
+from telegraft.spec.chat.subscriptions import Event, events_after
 
 USERS, CHATS = 3, 2
 

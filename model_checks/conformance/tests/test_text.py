@@ -5,11 +5,11 @@ import unicodedata
 import pytest
 from hypothesis import given
 
-from impl.chat import text as rules
-from impl.chat import unicode_14
-from impl.chat.tests import texts
-from impl.chat.tests.texts import every_character
-from spec.chat import mentions, search
+from telegraft.impl.chat import text as rules
+from telegraft.impl.chat import unicode_14
+from telegraft.impl.chat.tests import texts
+from telegraft.impl.chat.tests.texts import every_character
+from telegraft.spec.chat import mentions, search
 
 
 @pytest.mark.long

@@ -6,16 +6,16 @@ from random import Random
 
 import pytest
 
-from impl.chat.rules import timeline as rules
-from impl.chat.rules import user_views as view_rules
-from impl.chat.store import change_runs, reactions
-from model_checks.conformance.chat_rules import timelines
-from model_checks.conformance.chat_rules.branches import BranchCoverage
-from model_checks.conformance.chat_rules.check import first_failure
-from model_checks.conformance.chat_rules.driver import Driver
-from spec import chat
-from spec.chat import subscriptions, timeline, user_views
-from spec.chat.reactions import Reaction, spelling_of
+from telegraft.impl.chat.rules import timeline as rules
+from telegraft.impl.chat.rules import user_views as view_rules
+from telegraft.impl.chat.store import change_runs, reactions
+from telegraft.model_checks.conformance.chat_rules import timelines
+from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
+from telegraft.model_checks.conformance.chat_rules.check import first_failure
+from telegraft.model_checks.conformance.chat_rules.driver import Driver
+from telegraft.spec import chat
+from telegraft.spec.chat import subscriptions, timeline, user_views
+from telegraft.spec.chat.reactions import Reaction, spelling_of
 
 pytestmark = pytest.mark.long
 

@@ -1,4 +1,4 @@
-"""Unread counts in the state machine and in ``spec.chat.unread``: nothing hides a message, and work is bounded."""
+"""Unread counts in the state machine and in ``spec/chat/unread.py``: nothing hides a message, and work is bounded."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from impl.chat import commands
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import unread as impl_unread
-from impl.chat.tests.logs import entries_of
-from model_checks.conformance.tests.lockstep_program import ThreeUsers
-from spec import chat as spec
-from spec.chat import unread, user_views
-from spec.chat.account_types import ForgetTexts
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import unread as impl_unread
+from telegraft.impl.chat.tests.logs import entries_of
+from telegraft.model_checks.conformance.tests.lockstep_program import ThreeUsers
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import unread, user_views
+from telegraft.spec.chat.account_types import ForgetTexts
 
 pytestmark = pytest.mark.long
 

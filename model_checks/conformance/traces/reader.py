@@ -1,8 +1,8 @@
 """Reads trace files and decodes their records into core events, effects and observations.
 
-A file holds the records of all runs of one node (see ``impl.raft.step_record``). Payloads are replaced by digests. A
-killed process may leave a torn line, which is skipped if the file ends or a restart follows. Anything else that cannot
-be parsed raises ``InvalidTraceFile``.
+A file holds the records of all runs of one node (see ``telegraft.impl.raft.step_record``). Payloads are replaced by
+digests. A killed process may leave a torn line, which is skipped if the file ends or a restart follows. Anything else
+that cannot be parsed raises ``InvalidTraceFile``.
 
 All files are scanned once before validation, so an unreadable trace gets no verdict. The second pass streams the
 records, so a trace may be larger than memory.
@@ -18,14 +18,24 @@ from typing import Any
 import msgspec
 from msgspec import convert
 
-from impl.raft import events
-from impl.raft.configuration import configuration_of, encode_configuration
-from impl.raft.events import Effects, Event
-from impl.raft.messages import CONFIGURATION, NO_OP, Base, Configuration, Entry, HardState, Member, Message, NodeId
-from impl.raft.observation import HiddenState, Observed
-from impl.raft.step_record import FORMAT, Record, RecordedEnd, RecordedStart, RecordedStep
-from impl.storage.identity import FIRST_INCARNATION
-from model_checks.conformance.lockstep import NotRefined
+from telegraft.impl.raft import events
+from telegraft.impl.raft.configuration import configuration_of, encode_configuration
+from telegraft.impl.raft.events import Effects, Event
+from telegraft.impl.raft.messages import (
+    CONFIGURATION,
+    NO_OP,
+    Base,
+    Configuration,
+    Entry,
+    HardState,
+    Member,
+    Message,
+    NodeId,
+)
+from telegraft.impl.raft.observation import HiddenState, Observed
+from telegraft.impl.raft.step_record import FORMAT, Record, RecordedEnd, RecordedStart, RecordedStep
+from telegraft.impl.storage.identity import FIRST_INCARNATION
+from telegraft.model_checks.conformance.lockstep import NotRefined
 
 MAX_LINE_BYTES = 256 * 1024 * 1024
 """Far above any real line: the start record of a node with a million entries takes 30 MB."""

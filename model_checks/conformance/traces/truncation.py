@@ -10,10 +10,10 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
-from impl.raft.messages import Message, ReadIndex, ReadIndexResponse, RequestVote
-from impl.raft.observation import Observed
-from spec.raft.rules import last_term, stable_index, term_at
-from spec.raft.state import NOBODY, Server
+from telegraft.impl.raft.messages import Message, ReadIndex, ReadIndexResponse, RequestVote
+from telegraft.impl.raft.observation import Observed
+from telegraft.spec.raft.rules import last_term, stable_index, term_at
+from telegraft.spec.raft.state import NOBODY, Server
 
 
 class Gap(NamedTuple):

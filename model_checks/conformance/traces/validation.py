@@ -24,13 +24,13 @@ from enum import Enum
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from impl.raft import events
-from impl.raft.messages import InstallSnapshot, Message, NodeId, ReadIndex, ReadIndexResponse, RequestVote
-from impl.raft.step_record import RecordedEnd
-from model_checks.conformance import refinement_mapping
-from model_checks.conformance.lockstep import Lockstep, NotRefined, chunk_message
-from model_checks.conformance.recovery import is_new_incarnation
-from model_checks.conformance.traces.reader import (
+from telegraft.impl.raft import events
+from telegraft.impl.raft.messages import InstallSnapshot, Message, NodeId, ReadIndex, ReadIndexResponse, RequestVote
+from telegraft.impl.raft.step_record import RecordedEnd
+from telegraft.model_checks.conformance import refinement_mapping
+from telegraft.model_checks.conformance.lockstep import Lockstep, NotRefined, chunk_message
+from telegraft.model_checks.conformance.recovery import is_new_incarnation
+from telegraft.model_checks.conformance.traces.reader import (
     Line,
     NodeTrace,
     Scan,
@@ -40,9 +40,9 @@ from model_checks.conformance.traces.reader import (
     precondition_problem,
     scan_files,
 )
-from model_checks.conformance.traces.truncation import Gap, durable_term, is_ahead_of_trace
-from spec.raft.rules import configuration_index, stable_index
-from spec.raft.state import Action
+from telegraft.model_checks.conformance.traces.truncation import Gap, durable_term, is_ahead_of_trace
+from telegraft.spec.raft.rules import configuration_index, stable_index
+from telegraft.spec.raft.state import Action
 
 
 class Refusal(NamedTuple):

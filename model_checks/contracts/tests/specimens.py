@@ -7,7 +7,7 @@ import sys
 
 from crosshair.tracers import is_tracing
 
-from model_checks.contracts.contract import bug, contract
+from telegraft.model_checks.contracts.contract import bug, contract
 
 
 def double(number: int) -> int:

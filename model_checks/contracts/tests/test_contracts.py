@@ -14,13 +14,19 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from impl.storage import codec
-from model_checks.cli import conformance as cli
-from model_checks.cli import model_app
-from model_checks.contracts.contract import Contract, all_contracts, contracts_of, find_contract
-from model_checks.contracts.run import Exploration, Finding, check_contracts, explore_in_worker, overall_verdict
-from model_checks.contracts.tests import specimens
-from model_checks.mutants import injected
+from telegraft.impl.storage import codec
+from telegraft.model_checks.cli import conformance as cli
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.contracts.contract import Contract, all_contracts, contracts_of, find_contract
+from telegraft.model_checks.contracts.run import (
+    Exploration,
+    Finding,
+    check_contracts,
+    explore_in_worker,
+    overall_verdict,
+)
+from telegraft.model_checks.contracts.tests import specimens
+from telegraft.model_checks.mutants import injected
 
 CONTRACTS = all_contracts()
 
@@ -40,7 +46,7 @@ def explorations() -> Iterator[None]:
         return made[contract, bug]
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("model_checks.contracts.run.explore_in_worker", once)
+        patch.setattr("telegraft.model_checks.contracts.run.explore_in_worker", once)
         yield
 
 
@@ -116,7 +122,7 @@ def test_a_module_that_cannot_be_imported_leaves_it_unknown() -> None:
     def nowhere() -> bool:
         return True
 
-    nowhere.__module__ = "model_checks.contracts.nowhere"
+    nowhere.__module__ = "telegraft.model_checks.contracts.nowhere"
     reported = explore_in_worker(Contract(nowhere, "", ()), 5.0)
     assert reported.outcome == "unknown"
     assert "No module named" in reported.reason
@@ -149,7 +155,7 @@ def test_the_command_does_not_take_an_unfinished_exploration_for_a_proof(monkeyp
     def unfinished(contract: Contract, budget_s: float, bug: str = "") -> Exploration:
         return Exploration("refuted", 1) if bug else Exploration("no counterexample", 7)
 
-    monkeypatch.setattr("model_checks.contracts.run.explore_in_worker", unfinished)
+    monkeypatch.setattr("telegraft.model_checks.contracts.run.explore_in_worker", unfinished)
     result = invoke("--target", "up_to_date", "--json")
     assert result.exit_code == 3
     reported = json.loads(result.stdout)
@@ -329,8 +335,9 @@ def test_the_worst_verdict_is_the_verdict() -> None:
 def test_without_crosshair_everything_but_the_exploration_can_be_imported() -> None:
     program = (
         "import sys; sys.modules['crosshair'] = None\n"
-        "import model_checks.cli, model_checks.contracts.contract as c; c.all_contracts()\n"
-        "import model_checks.contracts.crosshair_analysis"
+        "import telegraft.model_checks.cli\n"
+        "import telegraft.model_checks.contracts.contract as c; c.all_contracts()\n"
+        "import telegraft.model_checks.contracts.crosshair_analysis"
     )
     done = subprocess.run([sys.executable, "-P", "-c", program], capture_output=True, text=True, check=False)
     assert done.returncode == 1

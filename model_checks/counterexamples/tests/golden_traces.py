@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from model_checks.counterexamples.annotated_trace import Trace, build_trace
-from model_checks.counterexamples.tests import lock, paths
-from model_checks.counterexamples.tests.lock import Ask, Constants
-from model_checks.explorer.result import Path
+from telegraft.model_checks.counterexamples.annotated_trace import Trace, build_trace
+from telegraft.model_checks.counterexamples.tests import lock, paths
+from telegraft.model_checks.counterexamples.tests.lock import Ask, Constants
+from telegraft.model_checks.explorer.result import Path
 
 
 def staying() -> Path:

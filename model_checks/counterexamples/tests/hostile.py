@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from model_checks.explorer.result import Path
-from spec.language import Always, Disabled, Property, Sometimes
+from telegraft.model_checks.explorer.result import Path
+from telegraft.spec.language import Always, Disabled, Property, Sometimes
 
 TEXTS = (
     "</script><script>alert(1)</script>",

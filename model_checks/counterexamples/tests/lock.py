@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from enum import Enum
 from typing import NamedTuple
 
-from spec.language import (
+from telegraft.spec.language import (
     Always,
     Disabled,
     EachPair,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from model_checks.counterexamples.tests import lock
-from model_checks.counterexamples.tests.lock import (
+from telegraft.model_checks.counterexamples.tests import lock
+from telegraft.model_checks.counterexamples.tests.lock import (
     Ask,
     Constants,
     Drop,
@@ -17,7 +17,7 @@ from model_checks.counterexamples.tests.lock import (
     Token,
     Use,
 )
-from model_checks.explorer.result import Path
+from telegraft.model_checks.explorer.result import Path
 
 BUGGY = Constants(keeps_token=True)
 LOSSY = Constants(lossy=True)

@@ -8,18 +8,18 @@ from typing import Any
 
 import pytest
 
-from model_checks.counterexamples.disabled_actions import (
+from telegraft.model_checks.counterexamples.disabled_actions import (
     Enablement,
     Survey,
     actions_near_start,
     explain_action,
     vocabulary_of,
 )
-from model_checks.counterexamples.notation import NotationError, action_text
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.counterexamples.tests import lock, paths
-from model_checks.counterexamples.tests.lock import Ask, Constants, Give, Leave, Request, Use
-from spec.language import Disabled
+from telegraft.model_checks.counterexamples.notation import NotationError, action_text
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.counterexamples.tests import lock, paths
+from telegraft.model_checks.counterexamples.tests.lock import Ask, Constants, Give, Leave, Request, Use
+from telegraft.spec.language import Disabled
 
 SUBJECT = ModelInstance("lock", lock, paths.BUGGY)
 

@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
-from model_checks.counterexamples.annotated_trace import Trace, build_trace
-from model_checks.counterexamples.path_file import dumps, loads
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.counterexamples.tests import lock, paths
-from model_checks.explorer.explore import explore
-from model_checks.explorer.result import Path
-from model_checks.profiles import two_phase
-from spec import raft_tla
+from telegraft.model_checks.counterexamples.annotated_trace import Trace, build_trace
+from telegraft.model_checks.counterexamples.path_file import dumps, loads
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.counterexamples.tests import lock, paths
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.result import Path
+from telegraft.model_checks.profiles import two_phase
+from telegraft.spec import raft_tla
 
 pytestmark = pytest.mark.long
 

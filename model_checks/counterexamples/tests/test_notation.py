@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from model_checks.counterexamples.notation import (
+from telegraft.model_checks.counterexamples.notation import (
     NotationError,
     Vocabulary,
     action_name,
@@ -22,9 +22,9 @@ from model_checks.counterexamples.notation import (
     digest_of,
     text_of,
 )
-from model_checks.counterexamples.tests import lock
-from model_checks.counterexamples.tests.lock import Ask, Give, Request, Token, Use
-from spec.raft.state import Configuration
+from telegraft.model_checks.counterexamples.tests import lock
+from telegraft.model_checks.counterexamples.tests.lock import Ask, Give, Request, Token, Use
+from telegraft.spec.raft.state import Configuration
 
 
 class Role(Enum):
@@ -131,7 +131,7 @@ def test_only_identifier_like_strings_are_unquoted() -> None:
 @pytest.mark.long
 def test_texts_are_the_same_in_every_process() -> None:
     code = (
-        "from model_checks.counterexamples.notation import text_of; "
+        "from telegraft.model_checks.counterexamples.notation import text_of; "
         "print(text_of(frozenset({'b', 'a', 'c', ('x', frozenset({'q', 'r'}))})))"
     )
     explanation = {

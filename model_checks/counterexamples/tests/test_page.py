@@ -13,15 +13,15 @@ from functools import partial
 import pytest
 
 from linearizability.report import formatting as markup
-from model_checks.counterexamples.annotated_trace import Trace, build_trace
-from model_checks.counterexamples.page import asset, render
-from model_checks.counterexamples.path_file import dumps
-from model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, LABEL_COLUMNS, Diagram
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.counterexamples.tests import hostile, lock
-from model_checks.counterexamples.tests.golden_traces import TRACES, golden_trace
-from model_checks.counterexamples.tests.html_parser import Document, check_harmless
-from model_checks.explorer.result import Path
+from telegraft.model_checks.counterexamples.annotated_trace import Trace, build_trace
+from telegraft.model_checks.counterexamples.page import asset, render
+from telegraft.model_checks.counterexamples.path_file import dumps
+from telegraft.model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, LABEL_COLUMNS, Diagram
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.counterexamples.tests import hostile, lock
+from telegraft.model_checks.counterexamples.tests.golden_traces import TRACES, golden_trace
+from telegraft.model_checks.counterexamples.tests.html_parser import Document, check_harmless
+from telegraft.model_checks.explorer.result import Path
 
 
 def page(name: str) -> str:
@@ -172,7 +172,7 @@ def test_texts_are_cut_to_columns(text: str, limit: int, shown: str) -> None:
 @pytest.mark.long
 def test_the_same_bytes_in_every_process() -> None:
     code = (
-        "import hashlib; from model_checks.counterexamples.tests.test_page import PAGES; "
+        "import hashlib; from telegraft.model_checks.counterexamples.tests.test_page import PAGES; "
         "print({name: hashlib.sha256(make().encode()).hexdigest() for name, make in PAGES.items()})"
     )
     here = str({name: hashlib.sha256(make().encode()).hexdigest() for name, make in PAGES.items()})

@@ -9,13 +9,13 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from model_checks.counterexamples.path_file import PathFileError, dumps, loads, read, write
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.counterexamples.tests import lock, paths
-from model_checks.counterexamples.tests.golden_traces import staying
-from model_checks.counterexamples.tests.lock import Constants
-from model_checks.explorer.result import Path
-from spec.language import Disabled
+from telegraft.model_checks.counterexamples.path_file import PathFileError, dumps, loads, read, write
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.counterexamples.tests import lock, paths
+from telegraft.model_checks.counterexamples.tests.golden_traces import staying
+from telegraft.model_checks.counterexamples.tests.lock import Constants
+from telegraft.model_checks.explorer.result import Path
+from telegraft.spec.language import Disabled
 
 SUBJECT = ModelInstance("lock", lock, Constants())
 PATHS: dict[str, tuple[Constants, Callable[[], Path]]] = {
@@ -206,7 +206,7 @@ def test_an_invalid_file_is_rejected(text: str, explanation: str) -> None:
 
 
 def test_a_file_that_is_too_large_is_not_read(tmp_path: File, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("model_checks.counterexamples.path_file.FILE_MAX_BYTES", 10)
+    monkeypatch.setattr("telegraft.model_checks.counterexamples.path_file.FILE_MAX_BYTES", 10)
     (tmp_path / "f").write_text(" " * 11)
     with pytest.raises(PathFileError, match="more than 10 bytes"):
         read(tmp_path / "f", find)

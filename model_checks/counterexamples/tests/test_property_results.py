@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.counterexamples.property_results import Outcome, evaluate_properties
-from model_checks.counterexamples.tests import lock
-from model_checks.counterexamples.tests.lock import Ask, Constants, Drop, Duplicate
-from model_checks.counterexamples.tests.paths import (
+from telegraft.model_checks.counterexamples.property_results import Outcome, evaluate_properties
+from telegraft.model_checks.counterexamples.tests import lock
+from telegraft.model_checks.counterexamples.tests.lock import Ask, Constants, Drop, Duplicate
+from telegraft.model_checks.counterexamples.tests.paths import (
     BUGGY,
     FORGETFUL,
     LOSSY,
@@ -18,7 +18,7 @@ from model_checks.counterexamples.tests.paths import (
     two_holders,
     walk,
 )
-from model_checks.explorer.result import Path, to_behavior
+from telegraft.model_checks.explorer.result import Path, to_behavior
 
 
 def outcomes(constants: Constants, path: Path) -> dict[str, tuple[Outcome, int | None]]:

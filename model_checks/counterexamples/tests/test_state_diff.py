@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from model_checks.counterexamples.state_diff import Change, ChangeKind, difference
+from telegraft.model_checks.counterexamples.state_diff import Change, ChangeKind, difference
 
 
 class Server(NamedTuple):

@@ -9,12 +9,12 @@ from pathlib import Path as File
 
 import pytest
 
-from model_checks.counterexamples.annotated_trace import build_trace
-from model_checks.counterexamples.tests import lock
-from model_checks.counterexamples.tests.golden_traces import TRACES, golden_trace
-from model_checks.counterexamples.tests.lock import Constants, Take, Token, Use
-from model_checks.counterexamples.text import as_text
-from model_checks.explorer.result import Path
+from telegraft.model_checks.counterexamples.annotated_trace import build_trace
+from telegraft.model_checks.counterexamples.tests import lock
+from telegraft.model_checks.counterexamples.tests.golden_traces import TRACES, golden_trace
+from telegraft.model_checks.counterexamples.tests.lock import Constants, Take, Token, Use
+from telegraft.model_checks.counterexamples.text import as_text
+from telegraft.model_checks.explorer.result import Path
 
 FOLDER = File(__file__).parent / "golden"
 
@@ -38,8 +38,8 @@ def test_every_golden_file_is_a_trace() -> None:
 @pytest.mark.long
 def test_the_same_text_in_every_process() -> None:
     code = (
-        "from model_checks.counterexamples.tests.golden_traces import golden_trace; "
-        "from model_checks.counterexamples.text import as_text; "
+        "from telegraft.model_checks.counterexamples.tests.golden_traces import golden_trace; "
+        "from telegraft.model_checks.counterexamples.text import as_text; "
         "print(as_text(golden_trace('doubled')), end='')"
     )
     for seed in ("0", "4"):

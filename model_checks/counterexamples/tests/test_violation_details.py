@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.counterexamples.property_results import describe_failure
-from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Eventually
-from spec.raft.constants import Constants, Features
-from spec.raft.correctness_properties import PROPERTIES
-from spec.raft.server_actions import RULES
-from spec.raft.state import (
+from telegraft.model_checks.counterexamples.property_results import describe_failure
+from telegraft.spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Eventually
+from telegraft.spec.raft.constants import Constants, Features
+from telegraft.spec.raft.correctness_properties import PROPERTIES
+from telegraft.spec.raft.server_actions import RULES
+from telegraft.spec.raft.state import (
     CANDIDATE,
     LEADER,
     Action,

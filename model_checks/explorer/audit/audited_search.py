@@ -11,27 +11,27 @@ from dataclasses import replace
 from itertools import filterfalse, islice
 from typing import Any
 
-from model_checks.counterexamples.notation import action_text
-from model_checks.counterexamples.snapshot import snapshot
-from model_checks.explorer.audit.asymmetry import ADVICE, SymmetryCheck
-from model_checks.explorer.audit.exception_path import with_path
-from model_checks.explorer.audit.mistake import Mistake
-from model_checks.explorer.audit.probe import Probe
-from model_checks.explorer.audit.sampler import ASYMMETRY, IMAGES_PER_ORBIT, Sampler
-from model_checks.explorer.audit.wrong_groups import (
+from telegraft.model_checks.counterexamples.notation import action_text
+from telegraft.model_checks.counterexamples.snapshot import snapshot
+from telegraft.model_checks.explorer.audit.asymmetry import ADVICE, SymmetryCheck
+from telegraft.model_checks.explorer.audit.exception_path import with_path
+from telegraft.model_checks.explorer.audit.mistake import Mistake
+from telegraft.model_checks.explorer.audit.probe import Probe
+from telegraft.model_checks.explorer.audit.sampler import ASYMMETRY, IMAGES_PER_ORBIT, Sampler
+from telegraft.model_checks.explorer.audit.wrong_groups import (
     WRONG_GROUPS,
     GroupComparison,
     lost_initial_state,
     lost_part,
     wrong_steps_in,
 )
-from model_checks.explorer.bounded_memory import require_fingerprints
-from model_checks.explorer.breadth_first import BreadthFirst
-from model_checks.explorer.compiled_steps import GroupedSystem
-from model_checks.explorer.derived_functions import is_derived
-from model_checks.explorer.direct_system import DirectSystem, ExactSystem
-from model_checks.explorer.model_audit import IN_PLACE, SURVEYED_STEPS, Audit, changed_in_place
-from model_checks.explorer.named_tuples import (
+from telegraft.model_checks.explorer.bounded_memory import require_fingerprints
+from telegraft.model_checks.explorer.breadth_first import BreadthFirst
+from telegraft.model_checks.explorer.compiled_steps import GroupedSystem
+from telegraft.model_checks.explorer.derived_functions import is_derived
+from telegraft.model_checks.explorer.direct_system import DirectSystem, ExactSystem
+from telegraft.model_checks.explorer.model_audit import IN_PLACE, SURVEYED_STEPS, Audit, changed_in_place
+from telegraft.model_checks.explorer.named_tuples import (
     ClassesMerged,
     confusable_classes,
     refuse_to_merge,
@@ -39,17 +39,17 @@ from model_checks.explorer.named_tuples import (
     watching,
     watching_states,
 )
-from model_checks.explorer.result import Path, to_behavior
-from model_checks.explorer.search_base import BaseSearch
-from model_checks.explorer.search_plan import SearchPlan
-from model_checks.explorer.transition_system import (
+from telegraft.model_checks.explorer.result import Path, to_behavior
+from telegraft.model_checks.explorer.search_base import BaseSearch
+from telegraft.model_checks.explorer.search_plan import SearchPlan
+from telegraft.model_checks.explorer.transition_system import (
     MODEL_ERRORS,
     ExplorerError,
     System,
     all_initial_states,
     initial_states,
 )
-from spec.language import Property
+from telegraft.spec.language import Property
 
 MAX_ERRATIC_STATES = 50_000
 """A step that stores the time or a random number makes new states forever."""

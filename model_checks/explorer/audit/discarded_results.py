@@ -13,9 +13,9 @@ from pathlib import Path
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any
 
-from model_checks.explorer.audit.mistake import Mistake
-from model_checks.explorer.audit.model_code import Namespace, source_of
-from model_checks.explorer.audit.unused_functions import unused_lines
+from telegraft.model_checks.explorer.audit.mistake import Mistake
+from telegraft.model_checks.explorer.audit.model_code import Namespace, source_of
+from telegraft.model_checks.explorer.audit.unused_functions import unused_lines
 
 COPYING_FUNCTIONS = frozenset({"replace", "evolve"})
 COPYING_PACKAGES = frozenset({"dataclasses", "copy", "attr", "attrs", "msgspec"})

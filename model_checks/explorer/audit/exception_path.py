@@ -11,15 +11,15 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
-from model_checks.counterexamples.notation import action_text
-from model_checks.counterexamples.snapshot import snapshot
-from model_checks.explorer.audit.probe import Failure, Probe
-from model_checks.explorer.direct_system import DirectSystem, ExactSystem
-from model_checks.explorer.result import Path
-from model_checks.explorer.search_base import BaseSearch
-from model_checks.explorer.search_plan import SearchPlan
-from model_checks.explorer.transition_system import MODEL_ERRORS, WorkerFailed
-from spec.language import Always
+from telegraft.model_checks.counterexamples.notation import action_text
+from telegraft.model_checks.counterexamples.snapshot import snapshot
+from telegraft.model_checks.explorer.audit.probe import Failure, Probe
+from telegraft.model_checks.explorer.direct_system import DirectSystem, ExactSystem
+from telegraft.model_checks.explorer.result import Path
+from telegraft.model_checks.explorer.search_base import BaseSearch
+from telegraft.model_checks.explorer.search_plan import SearchPlan
+from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS, WorkerFailed
+from telegraft.spec.language import Always
 
 
 def with_path(error: BaseException, failed: BaseSearch, plan: SearchPlan, probe: Probe) -> BaseException | None:

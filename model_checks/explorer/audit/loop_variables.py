@@ -15,10 +15,10 @@ from functools import lru_cache, partial
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
-from model_checks.counterexamples.snapshot import snapshot
-from model_checks.explorer.audit.mistake import Mistake
-from model_checks.explorer.audit.model_code import source_of
-from spec.language import Property
+from telegraft.model_checks.counterexamples.snapshot import snapshot
+from telegraft.model_checks.explorer.audit.mistake import Mistake
+from telegraft.model_checks.explorer.audit.model_code import source_of
+from telegraft.spec.language import Property
 
 MAX_WRAPPERS = 4
 """How deep a predicate may lie in others, such as ``no_violations`` and ``partial``."""

@@ -8,9 +8,9 @@ import sys
 from types import FunctionType, ModuleType
 from typing import Any
 
-from model_checks.explorer.callbacks import FUNCTIONS
-from model_checks.explorer.derived_functions import GROUP_FUNCTIONS, is_derived
-from model_checks.explorer.named_tuples import is_users_package
+from telegraft.model_checks.explorer.callbacks import FUNCTIONS
+from telegraft.model_checks.explorer.derived_functions import GROUP_FUNCTIONS, is_derived
+from telegraft.model_checks.explorer.named_tuples import is_users_package
 
 Namespace = dict[str, Any]
 """The global variables of a module."""

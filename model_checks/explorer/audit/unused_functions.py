@@ -6,7 +6,7 @@ import ast
 from collections.abc import Sequence
 from typing import Any
 
-from model_checks.explorer.audit.model_code import Namespace, defining_namespaces, source_of
+from telegraft.model_checks.explorer.audit.model_code import Namespace, defining_namespaces, source_of
 
 LOOKUPS = frozenset({"getattr", "globals", "vars", "__dict__", "getmembers", "eval"})
 """These can reach a function without naming it."""

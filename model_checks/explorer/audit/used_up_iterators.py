@@ -14,11 +14,11 @@ from itertools import islice
 from types import CodeType, FunctionType, MemberDescriptorType, MethodType, ModuleType
 from typing import Any
 
-from model_checks.counterexamples.notation import standard_fields_of
-from model_checks.explorer.audit.loop_variables import outer_variables
-from model_checks.explorer.audit.mistake import Mistake
-from model_checks.explorer.audit.model_code import Namespace, model_functions
-from spec.language import Property
+from telegraft.model_checks.counterexamples.notation import standard_fields_of
+from telegraft.model_checks.explorer.audit.loop_variables import outer_variables
+from telegraft.model_checks.explorer.audit.mistake import Mistake
+from telegraft.model_checks.explorer.audit.model_code import Namespace, model_functions
+from telegraft.spec.language import Property
 
 MAX_VISITED_VALUES = 5000
 MAX_ELEMENTS = 20

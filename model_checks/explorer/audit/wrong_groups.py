@@ -9,14 +9,19 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from model_checks.counterexamples.notation import action_text
-from model_checks.counterexamples.snapshot import snapshot
-from model_checks.explorer.audit.mistake import Mistake
-from model_checks.explorer.compiled_steps import GroupedSystem
-from model_checks.explorer.derived_functions import is_derived
-from model_checks.explorer.search_base import Observer, Sample
-from model_checks.explorer.specification import Action, State
-from model_checks.explorer.transition_system import MODEL_ERRORS, DeadlineCheck, all_initial_states, no_deadline
+from telegraft.model_checks.counterexamples.notation import action_text
+from telegraft.model_checks.counterexamples.snapshot import snapshot
+from telegraft.model_checks.explorer.audit.mistake import Mistake
+from telegraft.model_checks.explorer.compiled_steps import GroupedSystem
+from telegraft.model_checks.explorer.derived_functions import is_derived
+from telegraft.model_checks.explorer.search_base import Observer, Sample
+from telegraft.model_checks.explorer.specification import Action, State
+from telegraft.model_checks.explorer.transition_system import (
+    MODEL_ERRORS,
+    DeadlineCheck,
+    all_initial_states,
+    no_deadline,
+)
 
 WRONG_GROUPS = "groups"
 ADVICE = "correct the groups, or search with --direct"

@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from model_checks.counterexamples.property_results import Outcome, evaluate_properties
-from model_checks.explorer.explore import Search, explore
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.result import Verdict, to_behavior
-from model_checks.explorer.tests.toys import Walk, replays
-from spec.language import Always, Eventually
+from telegraft.model_checks.counterexamples.property_results import Outcome, evaluate_properties
+from telegraft.model_checks.explorer.explore import Search, explore
+from telegraft.model_checks.explorer.limits import Limits
+from telegraft.model_checks.explorer.result import Verdict, to_behavior
+from telegraft.model_checks.explorer.tests.toys import Walk, replays
+from telegraft.spec.language import Always, Eventually
 
 pytestmark = pytest.mark.long
 

@@ -5,13 +5,13 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from model_checks.cli import model_app
-from model_checks.explorer.explore import explore
-from model_checks.explorer.tests.single_threaded import single_threaded
-from model_checks.explorer.tests.test_model_audit import BASE, LONG, SEARCHES, check
-from model_checks.explorer.tests.toys import Counting, Walk
-from model_checks.profiles import PROFILES
-from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Sometimes
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.tests.single_threaded import single_threaded
+from telegraft.model_checks.explorer.tests.test_model_audit import BASE, LONG, SEARCHES, check
+from telegraft.model_checks.explorer.tests.toys import Counting, Walk
+from telegraft.model_checks.profiles import PROFILES
+from telegraft.spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Sometimes
 
 BOUNDED = LONG + "def within(c, s): return 'size' if s[0] == FAR else None\n"
 OVERFLOW = BOUNDED + "def good(s): return s[0] < FAR\n"

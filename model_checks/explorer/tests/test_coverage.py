@@ -2,13 +2,13 @@
 
 import pytest
 
-from model_checks.explorer import search_plan
-from model_checks.explorer.explore import explore
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.property_checker import PropertyChecker
-from model_checks.explorer.tests.test_model_audit import SEARCHES
-from model_checks.explorer.tests.toys import Walk, at_two
-from spec.language import Always, EachStep
+from telegraft.model_checks.explorer import search_plan
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.limits import Limits
+from telegraft.model_checks.explorer.property_checker import PropertyChecker
+from telegraft.model_checks.explorer.tests.test_model_audit import SEARCHES
+from telegraft.model_checks.explorer.tests.toys import Walk, at_two
+from telegraft.spec.language import Always, EachStep
 
 LINE = {0: (("go", 1),), 1: (("go", 2),)}
 SAFETY = (Always("state", "", lambda *_: True), EachStep("step", "", lambda *_: True))

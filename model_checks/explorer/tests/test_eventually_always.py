@@ -13,18 +13,18 @@ from unittest import mock
 
 import pytest
 
-from model_checks.counterexamples.property_results import Outcome, evaluate_properties
-from model_checks.explorer.explore import explore
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.result import Path, Verdict, to_behavior
-from model_checks.explorer.tests.single_threaded import single_threaded
-from model_checks.explorer.tests.toys import Counting, Edge, Walk, replays
-from model_checks.explorer.transition_system import ExplorerError
-from spec.language import EventuallyAlways
+from telegraft.model_checks.counterexamples.property_results import Outcome, evaluate_properties
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.limits import Limits
+from telegraft.model_checks.explorer.result import Path, Verdict, to_behavior
+from telegraft.model_checks.explorer.tests.single_threaded import single_threaded
+from telegraft.model_checks.explorer.tests.toys import Counting, Edge, Walk, replays
+from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.spec.language import EventuallyAlways
 
 NAMES = ("a", "b", "c", "fault")
 
-without_audit = mock.patch("model_checks.explorer.explore._is_built_in", mock.Mock(return_value=True))
+without_audit = mock.patch("telegraft.model_checks.explorer.explore._is_built_in", mock.Mock(return_value=True))
 """The audit of a user's model takes far longer than the search of a tiny graph."""
 
 Step = tuple[int, str, int]  # source, action name, target

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from model_checks.explorer.explore import explore
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.result import Result, Verdict
-from model_checks.explorer.tests.single_threaded import single_threaded
-from model_checks.explorer.tests.toys import (
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.limits import Limits
+from telegraft.model_checks.explorer.result import Result, Verdict
+from telegraft.model_checks.explorer.tests.single_threaded import single_threaded
+from telegraft.model_checks.explorer.tests.toys import (
     NO_LEADER,
     SMALL,
     TWO_PHASE,
@@ -23,9 +23,9 @@ from model_checks.explorer.tests.toys import (
     replays,
     shape,
 )
-from model_checks.profiles import two_phase
-from spec import raft_tla
-from spec.language import (
+from telegraft.model_checks.profiles import two_phase
+from telegraft.spec import raft_tla
+from telegraft.spec.language import (
     Always,
     EachPair,
     EachServer,
@@ -35,7 +35,7 @@ from spec.language import (
     Sometimes,
     SometimesStep,
 )
-from spec.raft_tla import state_and_actions as tla
+from telegraft.spec.raft_tla import state_and_actions as tla
 
 RAFT_TLA = {
     # servers, values, max_term, max_log, max_messages: distinct, generated, with symmetry both, depth

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.explorer.explore import explore
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.result import Verdict
-from model_checks.explorer.tests.single_threaded import single_threaded
-from model_checks.explorer.tests.toys import TWO_PHASE, shape
-from model_checks.profiles import two_phase
-from spec import raft_tla
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.limits import Limits
+from telegraft.model_checks.explorer.result import Verdict
+from telegraft.model_checks.explorer.tests.single_threaded import single_threaded
+from telegraft.model_checks.explorer.tests.toys import TWO_PHASE, shape
+from telegraft.model_checks.profiles import two_phase
+from telegraft.spec import raft_tla
 
 THREE_SERVERS = raft_tla.Constants(servers=3, values=1, max_term=2, max_log=1, max_messages=1)
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from model_checks.explorer.explore import explore
-from model_checks.explorer.tests.toys import Walk
-from spec.language import Eventually, EventuallyAlways
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.tests.toys import Walk
+from telegraft.spec.language import Eventually, EventuallyAlways
 
 LINE = {0: (("go", 1),), 1: (("go", 2),)}
 

@@ -13,17 +13,17 @@ import pytest
 from typer.testing import CliRunner
 
 from linearizability.named_tuples import exact
-from model_checks.cli import model_app
-from model_checks.explorer import explore as explore_module
-from model_checks.explorer import model_audit, state_orbits
-from model_checks.explorer.audit import audited_search
-from model_checks.explorer.explore import explore
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.tests.single_threaded import single_threaded
-from model_checks.explorer.tests.toys import Counting
-from model_checks.profiles import PROFILES, two_phase
-from model_checks.profiles.model_file import load
-from spec.language import Always
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.explorer import explore as explore_module
+from telegraft.model_checks.explorer import model_audit, state_orbits
+from telegraft.model_checks.explorer.audit import audited_search
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.limits import Limits
+from telegraft.model_checks.explorer.tests.single_threaded import single_threaded
+from telegraft.model_checks.explorer.tests.toys import Counting
+from telegraft.model_checks.profiles import PROFILES, two_phase
+from telegraft.model_checks.profiles.model_file import load
+from telegraft.spec.language import Always
 
 BASE = """
 import functools, itertools, random, time
@@ -188,7 +188,7 @@ def test_oddity_stays_valid_without_a_warning(text):
 
 @pytest.mark.parametrize(("second", "verdict"), [("0", "valid"), ("time.perf_counter_ns()", "unknown")])
 def test_large_state_is_examined(second, verdict, monkeypatch):
-    monkeypatch.setattr("model_checks.counterexamples.snapshot.MAX_SNAPSHOT_PARTS", 5)
+    monkeypatch.setattr("telegraft.model_checks.counterexamples.snapshot.MAX_SNAPSHOT_PARTS", 5)
     result = check(f"def initial(c): yield 0, 0, ((),) * 9\ndef step(c, s, a): return s[0] + 1, {second}, s[2]")
     assert (result.verdict, result.warnings) == (verdict, ())
 
@@ -476,7 +476,7 @@ def within(c, s): return "size" if len(s) > 6 else None
 def good(s): return len(s) <= 6
 """
     (tmp_path / "model.py").write_text(BASE + text, "utf-8")
-    command = [sys.executable, "-P", "-m", "impl", "model", "check", str(tmp_path / "model.py"), "--json"]
+    command = [sys.executable, "-P", "-m", "telegraft.impl", "model", "check", str(tmp_path / "model.py"), "--json"]
     outputs = [
         subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": seed}, capture_output=True) for seed in "12"
     ]

@@ -11,15 +11,15 @@ from unittest import mock
 
 import pytest
 
-from model_checks.explorer.encoding import canonical_bytes, fingerprint
-from model_checks.explorer.explore import explore
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.result import Path
-from model_checks.explorer.tests.single_threaded import single_threaded
-from model_checks.explorer.tests.toys import SMALL, Counting, Edge, Walk, at_two
-from model_checks.explorer.transition_system import ExplorerError
-from spec import raft_tla
-from spec.language import Always, Disabled, Eventually, Sometimes
+from telegraft.model_checks.explorer.encoding import canonical_bytes, fingerprint
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.limits import Limits
+from telegraft.model_checks.explorer.result import Path
+from telegraft.model_checks.explorer.tests.single_threaded import single_threaded
+from telegraft.model_checks.explorer.tests.toys import SMALL, Counting, Edge, Walk, at_two
+from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.spec import raft_tla
+from telegraft.spec.language import Always, Disabled, Eventually, Sometimes
 
 STEPS = {0: (("go", 1),)}
 
@@ -94,7 +94,7 @@ def test_an_interrupt_that_one_worker_notices_ends_the_search_of_all() -> None:
 @pytest.mark.long
 @single_threaded
 def test_memory_is_reported_for_several_workers() -> None:
-    with mock.patch("model_checks.explorer.explore.MIN_STATES_FOR_MEMORY", 100):
+    with mock.patch("telegraft.model_checks.explorer.explore.MIN_STATES_FOR_MEMORY", 100):
         result = explore(Counting(2, 30), None, workers=2, fork_threshold=50)
     assert result.workers == 2
     assert result.bytes_per_state is not None
@@ -179,11 +179,11 @@ def test_a_witness_has_a_path() -> None:
 PROGRAM = """
 import sys
 from dataclasses import replace
-from model_checks.explorer.explore import explore
-from model_checks.explorer.tests.single_threaded import single_threaded
-from model_checks.explorer.tests.toys import NO_LEADER, SMALL
-from model_checks.profiles import two_phase
-from spec import raft_tla
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.tests.single_threaded import single_threaded
+from telegraft.model_checks.explorer.tests.toys import NO_LEADER, SMALL
+from telegraft.model_checks.profiles import two_phase
+from telegraft.spec import raft_tla
 for how in ({}, {"grouped": False}, {"symmetry": True}, {"search": "simulation", "seed": 5}, {"search": "depth-first"},
             {"workers": 2, "fork_threshold": 50}):
     print(replace(explore(raft_tla, SMALL, properties=(NO_LEADER,), **how), seconds=0.0))

@@ -15,19 +15,19 @@ import pydantic
 import pytest
 from typer.testing import CliRunner
 
-from model_checks.cli import model_app
-from model_checks.counterexamples import path_file
-from model_checks.counterexamples.notation import action_name, action_text
-from model_checks.counterexamples.property_results import evaluate_properties
-from model_checks.explorer import named_tuples
-from model_checks.explorer.encoding import canonical_bytes
-from model_checks.explorer.explore import explore
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.named_tuples import confusable_classes, watching
-from model_checks.explorer.result import Path, to_behavior
-from model_checks.explorer.tests.test_model_audit import BASE, check
-from model_checks.explorer.transition_system import ExplorerError
-from spec.language import Eventually
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.counterexamples import path_file
+from telegraft.model_checks.counterexamples.notation import action_name, action_text
+from telegraft.model_checks.counterexamples.property_results import evaluate_properties
+from telegraft.model_checks.explorer import named_tuples
+from telegraft.model_checks.explorer.encoding import canonical_bytes
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.limits import Limits
+from telegraft.model_checks.explorer.named_tuples import confusable_classes, watching
+from telegraft.model_checks.explorer.result import Path, to_behavior
+from telegraft.model_checks.explorer.tests.test_model_audit import BASE, check
+from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.spec.language import Eventually
 
 CLASSES = """
 import attrs, collections, enum, msgspec, pydantic
@@ -108,7 +108,7 @@ def test_violation_is_shown_and_replayed(command, value, change):
 @pytest.mark.long
 def test_saved_path_and_runs_do_not_depend_on_the_hash_seed(tmp_path):
     (tmp_path / "model.py").write_text(BASE + holding("Attrs(n), Model(count=n), Own(n)"))
-    program = [sys.executable, "-P", "-m", "impl", "model", "check", "model.py"]
+    program = [sys.executable, "-P", "-m", "telegraft.impl", "model", "check", "model.py"]
     saved = set()
     for seed in "12":
         options = ["--simulate", "1", "--save", seed, "--save-runs", "runs"]
@@ -177,9 +177,8 @@ def test_classes_of_an_installed_package_are_watched_if_the_model_leads_to_them(
     assert modules["unrelated"].One not in watched
 
 
-@pytest.mark.parametrize("name", ["spec", "harness", "queue"])
-def test_own_and_standard_modules_are_known_by_their_location(tmp_path, monkeypatch, name):
-    __import__(name)
+def test_standard_modules_are_known_by_their_location(tmp_path, monkeypatch):
+    name = __import__("queue").__name__
     assert not named_tuples._is_foreign(name)
     with monkeypatch.context() as patch:
         patch.setitem(sys.modules, name, SimpleNamespace(__file__=str(tmp_path / f"{name}.py")))

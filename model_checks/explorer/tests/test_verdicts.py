@@ -8,15 +8,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from model_checks.counterexamples.annotated_trace import build_trace
-from model_checks.explorer.callbacks import FUNCTIONS
-from model_checks.explorer.explore import explore
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.result import Path, Verdict
-from model_checks.explorer.tests.toys import Counting, Walk, at_two, replays
-from model_checks.explorer.transition_system import ExplorerError
-from spec import raft
-from spec.language import (
+from telegraft.model_checks.counterexamples.annotated_trace import build_trace
+from telegraft.model_checks.explorer.callbacks import FUNCTIONS
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.limits import Limits
+from telegraft.model_checks.explorer.result import Path, Verdict
+from telegraft.model_checks.explorer.tests.toys import Counting, Walk, at_two, replays
+from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.spec import raft
+from telegraft.spec.language import (
     Always,
     EachPair,
     EachServer,
@@ -27,7 +27,7 @@ from spec.language import (
     Terminal,
     no_violations,
 )
-from spec.raft.constants import Constants
+from telegraft.spec.raft.constants import Constants
 
 LINE = {0: (("go", 1),), 1: (("go", 2),)}
 AT_TWO = at_two(fair=True)

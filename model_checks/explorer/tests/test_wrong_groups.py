@@ -2,9 +2,9 @@
 
 import pytest
 
-from model_checks.explorer.tests.single_threaded import single_threaded
-from model_checks.explorer.tests.test_model_audit import SEARCHES, check
-from model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.tests.single_threaded import single_threaded
+from telegraft.model_checks.explorer.tests.test_model_audit import SEARCHES, check
+from telegraft.model_checks.explorer.transition_system import ExplorerError
 
 COUNTERS = """
 def enabled(i, count): return count < 12

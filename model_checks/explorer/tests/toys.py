@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from itertools import permutations as orders
 from typing import Any, NamedTuple
 
-from model_checks.explorer.result import Result
-from spec import raft_tla
-from spec.language import Disabled, EachServer, Eventually, Group, Property
-from spec.raft_tla import state_and_actions as tla
+from telegraft.model_checks.explorer.result import Result
+from telegraft.spec import raft_tla
+from telegraft.spec.language import Disabled, EachServer, Eventually, Group, Property
+from telegraft.spec.raft_tla import state_and_actions as tla
 
 
 class Edge(NamedTuple):

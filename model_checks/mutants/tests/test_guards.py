@@ -1,4 +1,4 @@
-"""Every guard of ``spec.raft`` is needed by a default profile, or documented as not needed for safety."""
+"""Every guard of ``telegraft.spec.raft`` is needed by a default profile, or documented as not needed for safety."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from model_checks.explorer.explore import explore
-from model_checks.mutants import injected
-from model_checks.mutants.guards import MODULES, edits, guard_removals
-from model_checks.profiles import DEFAULT_PROFILES, PROFILES
-from spec import raft
-from spec.raft.server_actions import RECEIVERS, RULES
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.guards import MODULES, edits, guard_removals
+from telegraft.model_checks.profiles import DEFAULT_PROFILES, PROFILES
+from telegraft.spec import raft
+from telegraft.spec.raft.server_actions import RECEIVERS, RULES
 
 REMOVALS = guard_removals()
 

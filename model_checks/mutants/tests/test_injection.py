@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.mutants import (
+from telegraft.model_checks.mutants import (
     Bug,
     Replacement,
     chat,

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from impl.chat.store.tests.files import check_every_transaction
-from impl.storage.tests import test_damage, test_snapshots
-from impl.storage.tests.crash_checks import BASE_SCRIPT, after_failures, after_power_losses, check_recovery
-from model_checks.mutants import Bug, injected, storage
+from telegraft.impl.chat.store.tests.files import check_every_transaction
+from telegraft.impl.storage.tests import test_damage, test_snapshots
+from telegraft.impl.storage.tests.crash_checks import BASE_SCRIPT, after_failures, after_power_losses, check_recovery
+from telegraft.model_checks.mutants import Bug, injected, storage
 
 pytestmark = pytest.mark.long
 

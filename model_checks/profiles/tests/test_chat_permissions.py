@@ -1,4 +1,4 @@
-"""The properties of ``spec.chat.permissions`` fail on the rules of earlier releases, and with injected bugs.
+"""The properties of ``telegraft.spec.chat.permissions`` fail on the rules of earlier releases, and with injected bugs.
 
 ``telegraft verify`` checks that they hold on the current rules.
 """
@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.counterexamples.notation import action_text
-from model_checks.explorer.explore import explore
-from model_checks.explorer.result import Verdict
-from spec.chat import chats as chat
-from spec.chat import permissions, sessions
-from spec.chat.permissions import Action, Constants
-from spec.language import Always, EachStep
+from telegraft.model_checks.counterexamples.notation import action_text
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.result import Verdict
+from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat import permissions, sessions
+from telegraft.spec.chat.permissions import Action, Constants
+from telegraft.spec.language import Always, EachStep
 
 OLD, CURRENT = Constants(upgrade=False), Constants()
 PROPERTIES = {one.name: one for one in permissions.properties(CURRENT) if isinstance(one, Always | EachStep)}

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks import profiles
-from model_checks.explorer.explore import explore
-from model_checks.explorer.result import Verdict
-from model_checks.profiles import PROFILES, Profile
-from model_checks.profiles.directed import DIRECTED
-from spec import raft
-from spec.raft.constants import Constants, Features
-from spec.raft.state import State
+from telegraft.model_checks import profiles
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.result import Verdict
+from telegraft.model_checks.profiles import PROFILES, Profile
+from telegraft.model_checks.profiles.directed import DIRECTED
+from telegraft.spec import raft
+from telegraft.spec.raft.constants import Constants, Features
+from telegraft.spec.raft.state import State
 
 pytestmark = pytest.mark.long
 

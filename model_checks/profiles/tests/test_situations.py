@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.explorer.explore import explore
-from model_checks.explorer.result import Verdict
-from model_checks.profiles import PROFILES
-from model_checks.profiles.directed import DIRECTED
-from spec import raft
-from spec.language import Eventually, Sometimes, SometimesStep
-from spec.raft import commitment, elections
-from spec.raft.prefix import prefix_steps
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.result import Verdict
+from telegraft.model_checks.profiles import PROFILES
+from telegraft.model_checks.profiles.directed import DIRECTED
+from telegraft.spec import raft
+from telegraft.spec.language import Eventually, Sometimes, SometimesStep
+from telegraft.spec.raft import commitment, elections
+from telegraft.spec.raft.prefix import prefix_steps
 
 
 def test_every_profile_declares_situations():

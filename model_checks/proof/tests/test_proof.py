@@ -7,16 +7,16 @@ from dataclasses import replace
 import pytest
 import z3
 
-from model_checks.proof import prover, solver
-from model_checks.proof.counterexample import find_counterexample
-from model_checks.proof.obligations import all_obligations, consequence
-from model_checks.proof.small_scope import Scope, find_example
-from model_checks.proof.translation import SERVER, SymbolicState, Untranslatable, translate
-from spec.raft.step_builder import require
-from spec.raft_protocol import actions, invariants, lemmas, theorems, values
-from spec.raft_protocol.notation import by_induction, fact, facts_of, use
-from spec.raft_protocol.state import State
-from spec.raft_protocol.values import EMPTY, Log, Server, Term, agree
+from telegraft.model_checks.proof import prover, solver
+from telegraft.model_checks.proof.counterexample import find_counterexample
+from telegraft.model_checks.proof.obligations import all_obligations, consequence
+from telegraft.model_checks.proof.small_scope import Scope, find_example
+from telegraft.model_checks.proof.translation import SERVER, SymbolicState, Untranslatable, translate
+from telegraft.spec.raft.step_builder import require
+from telegraft.spec.raft_protocol import actions, invariants, lemmas, theorems, values
+from telegraft.spec.raft_protocol.notation import by_induction, fact, facts_of, use
+from telegraft.spec.raft_protocol.state import State
+from telegraft.spec.raft_protocol.values import EMPTY, Log, Server, Term, agree
 
 
 @pytest.fixture(scope="module")

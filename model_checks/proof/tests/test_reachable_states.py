@@ -1,18 +1,18 @@
-"""What the solver proves is also true in Python, in states that ``spec.raft`` reaches. This tests the translation."""
+"""What the solver proves is also true in Python, in states that ``spec/raft`` reaches. This tests the translation."""
 
 import random
 
 import pytest
 
-from model_checks.explorer.explore import compile_specification
-from model_checks.profiles import PROFILES
-from model_checks.proof.evaluation import universe_of, violations
-from model_checks.proof.model_refinement import Histories
-from spec import raft
-from spec.raft.prefix import prefix_steps
-from spec.raft.state import Entry
-from spec.raft_protocol import invariants, theorems
-from spec.raft_protocol.notation import facts_of, implies
+from telegraft.model_checks.explorer.explore import compile_specification
+from telegraft.model_checks.profiles import PROFILES
+from telegraft.model_checks.proof.evaluation import universe_of, violations
+from telegraft.model_checks.proof.model_refinement import Histories
+from telegraft.spec import raft
+from telegraft.spec.raft.prefix import prefix_steps
+from telegraft.spec.raft.state import Entry
+from telegraft.spec.raft_protocol import invariants, theorems
+from telegraft.spec.raft_protocol.notation import facts_of, implies
 
 pytestmark = pytest.mark.long
 

@@ -6,14 +6,14 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
-from harness.campaign.raft_core.lockstep import LOCKSTEP_CAMPAIGNS
-from harness.simulation.core.invariants import Violation
-from model_checks.cli import model_app, prove
-from model_checks.mutants import injected
-from model_checks.mutants.specification import SPECIFICATION_BUGS
-from model_checks.profiles import PROFILES
-from model_checks.proof.model_refinement import check_model
-from spec.raft_protocol import actions
+from telegraft.harness.campaign.raft_core.lockstep import LOCKSTEP_CAMPAIGNS
+from telegraft.harness.simulation.core.invariants import Violation
+from telegraft.model_checks.cli import model_app, prove
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.specification import SPECIFICATION_BUGS
+from telegraft.model_checks.profiles import PROFILES
+from telegraft.model_checks.proof.model_refinement import check_model
+from telegraft.spec.raft_protocol import actions
 
 BUGS = {bug.name: bug for bug in SPECIFICATION_BUGS}
 

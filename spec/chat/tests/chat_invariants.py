@@ -12,9 +12,9 @@ from typing import NamedTuple
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
-from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, DIRECTORY, MANAGE, entry_of, log_of
-from spec import chat as spec
-from spec.chat import LOG_TIME_STEP_MS, RETENTION_MS, TIME_SHIFT, State, Write
+from telegraft.harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, DIRECTORY, MANAGE, entry_of, log_of
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import LOG_TIME_STEP_MS, RETENTION_MS, TIME_SHIFT, State, Write
 
 EXAMPLES = settings(
     derandomize=True, database=None, deadline=None, max_examples=100, suppress_health_check=list(HealthCheck)

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
-from harness.chat.oracle.commands import COMMANDS
-from model_checks.mutants import Bug, injected
-from model_checks.mutants.chat import CHAT_BUGS
-from spec import chat as spec
-from spec.chat import (
+from telegraft.harness.chat.oracle.commands import COMMANDS
+from telegraft.model_checks.mutants import Bug, injected
+from telegraft.model_checks.mutants.chat import CHAT_BUGS
+from telegraft.spec import chat as spec
+from telegraft.spec.chat import (
     LOG_TIME_STEP_MS,
     RETENTION_MS,
     TIME_SHIFT,
@@ -33,7 +33,7 @@ from spec.chat import (
     Write,
     initial,
 )
-from spec.chat.tests.chat_invariants import EXAMPLES, INVARIANTS, OPENING, Symbol, effects, programs, run
+from telegraft.spec.chat.tests.chat_invariants import EXAMPLES, INVARIANTS, OPENING, Symbol, effects, programs, run
 
 RARE_OUTCOMES = [
     Symbol("send_about", 0, 0, "t1", "one", 0),  # not-the-author

@@ -1,4 +1,4 @@
-"""The promises of ``spec.chat.files`` hold after every command of random programs.
+"""The promises of ``telegraft.spec.chat.files`` hold after every command of random programs.
 
 They compare what users were told by earlier responses with what they can read now, and use none of the rules' helpers.
 """
@@ -9,11 +9,11 @@ from random import Random
 
 import pytest
 
-from model_checks.mutants import Bug, injected, wrap
-from spec import chat
-from spec.chat import account_types as account
-from spec.chat import file_types, files, service, timeline
-from spec.chat.file_types import Chunk, ReadChunk
+from telegraft.model_checks.mutants import Bug, injected, wrap
+from telegraft.spec import chat
+from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat import file_types, files, service, timeline
+from telegraft.spec.chat.file_types import Chunk, ReadChunk
 
 USERS = ANN, BOB, CAT = (1, 2, 3)
 CHATS = (4, 5)

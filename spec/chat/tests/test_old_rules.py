@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from spec import chat
-from spec.chat import accounts, erasure, service, sessions
-from spec.chat.account_types import UNKNOWN_ISSUER, DeleteChat, Done, DoneInPart, IssueResetCode
+from telegraft.spec import chat
+from telegraft.spec.chat import accounts, erasure, service, sessions
+from telegraft.spec.chat.account_types import UNKNOWN_ISSUER, DeleteChat, Done, DoneInPart, IssueResetCode
 
 ANN, BOB, TEA = 1, 2, 3
 

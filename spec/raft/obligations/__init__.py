@@ -1,4 +1,4 @@
-"""What a running server owes beyond the actions of ``spec.raft``: deadlines, bounds and causes.
+"""What a running server owes beyond the actions of ``telegraft.spec.raft``: deadlines, bounds and causes.
 
 The actions let a server time out, step down, send or refuse at any moment, because safety must not depend on when it
 does. An *obligation* says when the server may do so, and by when it must. It concerns one server, its own clock and
@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from spec.language import Disabled
+from telegraft.spec.language import Disabled
 
 
 class Timing(NamedTuple):

@@ -10,12 +10,12 @@ from collections.abc import Hashable, Iterable, Sequence
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
-from spec.language import Disabled
-from spec.raft.constants import Constants
-from spec.raft.obligations import Breach
-from spec.raft.rules import common_length
-from spec.raft.server_actions import apply_action, new_server
-from spec.raft.state import NOBODY, Action, Id, Image, Log, Server
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft.constants import Constants
+from telegraft.spec.raft.obligations import Breach
+from telegraft.spec.raft.rules import common_length
+from telegraft.spec.raft.server_actions import apply_action, new_server
+from telegraft.spec.raft.state import NOBODY, Action, Id, Image, Log, Server
 
 REMEMBERED_TERMS = 16
 REMEMBERED_PER_TERM = 2

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from spec.raft.obligations import Breach
+from telegraft.spec.raft.obligations import Breach
 
 
 def check_timer(waited: int, election_ticks: int, rank: int, *, has_fired: bool, has_work: bool) -> None:

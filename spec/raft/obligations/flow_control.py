@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 
-from spec.raft.obligations import Breach
-from spec.raft.state import Id
+from telegraft.spec.raft.obligations import Breach
+from telegraft.spec.raft.state import Id
 
 MIN_WINDOW_BYTES = 32 * 1024
 """A leader may narrow a window to suit a slow link, but not below this."""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from spec.raft.obligations import Breach, Timing
-from spec.raft.rules import all_members, is_quorum
-from spec.raft.state import Configuration, Id
+from telegraft.spec.raft.obligations import Breach, Timing
+from telegraft.spec.raft.rules import all_members, is_quorum
+from telegraft.spec.raft.state import Configuration, Id
 
 HUNG_DISK_TIMEOUTS = 5
 """Election timeouts without a sync after which a disk counts as hung."""

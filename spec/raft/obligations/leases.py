@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Collection
 
-from spec.raft.obligations import Breach, Timing
-from spec.raft.rules import is_quorum
-from spec.raft.state import Configuration, Id
+from telegraft.spec.raft.obligations import Breach, Timing
+from telegraft.spec.raft.rules import is_quorum
+from telegraft.spec.raft.state import Configuration, Id
 
 
 class VotePromise:

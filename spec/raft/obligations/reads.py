@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from spec.raft.obligations import Breach, Timing
+from telegraft.spec.raft.obligations import Breach, Timing
 
 REPEAT_TIMEOUTS = 2
 """Election timeouts within which a follower repeats a request for a read index, which may have been lost."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from spec.raft.obligations import Breach
-from spec.raft.obligations.transfers import FollowerStatus
-from spec.raft.state import NOBODY, Id
+from telegraft.spec.raft.obligations import Breach
+from telegraft.spec.raft.obligations.transfers import FollowerStatus
+from telegraft.spec.raft.state import NOBODY, Id
 
 
 class Situation(NamedTuple):

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import NamedTuple
 
-from spec.raft.obligations import Breach
-from spec.raft.obligations.flow_control import MIN_WINDOW_BYTES, Bound
-from spec.raft.rules import configuration_index, configuration_of, term_at
-from spec.raft.state import Configuration, Id, Log
+from telegraft.spec.raft.obligations import Breach
+from telegraft.spec.raft.obligations.flow_control import MIN_WINDOW_BYTES, Bound
+from telegraft.spec.raft.rules import configuration_index, configuration_of, term_at
+from telegraft.spec.raft.state import Configuration, Id, Log
 
 
 class Metadata(NamedTuple):

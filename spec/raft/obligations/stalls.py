@@ -18,9 +18,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from spec.raft.obligations import Breach, Timing
-from spec.raft.rules import all_voters, is_quorum
-from spec.raft.state import Configuration, Id
+from telegraft.spec.raft.obligations import Breach, Timing
+from telegraft.spec.raft.rules import all_voters, is_quorum
+from telegraft.spec.raft.state import Configuration, Id
 
 STALL_TIMEOUTS = 4
 """Election timeouts without progress after which a leader may give way, and must if others can elect a new one."""

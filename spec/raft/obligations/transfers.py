@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from spec.raft.obligations import Breach, Timing
-from spec.raft.state import NOBODY, Configuration, Id
+from telegraft.spec.raft.obligations import Breach, Timing
+from telegraft.spec.raft.state import NOBODY, Configuration, Id
 
 FULL_DISK_TIMEOUTS = 3
 """Election timeouts within which a leader with a full disk tries to hand over to a voter that answers."""

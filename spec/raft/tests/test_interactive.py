@@ -1,4 +1,4 @@
-"""``spec.raft.interactive``, and the examples in the Raft tutorial that use it."""
+"""``telegraft.spec.raft.interactive``, and the examples in the Raft tutorial that use it."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from spec.language import Disabled
-from spec.raft import interactive
-from spec.raft.constants import Constants, Features
-from spec.raft.interactive import Cluster, new_cluster
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft import interactive
+from telegraft.spec.raft.constants import Constants, Features
+from telegraft.spec.raft.interactive import Cluster, new_cluster
 
-PAGE = Path(__file__).parents[3] / "docs/conformance/specification.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/conformance/specification.md"
 
 
 def test_the_examples_of_the_raft_guide_run() -> None:

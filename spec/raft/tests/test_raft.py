@@ -9,11 +9,11 @@ from itertools import islice
 
 import pytest
 
-from spec import raft
-from spec.language import Disabled
-from spec.raft import state as values
-from spec.raft.constants import Constants, Features
-from spec.raft.state import Action, AppendEntriesResponse, RequestVoteResponse
+from telegraft.spec import raft
+from telegraft.spec.language import Disabled
+from telegraft.spec.raft import state as values
+from telegraft.spec.raft.constants import Constants, Features
+from telegraft.spec.raft.state import Action, AppendEntriesResponse, RequestVoteResponse
 
 SMALL = Constants(servers=2, max_term=3, max_log=2, max_messages=2, features=Features(reordering=True, losses=True))
 FSYNC = Constants(servers=2, max_term=2, max_log=1, max_messages=2, features=Features(fsync=True, restarts=True))

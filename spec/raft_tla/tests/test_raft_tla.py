@@ -8,12 +8,12 @@ from typing import Any, TypeAlias
 
 import pytest
 
-from model_checks.explorer.explore import explore
-from model_checks.explorer.result import Verdict
-from spec import raft_tla
-from spec.language import Disabled, EachServerStep, Group
-from spec.raft_tla import state_space_reduction
-from spec.raft_tla.state_and_actions import Action, AppendEntriesRequest, Constants, Entry, Server, State
+from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.result import Verdict
+from telegraft.spec import raft_tla
+from telegraft.spec.language import Disabled, EachServerStep, Group
+from telegraft.spec.raft_tla import state_space_reduction
+from telegraft.spec.raft_tla.state_and_actions import Action, AppendEntriesRequest, Constants, Entry, Server, State
 
 TWO = Constants(servers=2, values=1, max_term=2, max_log=1, max_messages=2)
 

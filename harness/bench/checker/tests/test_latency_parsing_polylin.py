@@ -6,13 +6,13 @@ from dataclasses import replace
 import pytest
 from typer.testing import CliRunner
 
-from harness.bench.checker import parsing, polylin, violation_latency
-from harness.bench.cli import bench_app
-from harness.bench.framework import BenchmarkError
-from harness.bench.histories.concurrent_clients import Shape
-from harness.bench.histories.violations import MODELS, with_violation
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
+from telegraft.harness.bench.checker import parsing, polylin, violation_latency
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.histories.concurrent_clients import Shape
+from telegraft.harness.bench.histories.violations import MODELS, with_violation
 
 pytestmark = pytest.mark.nightly
 

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from harness.bench import framework
-from harness.bench.checker import polylin, porcupine, whole_command
-from harness.bench.checker.porcupine import (
+from telegraft.harness.bench import framework
+from telegraft.harness.bench.checker import polylin, porcupine, whole_command
+from telegraft.harness.bench.checker.porcupine import (
     CORPORA,
     Row,
     TimedVerdict,
@@ -21,8 +21,8 @@ from harness.bench.checker.porcupine import (
     read_corpora,
     require_same_verdicts,
 )
-from harness.bench.cli import bench_app
-from harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.framework import BenchmarkError
 
 LOG = """INFO  jepsen.util - 0\t:invoke\t:write\t1
 INFO  jepsen.util - 0\t:ok\t:write\t1

@@ -14,16 +14,16 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from harness.bench.checker import scaling
-from harness.bench.checker.scaling import Case, Row, generate, measure_in_process
-from harness.bench.cli import bench_app
-from harness.bench.framework import BenchmarkError
-from harness.bench.histories.chat import chat_history
-from harness.bench.histories.concurrent_clients import Shape, history
-from harness.bench.histories.objects import COLLECTIONS, log_history
-from harness.chat.oracle.decision import METHOD
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.models import find
+from telegraft.harness.bench.checker import scaling
+from telegraft.harness.bench.checker.scaling import Case, Row, generate, measure_in_process
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.histories.chat import chat_history
+from telegraft.harness.bench.histories.concurrent_clients import Shape, history
+from telegraft.harness.bench.histories.objects import COLLECTIONS, log_history
+from telegraft.harness.chat.oracle.decision import METHOD
 
 SVG = "{http://www.w3.org/2000/svg}"
 
@@ -108,7 +108,7 @@ def test_injected_stale_read_is_found(model: str) -> None:
 @pytest.mark.nightly
 def test_the_same_seed_gives_the_same_history_in_another_process() -> None:
     program = (
-        "import hashlib; from harness.bench.checker.scaling import Shape, generate; "
+        "import hashlib; from telegraft.harness.bench.checker.scaling import Shape, generate; "
         "made = [generate(model, Shape(500, seed=3)) for model in ('chat', 'log')]; "
         "print(hashlib.sha256(repr(made).encode()).hexdigest())"
     )
@@ -183,7 +183,7 @@ def test_a_verdict_that_is_not_valid_is_an_error(monkeypatch: pytest.MonkeyPatch
 
 @pytest.mark.nightly
 def test_a_fast_path_that_gives_up_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("harness.chat.oracle.model.ChatModel.fast_whole", lambda self, operations, tick: None)
+    monkeypatch.setattr("telegraft.harness.chat.oracle.model.ChatModel.fast_whole", lambda self, operations, tick: None)
     with pytest.raises(BenchmarkError, match="valid by search"):
         measure_in_process(Case("chat", 500))
 

@@ -7,10 +7,10 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from harness.bench.checker.whole_command import BASELINE, CASES, OURS, PORCUPINE, Case, comparison, measure
-from harness.bench.cli import bench_app
-from harness.bench.framework import BenchmarkError, Usage
 from linearizability import Verdict
+from telegraft.harness.bench.checker.whole_command import BASELINE, CASES, OURS, PORCUPINE, Case, comparison, measure
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.framework import BenchmarkError, Usage
 
 ONE = Case("one", {"invalid.log": Verdict.INVALID}, {PORCUPINE: 2.5}, target_rss_mb=300)
 TWO = Case("two", {"a.log": Verdict.VALID, "b.log": Verdict.INVALID}, {PORCUPINE: 1.0})

@@ -7,19 +7,19 @@ from contextlib import nullcontext
 import pytest
 from typer.testing import CliRunner
 
-from harness.bench.cli import bench_app
-from harness.bench.distance import comparison, measurements
-from harness.bench.distance.measurements import WORKLOADS, Plan, Sample, Trial, measure
-from harness.bench.distance.subject import MIB, Progress
-from harness.bench.framework import Refused, TimedOut
-from harness.bench.load import system_comparison
-from harness.bench.load.cluster import Endpoints
-from harness.bench.load.generator import RawRequest, Workload
-from harness.bench.load.grpc_calls import field, values_of
-from harness.bench.tests.small_server import answer, served
-from harness.cluster.network.wire import Distance
-from harness.http1 import encode_http
-from harness.systems.adapters import executables
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.distance import comparison, measurements
+from telegraft.harness.bench.distance.measurements import WORKLOADS, Plan, Sample, Trial, measure
+from telegraft.harness.bench.distance.subject import MIB, Progress
+from telegraft.harness.bench.framework import Refused, TimedOut
+from telegraft.harness.bench.load import system_comparison
+from telegraft.harness.bench.load.cluster import Endpoints
+from telegraft.harness.bench.load.generator import RawRequest, Workload
+from telegraft.harness.bench.load.grpc_calls import field, values_of
+from telegraft.harness.bench.tests.small_server import answer, served
+from telegraft.harness.cluster.network.wire import Distance
+from telegraft.harness.http1 import encode_http
+from telegraft.harness.systems.adapters import executables
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the proxies need Linux")
 

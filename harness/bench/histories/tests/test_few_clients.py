@@ -2,10 +2,10 @@
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape
-from harness.bench.histories.violations import LOG_MODELS, MODELS, with_violation
 from linearizability import Verdict, check
 from linearizability.models import find
+from telegraft.harness.bench.histories.concurrent_clients import Shape
+from telegraft.harness.bench.histories.violations import LOG_MODELS, MODELS, with_violation
 
 pytestmark = pytest.mark.nightly
 

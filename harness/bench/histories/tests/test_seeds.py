@@ -4,9 +4,9 @@ import hashlib
 
 import pytest
 
-from harness.bench.histories.concurrent_clients import Shape, history
-from harness.bench.histories.objects import COLLECTIONS
-from harness.bench.histories.violations import LOG_MODELS, MODELS, with_violation
+from telegraft.harness.bench.histories.concurrent_clients import Shape, history
+from telegraft.harness.bench.histories.objects import COLLECTIONS
+from telegraft.harness.bench.histories.violations import LOG_MODELS, MODELS, with_violation
 
 SHAPES = (Shape(300, clients=7, unknown=0.2, seed=3), Shape(200, clients=3, unknown=0.0), Shape(400))
 

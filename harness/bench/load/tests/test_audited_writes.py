@@ -6,11 +6,11 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from harness.bench.load.audited_writes import AuditedWrites
-from harness.bench.load.generator import Exchange
-from harness.bench.tests.fake_setup import ENDPOINTS, FakeSetup
-from harness.bench.tests.small_server import answer
-from impl.chat.commands import Message
+from telegraft.harness.bench.load.audited_writes import AuditedWrites
+from telegraft.harness.bench.load.generator import Exchange
+from telegraft.harness.bench.tests.fake_setup import ENDPOINTS, FakeSetup
+from telegraft.harness.bench.tests.small_server import answer
+from telegraft.impl.chat.commands import Message
 
 
 def respond(workload, status, **reply):

@@ -7,10 +7,10 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
-from harness.bench.cli import bench_app
-from harness.bench.framework import BenchmarkError
-from harness.bench.load import workloads
-from harness.bench.load.cluster import (
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load import workloads
+from telegraft.harness.bench.load.cluster import (
     Counters,
     Endpoints,
     discover,
@@ -20,19 +20,19 @@ from harness.bench.load.cluster import (
     temporary_cluster,
     tmpfs_warning,
 )
-from harness.bench.load.generator import Stats
-from harness.bench.load.noisy_neighbor import Noise
-from harness.bench.load.registry import WORKLOADS
-from harness.bench.load.results import Load, NodeUsage, summarize_loads, summarize_run
-from harness.bench.load.runner import (
+from telegraft.harness.bench.load.generator import Stats
+from telegraft.harness.bench.load.noisy_neighbor import Noise
+from telegraft.harness.bench.load.registry import WORKLOADS
+from telegraft.harness.bench.load.results import Load, NodeUsage, summarize_loads, summarize_run
+from telegraft.harness.bench.load.runner import (
     run_checked_load,
     run_loads,
 )
-from harness.bench.load.systems import telegraft_system
-from harness.bench.tests.small_server import answer, served
-from harness.run.checker_process import check_history
-from impl.chat import commands
-from impl.client.tests.addresses import refusing_address
+from telegraft.harness.bench.load.systems import telegraft_system
+from telegraft.harness.bench.tests.small_server import answer, served
+from telegraft.harness.run.checker_process import check_history
+from telegraft.impl.chat import commands
+from telegraft.impl.client.tests.addresses import refusing_address
 
 STATUS = dict.fromkeys(("cluster", "run_id", "incarnation", "role", "leader_url", "peer", "url"), "1") | dict.fromkeys(
     ("term", "commit_index", "applied_index", "last_index", "configuration_index"), 1
@@ -152,7 +152,7 @@ def test_a_checked_load_whose_nodes_fail_is_unknown(monkeypatch):
     def fail(*arguments, **options):
         raise OSError("node 1 has exited")
 
-    monkeypatch.setattr("harness.bench.load.cluster.deployed", fail)
+    monkeypatch.setattr("telegraft.harness.bench.load.cluster.deployed", fail)
     result = runner.invoke(bench_app, ["load", "--check"])
     assert (result.exit_code, "node 1 has exited" in result.output) == (3, True)
 

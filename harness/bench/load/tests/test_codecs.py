@@ -3,8 +3,8 @@
 import pytest
 from wsproto.frame_protocol import FrameProtocol
 
-from harness.bench.load.codecs import GrpcCodec, WebSocketCodec
-from harness.bench.tests.small_etcd import frame, grpc_response
+from telegraft.harness.bench.load.codecs import GrpcCodec, WebSocketCodec
+from telegraft.harness.bench.tests.small_etcd import frame, grpc_response
 
 
 def received(codec, data, size):

@@ -2,9 +2,9 @@
 
 import pytest
 
-from harness.bench.load.fan_out import FIRST_EVENT, MESSAGE, SubstringCounter
-from impl.api.event_stream import _message
-from impl.chat.commands import Message
+from telegraft.harness.bench.load.fan_out import FIRST_EVENT, MESSAGE, SubstringCounter
+from telegraft.impl.api.event_stream import _message
+from telegraft.impl.chat.commands import Message
 
 STREAM = (
     b"event: position\nid: 1"

@@ -8,10 +8,10 @@ from itertools import pairwise
 
 import pytest
 
-from harness.bench.load import generator
-from harness.bench.load.generator import Generator, Histogram, RawRequest, Workload
-from harness.bench.tests.small_server import answer, served
-from harness.http1 import InvalidHttp, encode_http, message_body, message_length
+from telegraft.harness.bench.load import generator
+from telegraft.harness.bench.load.generator import Generator, Histogram, RawRequest, Workload
+from telegraft.harness.bench.tests.small_server import answer, served
+from telegraft.harness.http1 import InvalidHttp, encode_http, message_body, message_length
 
 
 class FixedWorkload(Workload):

@@ -10,25 +10,25 @@ import pytest
 from msgspec.structs import replace
 from typer.testing import CliRunner
 
-from harness.bench.cli import bench_app
-from harness.bench.framework import InputError
-from harness.bench.load import report, results
-from harness.bench.load.accounts import CONCURRENCY
-from harness.bench.load.cluster import (
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.framework import InputError
+from telegraft.harness.bench.load import report, results
+from telegraft.harness.bench.load.accounts import CONCURRENCY
+from telegraft.harness.bench.load.cluster import (
     Counters,
 )
-from harness.bench.load.generator import Exchange, Stats
-from harness.bench.load.report import render
-from harness.bench.load.results import Load, summarize_run
-from harness.bench.load.runner import (
+from telegraft.harness.bench.load.generator import Exchange, Stats
+from telegraft.harness.bench.load.report import render
+from telegraft.harness.bench.load.results import Load, summarize_run
+from telegraft.harness.bench.load.runner import (
     ReplayClock,
     completion_of,
     record_exchanges,
 )
-from harness.bench.tests.small_server import answer
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorder import Recorder
-from impl.chat.commands import ReadMessages, Send
+from telegraft.harness.bench.tests.small_server import answer
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorder import Recorder
+from telegraft.impl.chat.commands import ReadMessages, Send
 
 runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})
 

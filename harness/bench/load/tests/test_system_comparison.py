@@ -7,15 +7,15 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from harness.bench.cli import bench_app
-from harness.bench.framework import BenchmarkError
-from harness.bench.load import system_comparison
-from harness.bench.load.generator import Stats
-from harness.bench.load.results import Load, summarize_run
-from harness.bench.load.runner import (
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load import system_comparison
+from telegraft.harness.bench.load.generator import Stats
+from telegraft.harness.bench.load.results import Load, summarize_run
+from telegraft.harness.bench.load.runner import (
     run_loads,
 )
-from harness.bench.tests import small_etcd
+from telegraft.harness.bench.tests import small_etcd
 
 runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})
 

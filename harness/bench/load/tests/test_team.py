@@ -9,16 +9,16 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
-from harness.bench.cli import bench_app
-from harness.bench.framework import BenchmarkError
-from harness.bench.load import browser, generator, systems, team
-from harness.bench.load.codecs import EventStreamCodec
-from harness.bench.load.generator import Generator, RawRequest, Workload
-from harness.bench.load.registry import WORKLOADS
-from harness.bench.tests.fake_setup import ENDPOINTS, FakeSetup
-from harness.bench.tests.small_server import answer, served
-from impl.client.connections import CA_VARIABLE
-from impl.http.responses import chunk
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load import browser, generator, systems, team
+from telegraft.harness.bench.load.codecs import EventStreamCodec
+from telegraft.harness.bench.load.generator import Generator, RawRequest, Workload
+from telegraft.harness.bench.load.registry import WORKLOADS
+from telegraft.harness.bench.tests.fake_setup import ENDPOINTS, FakeSetup
+from telegraft.harness.bench.tests.small_server import answer, served
+from telegraft.impl.client.connections import CA_VARIABLE
+from telegraft.impl.http.responses import chunk
 
 OPENING = b"HTTP/1.1 200 OK\r\n\r\n" + chunk(b"event: position\nid: 1\ndata: {}\n\n")
 

@@ -8,19 +8,19 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
-from harness.bench.cli import bench_app
-from harness.bench.load import workloads
-from harness.bench.load.results import Load
-from harness.bench.load.runner import (
+from telegraft.harness.bench.cli import bench_app
+from telegraft.harness.bench.load import workloads
+from telegraft.harness.bench.load.results import Load
+from telegraft.harness.bench.load.runner import (
     run_loads,
 )
-from harness.bench.load.systems import telegraft_system
-from harness.bench.load.tls import TlsSocket
-from harness.chat.cluster import prepare_direct
-from impl.cli.dev_cluster import node_command
-from impl.client.client import Client
-from impl.client.connections import CA_VARIABLE
-from impl.transport.tls.tests.authority import files
+from telegraft.harness.bench.load.systems import telegraft_system
+from telegraft.harness.bench.load.tls import TlsSocket
+from telegraft.harness.chat.cluster import prepare_direct
+from telegraft.impl.cli.dev_cluster import node_command
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import CA_VARIABLE
+from telegraft.impl.transport.tls.tests.authority import files
 
 PASSWORD = "correct horse battery"
 

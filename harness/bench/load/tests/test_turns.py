@@ -5,14 +5,21 @@ import sys
 import pytest
 from msgspec.structs import replace
 
-from harness.bench import processes
-from harness.bench.cli import show_loads
-from harness.bench.framework import BenchmarkError
-from harness.bench.load import cluster, runner, system_comparison, systems, targets
-from harness.bench.load.cluster import Counters, Endpoints
-from harness.bench.load.generator import Stats
-from harness.bench.load.results import MAIN_SYSTEM, WITHOUT_TLS, Load, report_of_turns, summarize_loads, summarize_run
-from harness.bench.load.systems import Meter, System
+from telegraft.harness.bench import processes
+from telegraft.harness.bench.cli import show_loads
+from telegraft.harness.bench.framework import BenchmarkError
+from telegraft.harness.bench.load import cluster, runner, system_comparison, systems, targets
+from telegraft.harness.bench.load.cluster import Counters, Endpoints
+from telegraft.harness.bench.load.generator import Stats
+from telegraft.harness.bench.load.results import (
+    MAIN_SYSTEM,
+    WITHOUT_TLS,
+    Load,
+    report_of_turns,
+    summarize_loads,
+    summarize_run,
+)
+from telegraft.harness.bench.load.systems import Meter, System
 
 
 class FakeNode:

@@ -6,7 +6,7 @@ import signal
 import time
 from pathlib import Path
 
-from harness.simulation.cluster.outcome import Failure, Outcome
+from telegraft.harness.simulation.cluster.outcome import Failure, Outcome
 
 
 def outcome_of(plan, failure="", coverage=None):

@@ -11,16 +11,16 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from harness.campaign import cli as shared_cli
-from harness.campaign import seeds
-from harness.campaign.processes import NoResult, RunnerError
-from harness.campaign.simulated import campaign, cli, replay
-from harness.campaign.simulated.processes import FORK_SERVER
-from harness.campaign.simulated.tests.stand_ins import outcome_of
-from harness.cli import register
-from harness.simulation.cluster.draw import draw_plan
-from harness.simulation.cluster.plan import Plan
-from harness.verify import checks
+from telegraft.harness.campaign import cli as shared_cli
+from telegraft.harness.campaign import seeds
+from telegraft.harness.campaign.processes import NoResult, RunnerError
+from telegraft.harness.campaign.simulated import campaign, cli, replay
+from telegraft.harness.campaign.simulated.processes import FORK_SERVER
+from telegraft.harness.campaign.simulated.tests.stand_ins import outcome_of
+from telegraft.harness.cli import register
+from telegraft.harness.simulation.cluster.draw import draw_plan
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.verify import checks
 
 app = typer.Typer(rich_markup_mode=None)
 register(app)

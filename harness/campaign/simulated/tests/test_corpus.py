@@ -6,15 +6,15 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from harness.campaign.simulated import campaign
-from harness.campaign.simulated.campaign import Campaign, run_campaign
-from harness.campaign.simulated.corpus import Corpus, vary
-from harness.campaign.simulated.replay import load_campaign, load_plan
-from harness.campaign.simulated.tests.stand_ins import outcome_of
-from harness.run.run_folder import new_folder
-from harness.simulation.cluster.draw import CYCLE, draw_plan
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.validation import check_plan
+from telegraft.harness.campaign.simulated import campaign
+from telegraft.harness.campaign.simulated.campaign import Campaign, run_campaign
+from telegraft.harness.campaign.simulated.corpus import Corpus, vary
+from telegraft.harness.campaign.simulated.replay import load_campaign, load_plan
+from telegraft.harness.campaign.simulated.tests.stand_ins import outcome_of
+from telegraft.harness.run.run_folder import new_folder
+from telegraft.harness.simulation.cluster.draw import CYCLE, draw_plan
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.validation import check_plan
 
 DEPTH = 7
 

@@ -1,12 +1,12 @@
 """The text and the HTML of a counterexample, and the report of a campaign."""
 
-from harness.campaign.seeds import FailedSeed
-from harness.campaign.simulated.campaign import Summary
-from harness.campaign.simulated.counterexample import as_text, counterexample_of
-from harness.campaign.simulated.report import render
-from harness.simulation.cluster.outcome import Event, Failure, Outcome
-from harness.simulation.code_coverage import CodeCoverage, Gap
 from linearizability.verdict import Verdict
+from telegraft.harness.campaign.seeds import FailedSeed
+from telegraft.harness.campaign.simulated.campaign import Summary
+from telegraft.harness.campaign.simulated.counterexample import as_text, counterexample_of
+from telegraft.harness.campaign.simulated.report import render
+from telegraft.harness.simulation.cluster.outcome import Event, Failure, Outcome
+from telegraft.harness.simulation.code_coverage import CodeCoverage, Gap
 
 EVENTS = (
     Event(0.3, "leader", "node 1 becomes leader", (1,)),

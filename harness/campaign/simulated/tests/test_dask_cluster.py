@@ -7,21 +7,21 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from harness.campaign.processes import NoResult, RunnerError
-from harness.campaign.simulated import campaign
-from harness.campaign.simulated.campaign import Campaign, run_campaign
-from harness.campaign.simulated.processes import DEFAULT_SANDBOX, WARM_UP, Sandbox, run_plans
-from harness.campaign.simulated.tests.stand_ins import act
-from harness.campaign.tests.support import DaskCluster
-from harness.run.run_folder import new_folder
-from harness.simulation.cluster.plan import Plan
+from telegraft.harness.campaign.processes import NoResult, RunnerError
+from telegraft.harness.campaign.simulated import campaign
+from telegraft.harness.campaign.simulated.campaign import Campaign, run_campaign
+from telegraft.harness.campaign.simulated.processes import DEFAULT_SANDBOX, WARM_UP, Sandbox, run_plans
+from telegraft.harness.campaign.simulated.tests.stand_ins import act
+from telegraft.harness.campaign.tests.support import DaskCluster
+from telegraft.harness.run.run_folder import new_folder
+from telegraft.harness.simulation.cluster.plan import Plan
 
 pytestmark = pytest.mark.nightly
 
 
 def test_dask_runner_matches_local_results_and_handles_lost_or_mismatched_workers(tmp_path, monkeypatch):
     """One test, because each process takes seconds to start."""
-    from harness.campaign import dask_cluster, versions  # slow to import, so not during collection
+    from telegraft.harness.campaign import dask_cluster, versions  # slow to import, so not during collection
 
     def assert_gives_up(message, results):
         with monkeypatch.context() as patch:

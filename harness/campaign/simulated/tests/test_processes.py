@@ -10,12 +10,12 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from harness.campaign.processes import LOOKAHEAD, NoResult
-from harness.campaign.simulated.processes import WARM_UP, Sandbox, run_plans
-from harness.campaign.simulated.tests.stand_ins import act
-from harness.campaign.tests.support import wait_until
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.run import run_plan
+from telegraft.harness.campaign.processes import LOOKAHEAD, NoResult
+from telegraft.harness.campaign.simulated.processes import WARM_UP, Sandbox, run_plans
+from telegraft.harness.campaign.simulated.tests.stand_ins import act
+from telegraft.harness.campaign.tests.support import wait_until
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.run import run_plan
 
 pytestmark = pytest.mark.long
 
@@ -76,8 +76,8 @@ def test_closing_kills_the_children_and_removes_their_files(tmp_path):
 def test_no_child_outlives_a_killed_caller(tmp_path):
     note = tmp_path / "note"
     program = f"""
-from harness.campaign.simulated.processes import *
-from harness.campaign.simulated.tests.stand_ins import act
+from telegraft.harness.campaign.simulated.processes import *
+from telegraft.harness.campaign.simulated.tests.stand_ins import act
 list(run_plans([Plan(seed=1, duration_s=200, state_machine={str(note)!r})], 1, Sandbox(act)))
 """
     with subprocess.Popen([sys.executable, "-P", "-c", program]) as caller:

@@ -9,14 +9,14 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from harness.campaign.seeds import FailedSeed
-from harness.campaign.simulated.campaign import Summary
-from harness.campaign.simulated.replay import load_campaign, load_plan
-from harness.campaign.simulated.shrink import Shrinker
-from harness.cli import register
-from harness.simulation.cluster.draw import THEMES, draw_plan
-from harness.simulation.cluster.workloads import WORKLOADS
-from harness.simulation.retired import REMAINDERS, RETIRED, RETIRED_CHECKS, RETIRED_THEMES
+from telegraft.harness.campaign.seeds import FailedSeed
+from telegraft.harness.campaign.simulated.campaign import Summary
+from telegraft.harness.campaign.simulated.replay import load_campaign, load_plan
+from telegraft.harness.campaign.simulated.shrink import Shrinker
+from telegraft.harness.cli import register
+from telegraft.harness.simulation.cluster.draw import THEMES, draw_plan
+from telegraft.harness.simulation.cluster.workloads import WORKLOADS
+from telegraft.harness.simulation.retired import REMAINDERS, RETIRED, RETIRED_CHECKS, RETIRED_THEMES
 
 app = typer.Typer(rich_markup_mode=None)
 register(app)
@@ -176,7 +176,7 @@ def test_each_saved_plan_is_loaded_with_its_own_violation(tmp_path, path, violat
 
 
 def test_retired_names_lead_to_existing_tests_workloads_and_themes():
-    root = Path(__file__).parents[4]
+    root = Path(__file__).resolve().parents[4]
     successors = [*RETIRED.values(), *RETIRED_CHECKS.values()]
     assert all(successors)
     assert [file for files in successors for file in files if not (root / file).is_file()] == []

@@ -11,26 +11,26 @@ import httpx2
 import pytest
 import trio
 
-from harness.chat.day.bulk_writer import LANES, BulkWriteFailed, BulkWriter
-from harness.chat.day.operator_tasks import Maintenance, Operator, prepare_day
-from harness.chat.day.params import DayParams
-from harness.chat.day.run import DayRun, longest_gap_s, successful_writes
-from harness.chat.day.script import Phase
-from harness.chat.run import Observer
-from harness.cluster.fault_interface import NodeFailed
-from harness.faults.schedule import draw_schedule
-from harness.report.result_keys import PhaseOutcome
-from harness.run.checker_process import HistoryCheck
-from harness.run.display import Display
-from harness.run.recorded_calls import Completion, RecordedCaller
-from harness.run.recorder import EndType, Recorder, Value
-from harness.run.run_folder import create
-from harness.run.tests.conclusion import concluded, idle_run
-from harness.run.verdict import VerdictName, decide
-from impl.chat import commands
-from impl.cli.tests.played import PlayedGroup
-from impl.client.connections import open_http
 from linearizability.verdict import EXIT_CODES
+from telegraft.harness.chat.day.bulk_writer import LANES, BulkWriteFailed, BulkWriter
+from telegraft.harness.chat.day.operator_tasks import Maintenance, Operator, prepare_day
+from telegraft.harness.chat.day.params import DayParams
+from telegraft.harness.chat.day.run import DayRun, longest_gap_s, successful_writes
+from telegraft.harness.chat.day.script import Phase
+from telegraft.harness.chat.run import Observer
+from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.report.result_keys import PhaseOutcome
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.recorded_calls import Completion, RecordedCaller
+from telegraft.harness.run.recorder import EndType, Recorder, Value
+from telegraft.harness.run.run_folder import create
+from telegraft.harness.run.tests.conclusion import concluded, idle_run
+from telegraft.harness.run.verdict import VerdictName, decide
+from telegraft.impl.chat import commands
+from telegraft.impl.cli.tests.played import PlayedGroup
+from telegraft.impl.client.connections import open_http
 
 
 def test_the_longest_gap_counts_from_the_beginning_and_to_the_end() -> None:
@@ -172,7 +172,7 @@ async def test_a_day_reports_its_phases_and_faults(tmp_path: Path, monkeypatch: 
         return {}
 
     phases = tuple(Phase(name, family, 60, done) for name, family in (("a", ""), ("b", "restart"), ("c", "restart")))
-    monkeypatch.setattr("harness.chat.day.run.PHASES", phases)
+    monkeypatch.setattr("telegraft.harness.chat.day.run.PHASES", phases)
     monkeypatch.setattr(Maintenance, "wait_until_healthy", done)
     said: list[str] = []
     monkeypatch.setattr(Display, "phase", lambda self, view: said.append(view.phase))

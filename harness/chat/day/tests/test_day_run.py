@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from harness.chat.day.script import PHASES
-from impl.runtime.output import EXIT_INTERRUPTED
+from telegraft.harness.chat.day.script import PHASES
+from telegraft.impl.runtime.output import EXIT_INTERRUPTED
 
 PATIENCE_S = 300.0
 """On an idle machine a day takes less than a minute. A busy one may not get to its end: what it did has to be right."""
@@ -43,7 +43,18 @@ def test_a_cluster_survives_a_short_day(tmp_path: Path) -> None:
 
 def day(out: Path, *options: str) -> tuple[int, dict[str, Any]]:
     """Exit code and record of a day, which is interrupted when its time is up."""
-    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "day", "--json", "--out", str(out), *options]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl.cli.app",
+        "harness",
+        "day",
+        "--json",
+        "--out",
+        str(out),
+        *options,
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
             stdout, stderr = process.communicate(timeout=PATIENCE_S)

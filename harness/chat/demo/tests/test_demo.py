@@ -20,11 +20,11 @@ from typing import Any
 import httpx2
 import pytest
 
-from harness.chat.node_main import main as start_node
-from harness.simulation.core.seed_search import first_found, seeds_from
-from model_checks.mutants.demo_bug_names import DEMONSTRATED
+from telegraft.harness.chat.node_main import main as start_node
+from telegraft.harness.simulation.core.seed_search import first_found, seeds_from
+from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
 
-DEMO = [sys.executable, "-P", "-m", "impl.cli.app", "demo", "--json"]
+DEMO = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "demo", "--json"]
 
 PATIENCE_S = 240.0
 """For one short run on a machine that does other things as well."""

@@ -7,10 +7,10 @@ import httpx2
 import pytest
 import trio
 
-from harness.bench.tests.small_server import answer, served
-from harness.chat.demo import web_access
-from harness.chat.demo.web_access import FaultFeed
-from harness.cluster.network.links import Links, dedicated_routes
+from telegraft.harness.bench.tests.small_server import answer, served
+from telegraft.harness.chat.demo import web_access
+from telegraft.harness.chat.demo.web_access import FaultFeed
+from telegraft.harness.cluster.network.links import Links, dedicated_routes
 
 PATH = "/page/faults.json"
 

@@ -6,12 +6,12 @@ import httpx2
 import pytest
 import trio
 
-from harness.chat.cluster import Cluster
-from harness.chat.demo import guest_chat
-from harness.chat.demo.guest_chat import restart_for_guests
-from harness.chat.system import prepare
-from impl.chat.commands import Rejected
-from impl.client.errors import RequestRejected
+from telegraft.harness.chat.cluster import Cluster
+from telegraft.harness.chat.demo import guest_chat
+from telegraft.harness.chat.demo.guest_chat import restart_for_guests
+from telegraft.harness.chat.system import prepare
+from telegraft.impl.chat.commands import Rejected
+from telegraft.impl.client.errors import RequestRejected
 
 pytestmark = pytest.mark.long
 

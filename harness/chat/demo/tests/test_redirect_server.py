@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import httpx2
 import trio
 
-from harness.bench.tests.small_server import answer, served
-from harness.chat.demo.web_access import RedirectServer
-from harness.cluster.network.links import Links, dedicated_routes
-from harness.run.node_status import NodeView
+from telegraft.harness.bench.tests.small_server import answer, served
+from telegraft.harness.chat.demo.web_access import RedirectServer
+from telegraft.harness.cluster.network.links import Links, dedicated_routes
+from telegraft.harness.run.node_status import NodeView
 
 
 async def test_a_browser_is_sent_to_a_node_that_is_up_and_other_clients_are_proxied():

@@ -1,8 +1,8 @@
 """The definition of linearizability, tried in every order: slow, and with nothing clever in it.
 
-One state of the whole service, ``spec.chat.apply`` for every step, no projections and no evidence. An operation of
-unknown outcome is tried with every id that occurs anywhere in the history, and with none in particular; it may also
-never happen. It shares neither the records' codec nor the exceptions for old releases with the oracle.
+One state of the whole service, ``telegraft.spec.chat.apply`` for every step, no projections and no evidence. An
+operation of unknown outcome is tried with every id that occurs anywhere in the history, and with none in particular; it
+may also never happen. It shares neither the records' codec nor the exceptions for old releases with the oracle.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from collections.abc import Sequence
 from itertools import product
 from typing import Any
 
-from harness.chat.oracle.tests.plain_records import plain_command, plain_record
 from linearizability import Operation
-from spec import chat as spec
+from telegraft.harness.chat.oracle.tests.plain_records import plain_command, plain_record
+from telegraft.spec import chat as spec
 
 FIRST_RELEASE = ("create_user", "create_chat", "join", "leave", "send")
 LATER_RULES = (spec.RULES_V6, spec.RULES_V7, spec.RULES_V10)

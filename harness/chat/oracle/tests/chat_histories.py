@@ -1,11 +1,11 @@
-"""Histories of the chat service, drawn from a seed: ``spec.chat`` itself, seen by concurrent clients.
+"""Histories of the chat service, drawn from a seed: ``telegraft.spec.chat`` itself, seen by concurrent clients.
 
 Theory of operation
 -------------------
-Virtual clients call operations at random instants. Each takes effect by ``spec.chat.apply`` on one whole state, at a
-random instant between its call and its return, so what is recorded is linearizable by construction. Some calls lose
-their reply: their outcome is unknown, and they may have taken effect at once, take effect much later, or never. Some
-transactions are used again, by the same or another client, with the same body or another one.
+Virtual clients call operations at random instants. Each takes effect by ``telegraft.spec.chat.apply`` on one whole
+state, at a random instant between its call and its return, so what is recorded is linearizable by construction. Some
+calls lose their reply: their outcome is unknown, and they may have taken effect at once, take effect much later, or
+never. Some transactions are used again, by the same or another client, with the same body or another one.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from collections import defaultdict
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, FIRST_WRITES, name_of
-from harness.chat.oracle.history_records import REQUESTS, reply_record
-from harness.chat.oracle.tests.falsifications import falsifications
-from harness.chat.oracle.tests.plain_records import plain_record, plain_reply
 from linearizability import UNKNOWN, Operation, Outcome
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, FIRST_WRITES, name_of
+from telegraft.harness.chat.oracle.history_records import REQUESTS, reply_record
+from telegraft.harness.chat.oracle.tests.falsifications import falsifications
+from telegraft.harness.chat.oracle.tests.plain_records import plain_record, plain_reply
+from telegraft.spec import chat as spec
 
 NS_PER_MS = 1_000_000
 STRANGER = 999_999

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
-from harness.chat.oracle import chat_model
-from harness.chat.oracle.tests.chat_histories import TINY, Mix, perturbed, simulate
 from linearizability import UNKNOWN, Operation, Outcome, Result, check
+from telegraft.harness.chat.oracle import chat_model
+from telegraft.harness.chat.oracle.tests.chat_histories import TINY, Mix, perturbed, simulate
 
 DEADLINE_S = 60.0
 """Far more than any of these checks needs: reaching it is a failure."""

@@ -10,9 +10,9 @@ import unicodedata
 from collections.abc import Iterator
 from typing import Any, NamedTuple, get_args, get_origin
 
-from harness.chat.oracle.commands import CLOSED, NEW_ID
-from harness.chat.oracle.tests.plain_records import REPLY_NAMES, hints_of, is_id
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import CLOSED, NEW_ID
+from telegraft.harness.chat.oracle.tests.plain_records import REPLY_NAMES, hints_of, is_id
+from telegraft.spec import chat as spec
 
 REASONS = (*spec.REASONS, CLOSED)
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import cache
 from typing import Any, get_args, get_origin, get_type_hints
 
-from harness.chat.oracle.commands import BY_NAME
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import BY_NAME
+from telegraft.spec import chat as spec
 
 REPLY_NAMES = {
     spec.UserCreated: "user_created",

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import NamedTuple
 
-from harness.chat.oracle.commands import name_of
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import name_of
+from telegraft.spec import chat as spec
 
 FIRST_MS = 1 << 38
 """Gives ids of the real size, at which a float cannot tell neighbors apart."""

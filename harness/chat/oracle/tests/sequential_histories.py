@@ -1,9 +1,9 @@
 """Builds a history without concurrency from commands and replies of the specification."""
 
-from harness.chat.oracle.history_records import reply_record
-from harness.chat.oracle.tests.chat_histories import request_record
 from linearizability import Operation, Outcome
-from spec import chat as spec
+from telegraft.harness.chat.oracle.history_records import reply_record
+from telegraft.harness.chat.oracle.tests.chat_histories import request_record
+from telegraft.spec import chat as spec
 
 ANN = 1 << 22
 BEN = 2 << 22

@@ -8,10 +8,11 @@ from dataclasses import replace
 
 import pytest
 
-from harness.chat.oracle import ANOMALIES
-from harness.chat.oracle.tests.chat_brute_force import is_linearizable
-from harness.chat.oracle.tests.chat_histories import WIDE, perturbed, simulate
-from harness.chat.oracle.tests.chat_script import (
+from linearizability import UNKNOWN, Outcome, Verdict
+from telegraft.harness.chat.oracle import ANOMALIES
+from telegraft.harness.chat.oracle.tests.chat_brute_force import is_linearizable
+from telegraft.harness.chat.oracle.tests.chat_histories import WIDE, perturbed, simulate
+from telegraft.harness.chat.oracle.tests.chat_script import (
     ANN,
     BOB,
     CHAT,
@@ -24,7 +25,6 @@ from harness.chat.oracle.tests.chat_script import (
     judged,
     request,
 )
-from linearizability import UNKNOWN, Outcome, Verdict
 
 
 def stale_read(s: Script) -> set[int]:

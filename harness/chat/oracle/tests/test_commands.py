@@ -1,6 +1,6 @@
 """The oracle's table of commands is frozen."""
 
-from harness.chat.oracle.commands import COMMANDS
+from telegraft.harness.chat.oracle.commands import COMMANDS
 
 
 def test_oracle_gains_no_command_and_no_kind_of_message():

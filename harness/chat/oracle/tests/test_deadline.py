@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from harness.chat.oracle import chat_model
 from linearizability import UNKNOWN, Operation, Outcome, check, models
 from linearizability.command import Arguments, one_history
 from linearizability.limits import ITEMS_PER_TICK, Limits
+from telegraft.harness.chat.oracle import chat_model
 
 pytestmark = pytest.mark.long
 

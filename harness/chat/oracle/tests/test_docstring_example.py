@@ -2,19 +2,19 @@
 
 import re
 
-from harness.chat import oracle
-from harness.chat.oracle import decision
-from harness.chat.oracle.commands import DIRECTORY
-from harness.chat.oracle.evidence import Evidence
-from harness.chat.oracle.history_records import reply_record
-from harness.chat.oracle.holes import Hole, schedule_holes
-from harness.chat.oracle.projection import without_guessed_logs
-from harness.chat.oracle.proposer import propose
-from harness.chat.oracle.requests import NEXT_ID, requests_of
-from harness.chat.oracle.tests.chat_histories import request_record
-from harness.chat.oracle.tests.chat_script import judged
 from linearizability import UNKNOWN, Operation, Outcome
-from spec import chat as spec
+from telegraft.harness.chat import oracle
+from telegraft.harness.chat.oracle import decision
+from telegraft.harness.chat.oracle.commands import DIRECTORY
+from telegraft.harness.chat.oracle.evidence import Evidence
+from telegraft.harness.chat.oracle.history_records import reply_record
+from telegraft.harness.chat.oracle.holes import Hole, schedule_holes
+from telegraft.harness.chat.oracle.projection import without_guessed_logs
+from telegraft.harness.chat.oracle.proposer import propose
+from telegraft.harness.chat.oracle.requests import NEXT_ID, requests_of
+from telegraft.harness.chat.oracle.tests.chat_histories import request_record
+from telegraft.harness.chat.oracle.tests.chat_script import judged
+from telegraft.spec import chat as spec
 
 ROW = re.compile(r"^ +(\d)  (\w+\(.*?\))  +(.+)$", re.MULTILINE)
 

@@ -6,17 +6,17 @@ from dataclasses import replace
 
 import pytest
 
-from harness.chat.oracle import excuses
-from harness.chat.oracle.commands import MANAGE
-from harness.chat.oracle.decision import refute_relaxed
-from harness.chat.oracle.evidence import Evidence
-from harness.chat.oracle.history_records import OPEN_DIRECTORY, Decoder, reply_record
-from harness.chat.oracle.tests.chat_brute_force import is_linearizable
-from harness.chat.oracle.tests.chat_histories import PRIVATE, changed, perturbed, request_record, simulate
-from harness.chat.oracle.tests.chat_script import judged
-from harness.chat.replay.guests import Influence, uninfluenced
 from linearizability import UNKNOWN, Operation, Outcome
-from spec import chat as spec
+from telegraft.harness.chat.oracle import excuses
+from telegraft.harness.chat.oracle.commands import MANAGE
+from telegraft.harness.chat.oracle.decision import refute_relaxed
+from telegraft.harness.chat.oracle.evidence import Evidence
+from telegraft.harness.chat.oracle.history_records import OPEN_DIRECTORY, Decoder, reply_record
+from telegraft.harness.chat.oracle.tests.chat_brute_force import is_linearizable
+from telegraft.harness.chat.oracle.tests.chat_histories import PRIVATE, changed, perturbed, request_record, simulate
+from telegraft.harness.chat.oracle.tests.chat_script import judged
+from telegraft.harness.chat.replay.guests import Influence, uninfluenced
+from telegraft.spec import chat as spec
 
 # Markers in a script: the release that answers from there on, or the opening of the directory.
 FIRST, V0, V6, V7, OPEN = "0.1.0", 0, spec.RULES_V6, spec.RULES_V7, "open"

@@ -13,18 +13,18 @@ from functools import cache
 
 import pytest
 
-from harness.chat.oracle.commands import BY_NAME, COMMANDS, QUERIES
-from harness.chat.oracle.history_records import OPEN_DIRECTORY, reply_record
-from harness.chat.oracle.tests.chat_brute_force import is_linearizable
-from harness.chat.oracle.tests.chat_histories import request_record
-from harness.chat.oracle.tests.chat_script import judged
-from harness.chat.oracle.tests.falsifications import falsifications, other_types, other_values
-from harness.chat.oracle.tests.plain_records import plain_record, plain_reply
-from harness.chat.oracle.tests.reply_examples import ANN, BOB, OPENING, TEA, Exchange, examples, played, read
 from linearizability import UNKNOWN, Operation, Outcome
 from linearizability.formats import jsonl
 from linearizability.formats.reader import read_stream
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import BY_NAME, COMMANDS, QUERIES
+from telegraft.harness.chat.oracle.history_records import OPEN_DIRECTORY, reply_record
+from telegraft.harness.chat.oracle.tests.chat_brute_force import is_linearizable
+from telegraft.harness.chat.oracle.tests.chat_histories import request_record
+from telegraft.harness.chat.oracle.tests.chat_script import judged
+from telegraft.harness.chat.oracle.tests.falsifications import falsifications, other_types, other_values
+from telegraft.harness.chat.oracle.tests.plain_records import plain_record, plain_reply
+from telegraft.harness.chat.oracle.tests.reply_examples import ANN, BOB, OPENING, TEA, Exchange, examples, played, read
+from telegraft.spec import chat as spec
 
 pytestmark = pytest.mark.long
 

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from harness.chat.oracle.tests.chat_histories import WIDE, changed, simulate
-from harness.chat.oracle.tests.chat_script import judged
-from harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
 from linearizability import UNKNOWN, Operation, Outcome, Verdict
-from spec import chat as spec
+from telegraft.harness.chat.oracle.tests.chat_histories import WIDE, changed, simulate
+from telegraft.harness.chat.oracle.tests.chat_script import judged
+from telegraft.harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
+from telegraft.spec import chat as spec
 
 MANY_LEAVES = replace(
     WIDE, weights=(("send", 5), ("read", 4), ("join", 2), ("leave", 3), ("list_members", 1), ("create_chat", 0.3))

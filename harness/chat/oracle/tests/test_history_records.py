@@ -6,15 +6,15 @@ from typing import get_args
 
 import pytest
 
-from harness.chat.oracle.commands import BY_NAME
-from harness.chat.oracle.history_records import Decoder, reply_record
-from harness.chat.oracle.tests.chat_histories import request_record
-from harness.chat.oracle.tests.falsifications import falsifications
-from harness.chat.oracle.tests.plain_records import REPLY_NAMES, plain_command, plain_record
-from harness.chat.oracle.tests.reply_examples import examples
 from linearizability import HistoryError, Operation
 from linearizability.tests.support import long_except
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import BY_NAME
+from telegraft.harness.chat.oracle.history_records import Decoder, reply_record
+from telegraft.harness.chat.oracle.tests.chat_histories import request_record
+from telegraft.harness.chat.oracle.tests.falsifications import falsifications
+from telegraft.harness.chat.oracle.tests.plain_records import REPLY_NAMES, plain_command, plain_record
+from telegraft.harness.chat.oracle.tests.reply_examples import examples
+from telegraft.spec import chat as spec
 
 ADDED_LATER = ("topic", "user_id")
 """The fields of a listed chat that the first histories do not have."""

@@ -1,4 +1,4 @@
-"""``Service`` is ``spec.chat.apply``: the same commands get the same replies, one by one."""
+"""``Service`` is ``telegraft.spec.chat.apply``: the same commands get the same replies, one by one."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections import Counter
 
 import pytest
 
-from harness.chat.oracle.commands import ABOUT, COMMANDS, DESCRIBE, MANAGE
-from harness.chat.oracle.incremental_spec import Service
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import ABOUT, COMMANDS, DESCRIBE, MANAGE
+from telegraft.harness.chat.oracle.incremental_spec import Service
+from telegraft.spec import chat as spec
 
 STEPS_MS = (0, 0, 1, 5, -3, 60_000, 1000, 30_000, -1000)
 TEXTS = ("", "a", "b")

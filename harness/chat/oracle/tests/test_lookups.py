@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.chat.oracle import chat_model
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
+from telegraft.harness.chat.oracle import chat_model
 
 ANN, BOB, CID = {"user_id": "1", "username": "ann"}, {"user_id": "2", "username": "bob"}, {"username": "cid"}
 

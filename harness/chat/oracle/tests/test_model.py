@@ -11,12 +11,14 @@ from typing import Any
 
 import pytest
 
-from harness.chat.oracle import chat_model
-from harness.chat.oracle.commands import BY_NAME, MANAGE
-from harness.chat.oracle.evidence import Evidence
-from harness.chat.oracle.history_records import reply_record
-from harness.chat.oracle.tests.chat_brute_force import is_linearizable
-from harness.chat.oracle.tests.chat_histories import (
+from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
+from linearizability.tests.support import long_except
+from telegraft.harness.chat.oracle import chat_model
+from telegraft.harness.chat.oracle.commands import BY_NAME, MANAGE
+from telegraft.harness.chat.oracle.evidence import Evidence
+from telegraft.harness.chat.oracle.history_records import reply_record
+from telegraft.harness.chat.oracle.tests.chat_brute_force import is_linearizable
+from telegraft.harness.chat.oracle.tests.chat_histories import (
     MURKY,
     PRIVATE,
     WIDE,
@@ -26,7 +28,7 @@ from harness.chat.oracle.tests.chat_histories import (
     request_record,
     simulate,
 )
-from harness.chat.oracle.tests.chat_script import (
+from telegraft.harness.chat.oracle.tests.chat_script import (
     ANN,
     BOB,
     CHAT,
@@ -38,9 +40,7 @@ from harness.chat.oracle.tests.chat_script import (
     request,
     tiny,
 )
-from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
-from linearizability.tests.support import long_except
-from spec import chat as spec
+from telegraft.spec import chat as spec
 
 # --- valid histories ---------------------------------------------------------------------------------------------
 

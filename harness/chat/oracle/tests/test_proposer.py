@@ -4,15 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from harness.bench.histories.chat import chat_history
-from harness.bench.histories.concurrent_clients import Shape
-from harness.chat.oracle import decision
-from harness.chat.oracle.evidence import Evidence
-from harness.chat.oracle.incremental_spec import Service
-from harness.chat.oracle.proposer import Sweep
-from harness.chat.oracle.requests import requests_of
-from harness.chat.oracle.tests.chat_script import ANN, BOB, CHAT, OTHER, Script, judged, request
 from linearizability import Outcome
+from telegraft.harness.bench.histories.chat import chat_history
+from telegraft.harness.bench.histories.concurrent_clients import Shape
+from telegraft.harness.chat.oracle import decision
+from telegraft.harness.chat.oracle.evidence import Evidence
+from telegraft.harness.chat.oracle.incremental_spec import Service
+from telegraft.harness.chat.oracle.proposer import Sweep
+from telegraft.harness.chat.oracle.requests import requests_of
+from telegraft.harness.chat.oracle.tests.chat_script import ANN, BOB, CHAT, OTHER, Script, judged, request
 
 
 @pytest.fixture(scope="module")

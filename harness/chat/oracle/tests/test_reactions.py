@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from harness.chat.oracle.tests.chat_script import judged
-from harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
 from linearizability import UNKNOWN, Outcome
-from spec import chat as spec
+from telegraft.harness.chat.oracle.tests.chat_script import judged
+from telegraft.harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
+from telegraft.spec import chat as spec
 
 DELETED = spec.Posted(5, TEA + 4, 5)
 REFUSED = spec.Rejected("no-such-message", 4)

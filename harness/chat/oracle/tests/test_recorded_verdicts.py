@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.chat.oracle.tests.chat_histories import MURKY, PRIVATE, TINY, WIDE, changed, perturbed, simulate
-from harness.chat.oracle.tests.chat_script import judged
 from linearizability import UNKNOWN, Operation, Outcome, Verdict
+from telegraft.harness.chat.oracle.tests.chat_histories import MURKY, PRIVATE, TINY, WIDE, changed, perturbed, simulate
+from telegraft.harness.chat.oracle.tests.chat_script import judged
 
 pytestmark = pytest.mark.long
 

@@ -7,12 +7,12 @@ from dataclasses import replace
 
 import pytest
 
-from harness.chat.oracle.tests.chat_brute_force import is_linearizable
-from harness.chat.oracle.tests.chat_histories import PRIVATE, Simulator, changed, perturbed, simulate
-from harness.chat.oracle.tests.chat_script import judged
-from harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
 from linearizability import Verdict
-from spec import chat as spec
+from telegraft.harness.chat.oracle.tests.chat_brute_force import is_linearizable
+from telegraft.harness.chat.oracle.tests.chat_histories import PRIVATE, Simulator, changed, perturbed, simulate
+from telegraft.harness.chat.oracle.tests.chat_script import judged
+from telegraft.harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
+from telegraft.spec import chat as spec
 
 WEIGHTS = (("make_private", 1), ("invite", 4), ("manage", 4), ("decline", 3), ("join", 2), ("leave", 2), ("read", 1))
 SEEDS = 50

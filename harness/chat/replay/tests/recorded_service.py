@@ -7,25 +7,25 @@ from random import Random
 import httpx2
 import trio
 
-from harness.chat.cluster import ENTRIES_SUFFIX
-from harness.chat.node_main import copy_entries
-from harness.chat.replay.recording import Recording
-from harness.chat.workloads import push
-from harness.chat.workloads.client_calls import PASSWORD, Service
-from harness.chat.workloads.scenarios import SCENARIOS, Scenarios
-from harness.chat.workloads.sessions import ADMINISTRATOR
-from harness.run.checker_process import check_history
-from harness.run.recorded_calls import RecordedCaller
-from harness.run.recorder import Recorder
-from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
-from impl.api.app import create_app
-from impl.api.tests.fake_service import FakeCluster
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import AskForSessions, CorrectClock, ExpireUploads, OfferClaim
-from impl.chat.rules.accounts import USE_STEP_MS
-from impl.chat.secrets import digest_of
-from impl.client.client import Client
-from impl.node.environment import Environment
+from telegraft.harness.chat.cluster import ENTRIES_SUFFIX
+from telegraft.harness.chat.node_main import copy_entries
+from telegraft.harness.chat.replay.recording import Recording
+from telegraft.harness.chat.workloads import push
+from telegraft.harness.chat.workloads.client_calls import PASSWORD, Service
+from telegraft.harness.chat.workloads.scenarios import SCENARIOS, Scenarios
+from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.recorded_calls import RecordedCaller
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.fake_service import FakeCluster
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat.commands import AskForSessions, CorrectClock, ExpireUploads, OfferClaim
+from telegraft.impl.chat.rules.accounts import USE_STEP_MS
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.client.client import Client
+from telegraft.impl.node.environment import Environment
 
 URLS = {1: "http://127.0.0.1:1"}
 CLAIM = "the secret of the first administrator"

@@ -6,14 +6,14 @@ from random import Random
 import pytest
 import trio
 
-from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, unpacked
-from harness.chat.replay.tests.recorded_service import URLS, checked, record
-from harness.chat.workloads.files import SMALL_QUOTA, download_all
-from harness.chat.workloads.scenarios import Scenarios
-from impl.chat.store import files
-from model_checks.mutants import injected
-from model_checks.mutants.node import BUGS
-from spec.chat.file_types import REASONS
+from telegraft.harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, unpacked
+from telegraft.harness.chat.replay.tests.recorded_service import URLS, checked, record
+from telegraft.harness.chat.workloads.files import SMALL_QUOTA, download_all
+from telegraft.harness.chat.workloads.scenarios import Scenarios
+from telegraft.impl.chat.store import files
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.node import BUGS
+from telegraft.spec.chat.file_types import REASONS
 
 pytestmark = pytest.mark.long
 

@@ -6,14 +6,14 @@ from random import Random
 
 import pytest
 
-from harness.chat.replay.guest_arrivals import ANYONE, guest_writers
-from harness.chat.replay.run_files import INFLUENCE_MARK
-from harness.chat.replay.tests.recorded_service import checked, record
-from harness.chat.workloads.client_calls import PASSWORD
-from harness.chat.workloads.files import NAME, download_all
-from impl.client.errors import RequestRejected
 from linearizability.command import Arguments
 from linearizability.command import run as run_command
+from telegraft.harness.chat.replay.guest_arrivals import ANYONE, guest_writers
+from telegraft.harness.chat.replay.run_files import INFLUENCE_MARK
+from telegraft.harness.chat.replay.tests.recorded_service import checked, record
+from telegraft.harness.chat.workloads.client_calls import PASSWORD
+from telegraft.harness.chat.workloads.files import NAME, download_all
+from telegraft.impl.client.errors import RequestRejected
 
 HEAD = b"PUT /v1/chats/5/members/me HTTP/1.1\r\n%b\r\n"
 AS_USER = HEAD % b"telegraft-user:  007 \r\n"

@@ -5,15 +5,15 @@ from copy import deepcopy
 
 import pytest
 
-from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, RecordWriter
-from harness.chat.replay.tests.recorded_service import CLAIM, URLS, checked, record
-from harness.chat.workloads import push
-from harness.chat.workloads.client_calls import PASSWORD
-from impl.chat.commands import DECLARATIONS, SCHEMA_VERSION, Describe, UseSession
-from impl.chat.rules.accounts import USE_STEP_MS
-from impl.chat.secrets import digest_of
-from impl.http.header_formats import USER_HEADER, read_token
 from linearizability.command import Arguments, run
+from telegraft.harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, RecordWriter
+from telegraft.harness.chat.replay.tests.recorded_service import CLAIM, URLS, checked, record
+from telegraft.harness.chat.workloads import push
+from telegraft.harness.chat.workloads.client_calls import PASSWORD
+from telegraft.impl.chat.commands import DECLARATIONS, SCHEMA_VERSION, Describe, UseSession
+from telegraft.impl.chat.rules.accounts import USE_STEP_MS
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.http.header_formats import USER_HEADER, read_token
 
 # The positions of the script's requests and entries.
 READ_BEFORE, MUTE, READ_AFTER, READ_AGAIN, UNMUTE, PROFILE, BATCH = range(3, 10)

@@ -7,24 +7,24 @@ from typing import get_args
 import pytest
 import trio
 
-from harness.chat.replay import specified_log
-from harness.chat.replay.coverage import OF_PUSH_SENDER
-from harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
-from harness.chat.run import coverage_rows
-from harness.chat.workloads.api_calls import ALL_CALLS
-from harness.chat.workloads.client_calls import PASSWORD
-from harness.chat.workloads.scenarios import SCENARIOS, Scenarios
-from harness.chat.workloads.sessions import ADMINISTRATOR
-from impl.api.slack import messages as slack_messages
-from impl.chat.commands import Done, RevokeJoinLink, SendAsBot, in_session
-from impl.chat.rules import accounts, admission, chats, reset_codes
-from impl.chat.rules.dispatch import HANDLERS
-from impl.chat.store import mentions, reactions
-from impl.node.reasons import EARLIER_RELEASE
-from impl.node.service import NotDone
-from model_checks.mutants import injected
-from model_checks.mutants.node import BUGS
-from spec.chat import account_types
+from telegraft.harness.chat.replay import specified_log
+from telegraft.harness.chat.replay.coverage import OF_PUSH_SENDER
+from telegraft.harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
+from telegraft.harness.chat.run import coverage_rows
+from telegraft.harness.chat.workloads.api_calls import ALL_CALLS
+from telegraft.harness.chat.workloads.client_calls import PASSWORD
+from telegraft.harness.chat.workloads.scenarios import SCENARIOS, Scenarios
+from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
+from telegraft.impl.api.slack import messages as slack_messages
+from telegraft.impl.chat.commands import Done, RevokeJoinLink, SendAsBot, in_session
+from telegraft.impl.chat.rules import accounts, admission, chats, reset_codes
+from telegraft.impl.chat.rules.dispatch import HANDLERS
+from telegraft.impl.chat.store import mentions, reactions
+from telegraft.impl.node.reasons import EARLIER_RELEASE
+from telegraft.impl.node.service import NotDone
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.node import BUGS
+from telegraft.spec.chat import account_types
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
@@ -89,7 +89,7 @@ def test_command_that_is_rejected_during_the_faults_is_accepted_after_them(tmp_p
             await scenarios.run()
         await scenarios.finish()
 
-    monkeypatch.setattr("harness.chat.workloads.scenarios.RANDOM_CALL_SHARE", 0)  # some need subscriptions
+    monkeypatch.setattr("telegraft.harness.chat.workloads.scenarios.RANDOM_CALL_SHARE", 0)  # some need subscriptions
     record(tmp_path, play, needs_login=True)
     result = checked(tmp_path)
     assert result.verdict == "valid", result.reason

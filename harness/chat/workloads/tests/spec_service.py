@@ -7,13 +7,13 @@ from typing import Any
 
 import trio
 
-from harness.chat.oracle.commands import QUERIES
-from harness.chat.oracle.history_records import reply_record
-from harness.chat.workloads.client_calls import command_of
-from harness.run.recorded_calls import BATCH, Completion
-from harness.run.recorder import Value
-from impl.chat import commands
-from spec import chat as spec
+from telegraft.harness.chat.oracle.commands import QUERIES
+from telegraft.harness.chat.oracle.history_records import reply_record
+from telegraft.harness.chat.workloads.client_calls import command_of
+from telegraft.harness.run.recorded_calls import BATCH, Completion
+from telegraft.harness.run.recorder import Value
+from telegraft.impl.chat import commands
+from telegraft.spec import chat as spec
 
 
 class SpecifiedService:

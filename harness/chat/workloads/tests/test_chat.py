@@ -12,16 +12,16 @@ import pytest
 import trio
 import trio.testing
 
-from harness.chat.params import ChatParams
-from harness.chat.workloads import chat
-from harness.chat.workloads.chat import KINDS, MIX, ChatWorkload, SetUpFailed
-from harness.chat.workloads.tests.spec_service import SpecifiedService
-from harness.run.checker_process import check_history
-from harness.run.recorded_calls import Completion, RecordedCaller
-from harness.run.recorder import Recorder, Value
-from harness.simulation.core.seed_search import seeds_from
-from model_checks.mutants import Bug, injected
-from model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.workloads import chat
+from telegraft.harness.chat.workloads.chat import KINDS, MIX, ChatWorkload, SetUpFailed
+from telegraft.harness.chat.workloads.tests.spec_service import SpecifiedService
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.recorded_calls import Completion, RecordedCaller
+from telegraft.harness.run.recorder import Recorder, Value
+from telegraft.harness.simulation.core.seed_search import seeds_from
+from telegraft.model_checks.mutants import Bug, injected
+from telegraft.model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
 
 PARAMS = ChatParams(seed=5, duration_s=20, clients=4)
 
@@ -167,7 +167,7 @@ async def test_a_service_that_ignores_permissions_is_detected(
     """With the full mix too, but the core is short only if each client makes one call at a time."""
     assert await contradiction(tmp_path, ChatParams(seed=1, duration_s=15, clients=4), bug)
     sequential = {name: weight for name, weight in MIX.items() if name not in ("send_batch", "burst")}
-    monkeypatch.setattr("harness.chat.workloads.chat.MIX", sequential)
+    monkeypatch.setattr("telegraft.harness.chat.workloads.chat.MIX", sequential)
     core = await contradiction(tmp_path, ChatParams(seed=1, duration_s=15, clients=4), bug)
     assert 1 <= len(core) <= 10
 

@@ -5,13 +5,13 @@ import random
 import httpx2
 import pytest
 
-from harness.chat.workloads.deletions import PROBES, DeletionLog, Deletions
-from impl.api.app import create_app
-from impl.api.auth import passwords
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import CatchUp, DeleteChat, Done
-from impl.chat.rules import dispatch
-from impl.client.client import Client
+from telegraft.harness.chat.workloads.deletions import PROBES, DeletionLog, Deletions
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.auth import passwords
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat.commands import CatchUp, DeleteChat, Done
+from telegraft.impl.chat.rules import dispatch
+from telegraft.impl.client.client import Client
 
 
 class Nodes:

@@ -12,15 +12,15 @@ import pytest
 import trio
 import trio.testing
 
-from harness.chat.workloads.client_calls import ServiceCaller
-from harness.chat.workloads.tests.spec_service import SpecifiedService
-from harness.run.checker_process import check_history
-from harness.run.recorded_calls import RecordedCaller
-from harness.run.recorder import Recorder
-from impl.api.app import create_app
-from impl.api.tests.fake_service import FakeService
-from impl.client.client import Client
-from impl.http import header_formats
+from telegraft.harness.chat.workloads.client_calls import ServiceCaller
+from telegraft.harness.chat.workloads.tests.spec_service import SpecifiedService
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.recorded_calls import RecordedCaller
+from telegraft.harness.run.recorder import Recorder
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.fake_service import FakeService
+from telegraft.impl.client.client import Client
+from telegraft.impl.http import header_formats
 
 DENIED = (503, {"type": header_formats.NOT_DONE, "reason": "no-leader", "detail": "there is no leader"})
 CLIENT_ERRORS = (400, {"type": "about:blank", "detail": "the text is too long"})

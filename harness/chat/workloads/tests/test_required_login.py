@@ -10,22 +10,22 @@ import httpx2
 import pytest
 import trio
 
-from harness.chat.params import ChatParams
-from harness.chat.system import prepare
-from harness.chat.workloads import sessions
-from harness.chat.workloads.client_calls import ServiceCaller
-from harness.chat.workloads.deletions import DeletionLog
-from harness.chat.workloads.sessions import IDLE_USERS, Accounts, SessionCaller, SessionLog, require_login
-from harness.chat.workloads.subscribers import connect_to
-from harness.run.recorded_calls import RecordedCaller, SetUpFailed
-from harness.run.recorder import Recorder
-from impl.api.app import create_app
-from impl.api.auth.passwords import Passwords
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.rules import accounts as account_rules
-from impl.client.client import Client
-from impl.runtime.config import load_config
-from impl.transport.tls.tests.authority import files
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.system import prepare
+from telegraft.harness.chat.workloads import sessions
+from telegraft.harness.chat.workloads.client_calls import ServiceCaller
+from telegraft.harness.chat.workloads.deletions import DeletionLog
+from telegraft.harness.chat.workloads.sessions import IDLE_USERS, Accounts, SessionCaller, SessionLog, require_login
+from telegraft.harness.chat.workloads.subscribers import connect_to
+from telegraft.harness.run.recorded_calls import RecordedCaller, SetUpFailed
+from telegraft.harness.run.recorder import Recorder
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.auth.passwords import Passwords
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat.rules import accounts as account_rules
+from telegraft.impl.client.client import Client
+from telegraft.impl.runtime.config import load_config
+from telegraft.impl.transport.tls.tests.authority import files
 
 
 @pytest.fixture

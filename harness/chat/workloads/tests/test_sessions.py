@@ -6,11 +6,11 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from harness.chat.workloads import sessions
-from harness.chat.workloads.sessions import Event, SessionCaller, SessionLog
-from harness.run.recorded_calls import Completion
-from impl.client.credentials import session_of
-from impl.http.header_formats import token_of
+from telegraft.harness.chat.workloads import sessions
+from telegraft.harness.chat.workloads.sessions import Event, SessionCaller, SessionLog
+from telegraft.harness.run.recorded_calls import Completion
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.http.header_formats import token_of
 
 
 @pytest.mark.parametrize(

@@ -8,11 +8,11 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.chat.workloads.revoked_subscribers import SessionSubscriber
-from harness.chat.workloads.subscribers import Subscriber, Subscribers, delivery_error, missing_delivery
-from harness.simulation.core.seed_search import seeds_from
-from impl.api.tests.subscription_server import subscription_server
-from impl.chat.commands import (
+from telegraft.harness.chat.workloads.revoked_subscribers import SessionSubscriber
+from telegraft.harness.chat.workloads.subscribers import Subscriber, Subscribers, delivery_error, missing_delivery
+from telegraft.harness.simulation.core.seed_search import seeds_from
+from telegraft.impl.api.tests.subscription_server import subscription_server
+from telegraft.impl.chat.commands import (
     CreateUser,
     EndSession,
     Event,
@@ -29,20 +29,20 @@ from impl.chat.commands import (
     Send,
     SetPassword,
 )
-from impl.chat.secrets import digest_of
-from impl.chat.subscriptions import subscriber as listener_module
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.chat.subscriptions.subscriber import Ended
-from impl.client.client import Client
-from impl.client.credentials import session_of
-from impl.client.errors import RequestRejected
-from impl.http.header_formats import token_of
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import OFTEN, chatting, readable
-from impl.node.tests.scripted_cluster import ask
-from impl.runtime.limits import Limits
-from model_checks.mutants import Bug, Replacement, injected
-from model_checks.mutants.node import SUBSCRIPTION_BUGS as BUGS
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.chat.subscriptions import subscriber as listener_module
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.chat.subscriptions.subscriber import Ended
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.client.errors import RequestRejected
+from telegraft.impl.http.header_formats import token_of
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import OFTEN, chatting, readable
+from telegraft.impl.node.tests.scripted_cluster import ask
+from telegraft.impl.runtime.limits import Limits
+from telegraft.model_checks.mutants import Bug, Replacement, injected
+from telegraft.model_checks.mutants.node import SUBSCRIPTION_BUGS as BUGS
 
 LOG = [
     Message(1, 10, "create", 1, "t", "tea"),
@@ -368,7 +368,9 @@ async def in_sessions(seed):
 
 @pytest.mark.long
 async def test_ended_session_receives_no_later_message(monkeypatch, autojump_clock):
-    monkeypatch.setattr("harness.chat.workloads.subscribers.TRANSPORTS", ("socket",))  # the others need a network
+    monkeypatch.setattr(
+        "telegraft.harness.chat.workloads.subscribers.TRANSPORTS", ("socket",)
+    )  # the others need a network
     assert await in_sessions(1) == ("", "")
     with injected(BUGS["heard-after-log-out"]):
         for seed in seeds_from(1, MAX_SEEDS):

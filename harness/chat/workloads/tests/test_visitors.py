@@ -10,14 +10,14 @@ from random import Random
 import httpx2
 import pytest
 
-from harness.chat.workloads.api_calls import CALLS, CLOSING, REVOKED, THEMES, UNRECORDABLE
-from harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
-from harness.chat.workloads.subscribers import TRANSPORTS
-from harness.chat.workloads.visitors import Visitor, Visitors
-from impl.api.openapi import OPERATIONS
-from impl.http.connection_limiter import NoFreeSlot
-from impl.http.problems import TOO_MANY_REQUESTS
-from impl.http.responses import final_response
+from telegraft.harness.chat.workloads.api_calls import CALLS, CLOSING, REVOKED, THEMES, UNRECORDABLE
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
+from telegraft.harness.chat.workloads.subscribers import TRANSPORTS
+from telegraft.harness.chat.workloads.visitors import Visitor, Visitors
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.http.connection_limiter import NoFreeSlot
+from telegraft.impl.http.problems import TOO_MANY_REQUESTS
+from telegraft.impl.http.responses import final_response
 
 EXERCISED_ELSEWHERE = {
     *(f"GET /v1/{transport}" for transport in TRANSPORTS),

@@ -5,7 +5,7 @@ import trio.testing
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, CloseConnection, Ping, TextMessage
 
-from harness.chat.workloads.websocket_client import Socket, SocketClosed
+from telegraft.harness.chat.workloads.websocket_client import Socket, SocketClosed
 
 
 async def test_frames_that_arrive_together_with_a_close_frame_are_still_received():

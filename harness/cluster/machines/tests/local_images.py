@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.cluster.machines.image import host_architecture
+from telegraft.harness.cluster.machines.image import host_architecture
 
 
 class Special(NamedTuple):

@@ -9,9 +9,9 @@ from importlib import import_module
 
 import pytest
 
-from harness.cluster.machines import image_archive, image_compression
-from harness.cluster.machines.image import ImageConfig, ImageError, host_architecture, read_config, unpack
-from harness.cluster.machines.tests.local_images import FOLDER, Special, hard_link, link, save_image, tar_of
+from telegraft.harness.cluster.machines import image_archive, image_compression
+from telegraft.harness.cluster.machines.image import ImageConfig, ImageError, host_architecture, read_config, unpack
+from telegraft.harness.cluster.machines.tests.local_images import FOLDER, Special, hard_link, link, save_image, tar_of
 
 zstd = import_module(image_compression.ZSTD_MODULE)
 

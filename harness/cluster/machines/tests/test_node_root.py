@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.machines import namespaces
-from harness.cluster.machines.image import ImageError, unpack
-from harness.cluster.machines.node_root import NodeRoot, remove_tree
-from harness.cluster.machines.tests.local_images import FOLDER, link, programs, save_image
-from harness.cluster.tracer.crash_points import CrashPoint
-from harness.cluster.tracer.messages import TracerSettings
-from harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.cluster.machines import namespaces
+from telegraft.harness.cluster.machines.image import ImageError, unpack
+from telegraft.harness.cluster.machines.node_root import NodeRoot, remove_tree
+from telegraft.harness.cluster.machines.tests.local_images import FOLDER, link, programs, save_image
+from telegraft.harness.cluster.tracer.crash_points import CrashPoint
+from telegraft.harness.cluster.tracer.messages import TracerSettings
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 
 pytestmark = pytest.mark.long
 

@@ -14,9 +14,9 @@ from typing import NamedTuple
 import pytest
 import trio
 
-from harness.cluster.network.links import CLIENTS
-from harness.cluster.network.proxy import BOTH
-from harness.cluster.network.tests.virtual_networks import (
+from telegraft.harness.cluster.network.links import CLIENTS
+from telegraft.harness.cluster.network.proxy import BOTH
+from telegraft.harness.cluster.network.tests.virtual_networks import (
     BACKWARD,
     END,
     FORWARD,

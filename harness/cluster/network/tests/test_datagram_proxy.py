@@ -7,10 +7,10 @@ import pytest
 import trio
 import trio.testing
 
-from harness.cluster.network import datagram_proxy
-from harness.cluster.network.datagram_proxy import DatagramProxy
-from harness.cluster.network.links import Links
-from harness.cluster.network.ports import free_ports
+from telegraft.harness.cluster.network import datagram_proxy
+from telegraft.harness.cluster.network.datagram_proxy import DatagramProxy
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.network.ports import free_ports
 
 HOST = "127.0.0.1"
 

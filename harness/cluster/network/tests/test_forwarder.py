@@ -11,9 +11,9 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.cluster.network import forwarder
-from harness.cluster.network.links import CLIENTS
-from harness.cluster.network.packets import (
+from telegraft.harness.cluster.network import forwarder
+from telegraft.harness.cluster.network.links import CLIENTS
+from telegraft.harness.cluster.network.packets import (
     ACK,
     FIN,
     RST,
@@ -24,9 +24,9 @@ from harness.cluster.network.packets import (
     TCP_FLAGS,
     address_of,
 )
-from harness.cluster.network.proxy import Direction
-from harness.cluster.network.tests.virtual_networks import PORTS, PSH, Devices, ip_packet, segment
-from harness.faults.client_link import first_replies
+from telegraft.harness.cluster.network.proxy import Direction
+from telegraft.harness.cluster.network.tests.virtual_networks import PORTS, PSH, Devices, ip_packet, segment
+from telegraft.harness.faults.client_link import first_replies
 
 TO_PEER_PORT = 40_000, PORTS["peer"]
 

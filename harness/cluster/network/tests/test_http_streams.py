@@ -2,14 +2,14 @@
 
 import pytest
 
-from harness.cluster.network.http_streams import (
+from telegraft.harness.cluster.network.http_streams import (
     HTTP2_PREFACE,
     MAX_HEAD_BYTES,
     MAX_REQUEST_BYTES,
     ErrorResponses,
     RequestReader,
 )
-from harness.cluster.network.proxy import Stream
+from telegraft.harness.cluster.network.proxy import Stream
 
 GET = b"GET /a?token=1 HTTP/1.1\r\nHost: h\r\n\r\n"
 DELETE = b"DELETE /a HTTP/1.0\r\n\r\n"

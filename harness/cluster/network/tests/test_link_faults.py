@@ -7,12 +7,12 @@ from contextlib import nullcontext
 import pytest
 import trio
 
-from harness.cluster.machines import namespaces, private_network
-from harness.cluster.network import packets
-from harness.cluster.network.forwarder import Forwarder
-from harness.cluster.network.links import CLIENTS, Links, dedicated_routes
-from harness.cluster.network.proxy import Direction
-from impl.runtime import event_loop
+from telegraft.harness.cluster.machines import namespaces, private_network
+from telegraft.harness.cluster.network import packets
+from telegraft.harness.cluster.network.forwarder import Forwarder
+from telegraft.harness.cluster.network.links import CLIENTS, Links, dedicated_routes
+from telegraft.harness.cluster.network.proxy import Direction
+from telegraft.impl.runtime import event_loop
 
 NODES = (1, 2, 3)
 PORTS = {"client": 2379, "peer": 2380}

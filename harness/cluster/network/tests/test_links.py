@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from harness.cluster.network.links import CLIENTS, Links, dedicated_routes
-from harness.cluster.network.proxy import Direction
-from harness.cluster.network.wire import Distance
+from telegraft.harness.cluster.network.links import CLIENTS, Links, dedicated_routes
+from telegraft.harness.cluster.network.proxy import Direction
+from telegraft.harness.cluster.network.wire import Distance
 
 F, B = Direction.FORWARD, Direction.BACKWARD
 

@@ -12,10 +12,10 @@ import trio
 import trio.testing
 from trio.testing import MemoryReceiveStream, MemorySendStream
 
-from harness.cluster.network import proxy
-from harness.cluster.network.proxy import Direction, Link
-from harness.cluster.network.wire import WINDOW_BYTES, Distance, Transit, Wire
-from impl.runtime import event_loop
+from telegraft.harness.cluster.network import proxy
+from telegraft.harness.cluster.network.proxy import Direction, Link
+from telegraft.harness.cluster.network.wire import WINDOW_BYTES, Distance, Transit, Wire
+from telegraft.impl.runtime import event_loop
 
 MORE_THAN_THE_KERNEL_KEEPS = 64 * 1024 * 1024
 """Bytes; the buffers of two loopback connections hold some megabytes."""

@@ -15,12 +15,12 @@ from unittest.mock import patch
 import trio
 import trio.testing
 
-from harness.cluster.network import datagram_proxy, packets
-from harness.cluster.network.forwarder import Forwarder
-from harness.cluster.network.links import CLIENTS, Links
-from harness.cluster.network.packets import ACK, FIN, RST, SYN, address_of
-from harness.cluster.network.proxy import BOTH, Direction
-from harness.cluster.network.wire import Distance
+from telegraft.harness.cluster.network import datagram_proxy, packets
+from telegraft.harness.cluster.network.forwarder import Forwarder
+from telegraft.harness.cluster.network.links import CLIENTS, Links
+from telegraft.harness.cluster.network.packets import ACK, FIN, RST, SYN, address_of
+from telegraft.harness.cluster.network.proxy import BOTH, Direction
+from telegraft.harness.cluster.network.wire import Distance
 
 FORWARD, BACKWARD = BOTH
 OPPOSITE = {FORWARD: BACKWARD, BACKWARD: FORWARD}

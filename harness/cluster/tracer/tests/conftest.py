@@ -1,8 +1,8 @@
 import pytest
 
-from harness.cluster.tracer import power_loss
-from harness.cluster.tracer.tests.traced_programs import Machine
-from harness.cluster.tracer.tests.untraced_disk import UntracedDisk
+from telegraft.harness.cluster.tracer import power_loss
+from telegraft.harness.cluster.tracer.tests.traced_programs import Machine
+from telegraft.harness.cluster.tracer.tests.untraced_disk import UntracedDisk
 
 
 @pytest.fixture

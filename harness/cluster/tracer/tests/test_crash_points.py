@@ -9,11 +9,11 @@ from collections import Counter
 import pytest
 import trio
 
-from harness.cluster.node import SupervisedCluster
-from harness.cluster.tracer import seccomp
-from harness.cluster.tracer.crash_points import CallCounts, CrashPoint, DiskCall, Trigger
-from harness.cluster.tracer.tests.test_tracer import node_of
-from harness.cluster.tracer.tests.traced_programs import PATIENCE_S, proceed, wait_until
+from telegraft.harness.cluster.node import SupervisedCluster
+from telegraft.harness.cluster.tracer import seccomp
+from telegraft.harness.cluster.tracer.crash_points import CallCounts, CrashPoint, DiskCall, Trigger
+from telegraft.harness.cluster.tracer.tests.test_tracer import node_of
+from telegraft.harness.cluster.tracer.tests.traced_programs import PATIENCE_S, proceed, wait_until
 
 NOBODY = 65534
 

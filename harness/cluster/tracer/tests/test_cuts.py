@@ -12,11 +12,11 @@ from threading import Barrier
 
 import pytest
 
-from harness.cluster.tracer import cuts
-from harness.cluster.tracer.cuts import ATTEMPTS, Cuts, connect_tracers
-from harness.cluster.tracer.messages import Place, Restore
-from harness.cluster.tracer.tests.traced_programs import PATIENCE_S, proceed
-from harness.systems.crashes.cluster_disks import ClusterDisks
+from telegraft.harness.cluster.tracer import cuts
+from telegraft.harness.cluster.tracer.cuts import ATTEMPTS, Cuts, connect_tracers
+from telegraft.harness.cluster.tracer.messages import Place, Restore
+from telegraft.harness.cluster.tracer.tests.traced_programs import PATIENCE_S, proceed
+from telegraft.harness.systems.crashes.cluster_disks import ClusterDisks
 
 STATES = ("kill", "ext4", "ext4-later", "posix")
 

@@ -5,10 +5,10 @@ from random import Random
 
 import pytest
 
-from harness.cluster.disk_control import DiskState
-from harness.cluster.tracer import lost_files
-from harness.cluster.tracer.file_tree import PAGE_BYTES
-from harness.cluster.tracer.tests.traced_programs import proceed
+from telegraft.harness.cluster.disk_control import DiskState
+from telegraft.harness.cluster.tracer import lost_files
+from telegraft.harness.cluster.tracer.file_tree import PAGE_BYTES
+from telegraft.harness.cluster.tracer.tests.traced_programs import proceed
 
 pytestmark = pytest.mark.long
 

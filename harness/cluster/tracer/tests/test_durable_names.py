@@ -5,10 +5,10 @@ from random import Random
 
 import pytest
 
-from harness.cluster.tracer import lost_files, power_loss
-from harness.cluster.tracer.downtime import Downtime
-from harness.cluster.tracer.messages import LostFile
-from harness.cluster.tracer.open_file import OpenFile
+from telegraft.harness.cluster.tracer import lost_files, power_loss
+from telegraft.harness.cluster.tracer.downtime import Downtime
+from telegraft.harness.cluster.tracer.messages import LostFile
+from telegraft.harness.cluster.tracer.open_file import OpenFile
 
 pytestmark = pytest.mark.long
 

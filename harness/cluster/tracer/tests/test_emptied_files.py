@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from harness.cluster.tracer.crash_points import CrashPoint
-from harness.cluster.tracer.tests.test_crash_images import files_at, takes_of
+from telegraft.harness.cluster.tracer.crash_points import CrashPoint
+from telegraft.harness.cluster.tracer.tests.test_crash_images import files_at, takes_of
 
 HAS_QUIET_PATHS = tuple(map(int, re.findall(r"\d+", platform.release())[:2])) >= (6, 10)
 """Older kernels may report the tracer's own descriptors as closes, and then keep the data."""

@@ -2,9 +2,9 @@
 
 from collections import Counter
 
-from harness.cluster.disk_control import HEALTHY_DISK, DiskState
-from harness.cluster.tracer.crash_points import DiskCall
-from harness.cluster.tracer.failing_syncs import FailingSyncs
+from telegraft.harness.cluster.disk_control import HEALTHY_DISK, DiskState
+from telegraft.harness.cluster.tracer.crash_points import DiskCall
+from telegraft.harness.cluster.tracer.failing_syncs import FailingSyncs
 
 
 def test_a_table_fails_more_often_than_the_log_and_all_control_files_together(tmp_path):

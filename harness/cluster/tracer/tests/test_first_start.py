@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.cluster.tracer.file_tree import PAGE_BYTES
-from harness.cluster.tracer.tests.traced_programs import proceed
-from harness.run.disk_findings import power_loss_record, problems
+from telegraft.harness.cluster.tracer.file_tree import PAGE_BYTES
+from telegraft.harness.cluster.tracer.tests.traced_programs import proceed
+from telegraft.harness.run.disk_findings import power_loss_record, problems
 
 OLD = b"defaults"
 

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.cluster.topology import Topology
-from harness.cluster.tracer.messages import Loss, TracerStatus
-from harness.run.disk_findings import hints
+from telegraft.harness.cluster.topology import Topology
+from telegraft.harness.cluster.tracer.messages import Loss, TracerStatus
+from telegraft.harness.run.disk_findings import hints
 
 
 def files_after_loss(disk, *, is_after_timer=True):

@@ -2,10 +2,10 @@
 
 from contextlib import closing
 
-from harness.cluster.tracer.live_files import LiveFiles
-from harness.cluster.tracer.lost_files import Image
-from harness.cluster.tracer.power_loss import regular_files
-from harness.cluster.tracer.tree_watcher import TreeWatcher
+from telegraft.harness.cluster.tracer.live_files import LiveFiles
+from telegraft.harness.cluster.tracer.lost_files import Image
+from telegraft.harness.cluster.tracer.power_loss import regular_files
+from telegraft.harness.cluster.tracer.tree_watcher import TreeWatcher
 
 
 def tree_of(directory):

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.cluster.tracer.outside_files import OutsideFiles
+from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
 
 pytestmark = pytest.mark.long
 

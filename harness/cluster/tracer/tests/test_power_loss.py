@@ -7,13 +7,13 @@ from random import Random
 
 import pytest
 
-from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.tracer import power_loss
-from harness.cluster.tracer.file_tree import BLOCK_BYTES, PAGE_BYTES, Content
-from harness.cluster.tracer.messages import TracerSettings, TracerStatus
-from harness.cluster.tracer.open_file import OpenFile
-from harness.cluster.tracer.outside_files import OutsideFiles
-from harness.cluster.tracer.power_loss import PowerLoss
+from telegraft.harness.cluster.fault_interface import FaultUnsupported
+from telegraft.harness.cluster.tracer import power_loss
+from telegraft.harness.cluster.tracer.file_tree import BLOCK_BYTES, PAGE_BYTES, Content
+from telegraft.harness.cluster.tracer.messages import TracerSettings, TracerStatus
+from telegraft.harness.cluster.tracer.open_file import OpenFile
+from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
+from telegraft.harness.cluster.tracer.power_loss import PowerLoss
 
 pytestmark = pytest.mark.long
 

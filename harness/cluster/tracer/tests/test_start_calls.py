@@ -6,8 +6,8 @@ from errno import EIO, EMFILE, ENOMEM, ENOSPC
 
 import pytest
 
-from harness.cluster.tracer.messages import KILL, CallSeries, TracerSettings
-from harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.cluster.tracer.messages import KILL, CallSeries, TracerSettings
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 
 pytestmark = pytest.mark.long
 

@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
-from harness.cluster.tracer.messages import Effect, Place
-from harness.cluster.tracer.places import FileCall
-from harness.cluster.tracer.thread_steps import (
+from telegraft.harness.cluster.tracer.messages import Effect, Place
+from telegraft.harness.cluster.tracer.places import FileCall
+from telegraft.harness.cluster.tracer.thread_steps import (
     MAX_DISTANCE,
     ROUTINE_CALLS,
     THREADS_KEPT,

@@ -11,15 +11,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.cluster.disk_control import DiskState
-from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
-from harness.cluster.node import SupervisedCluster, SupervisedNode
-from harness.cluster.tracer import seccomp, sync_calls
-from harness.cluster.tracer.ptrace import Call
-from harness.cluster.tracer.tests.traced_programs import PRELUDE, proceed, wait_until
-from harness.faults.disk import DiskSlow
-from harness.faults.family import FaultMissed
-from harness.faults.tests.support import plan
+from telegraft.harness.cluster.disk_control import DiskState
+from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFailed
+from telegraft.harness.cluster.node import SupervisedCluster, SupervisedNode
+from telegraft.harness.cluster.tracer import seccomp, sync_calls
+from telegraft.harness.cluster.tracer.ptrace import Call
+from telegraft.harness.cluster.tracer.tests.traced_programs import PRELUDE, proceed, wait_until
+from telegraft.harness.faults.disk import DiskSlow
+from telegraft.harness.faults.family import FaultMissed
+from telegraft.harness.faults.tests.support import plan
 
 SYNCS = [
     "os.fsync(put('f', b'new'))",

@@ -4,9 +4,9 @@ import mmap
 
 import pytest
 
-from harness.cluster.tracer.file_tree import PAGE_BYTES
-from harness.cluster.tracer.live_files import LiveFiles
-from harness.cluster.tracer.lost_files import Image
+from telegraft.harness.cluster.tracer.file_tree import PAGE_BYTES
+from telegraft.harness.cluster.tracer.live_files import LiveFiles
+from telegraft.harness.cluster.tracer.lost_files import Image
 
 
 def pages(letters):

@@ -8,10 +8,10 @@ import time
 from contextlib import contextmanager
 from functools import partial
 
-from harness.cluster.disk_control import DiskControl
-from harness.cluster.tracer import seccomp
-from harness.cluster.tracer.messages import TracerSettings
-from harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.cluster.disk_control import DiskControl
+from telegraft.harness.cluster.tracer import seccomp
+from telegraft.harness.cluster.tracer.messages import TracerSettings
+from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 
 COLUMN = seccomp.ARCHITECTURES[platform.machine()][0]
 

@@ -2,10 +2,10 @@
 
 import os
 
-from harness.cluster.tracer.messages import TracerSettings, TracerStatus
-from harness.cluster.tracer.open_file import OpenFile
-from harness.cluster.tracer.outside_files import OutsideFiles
-from harness.cluster.tracer.power_loss import PowerLoss
+from telegraft.harness.cluster.tracer.messages import TracerSettings, TracerStatus
+from telegraft.harness.cluster.tracer.open_file import OpenFile
+from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
+from telegraft.harness.cluster.tracer.power_loss import PowerLoss
 
 
 class UntracedDisk:

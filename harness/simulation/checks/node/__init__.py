@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from harness.simulation.checks.node import contract, requests
-from harness.simulation.checks.node.readiness import ReadinessCheck
-from harness.simulation.checks.node.ticks import TickCheck
-from harness.simulation.checks.node.watch import Watch
-from harness.simulation.checks.raft import RaftInvariants
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.checks.node import contract, requests
+from telegraft.harness.simulation.checks.node.readiness import ReadinessCheck
+from telegraft.harness.simulation.checks.node.ticks import TickCheck
+from telegraft.harness.simulation.checks.node.watch import Watch
+from telegraft.harness.simulation.checks.raft import RaftInvariants
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
 
 COVERAGE = (*contract.COVERAGE, *requests.COVERAGE)
 

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections import defaultdict
 from random import Random
 
-from harness.chat.replay.specified_log import CommittedWrite
-from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.cluster.machines import NodeProcess
-from harness.simulation.cluster.outcome import Journal
-from impl.chat.commands import MoveMarker, Send, Write, WriteInSession
-from impl.chat.store.logical_state import NEVER_AN_ID
-from impl.node.service import NotDone, OutcomeUnknown
-from model_checks.conformance.chat_lockstep import to_spec
+from telegraft.harness.chat.replay.specified_log import CommittedWrite
+from telegraft.harness.simulation.checks.committed_log import CommittedLog
+from telegraft.harness.simulation.cluster.machines import NodeProcess
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.impl.chat.commands import MoveMarker, Send, Write, WriteInSession
+from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.model_checks.conformance.chat_lockstep import to_spec
 
 NO_CHAT = 77
 NO_SESSION = 78

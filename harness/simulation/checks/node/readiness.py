@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from harness.simulation.checks.node.watch import Watch
-from impl.node.alarms import FENCED
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Tick, Transfer
-from impl.raft.messages import NOBODY
+from telegraft.harness.simulation.checks.node.watch import Watch
+from telegraft.impl.node.alarms import FENCED
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Tick, Transfer
+from telegraft.impl.raft.messages import NOBODY
 
 RESIGN_ELECTION_TIMEOUTS = 4
 """One for an attempt that fails, up to two for the pause after it, and a margin."""

@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from harness.simulation.checks.node.watch import Watch
-from harness.simulation.checks.raft import RaftInvariants
-from impl.node import reasons
-from impl.node.requests.request_routing import ObservedRequest
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Read, Token, Unreachable
+from telegraft.harness.simulation.checks.node.watch import Watch
+from telegraft.harness.simulation.checks.raft import RaftInvariants
+from telegraft.impl.node import reasons
+from telegraft.impl.node.requests.request_routing import ObservedRequest
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Read, Token, Unreachable
 
 READS = ("linearizable", "lease", "stale")
 

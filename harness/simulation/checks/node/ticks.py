@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import math
 
-from harness.simulation.checks.node.watch import Watch
-from impl.node.replication.driver import SLEEPS_PER_ELECTION_TIMEOUT
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Read, Tick
+from telegraft.harness.simulation.checks.node.watch import Watch
+from telegraft.impl.node.replication.driver import SLEEPS_PER_ELECTION_TIMEOUT
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Read, Tick
 
 ROUNDING_TICKS = 0.001
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from harness.simulation.cluster.machines import NodeProcess
-from harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.machines import NodeProcess
+from telegraft.harness.simulation.cluster.outcome import Journal
 
 INSTANT_S = 1e-7
 """Longer than any rounding error, and shorter than any latency."""

@@ -8,21 +8,21 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.cluster.workloads import WORKLOADS
-from harness.simulation.workloads.api import pressure, routes, streams
-from harness.simulation.workloads.api.caller import run_actions
-from impl.api import error_mapping
-from impl.api.auth.sessions import Authenticator, SessionService
-from impl.api.endpoints.accounts import AccountEndpoints
-from impl.api.endpoints.chats import ChatEndpoints
-from impl.api.endpoints.exports import ExportEndpoints
-from impl.api.quotas import Quota, Turn
-from impl.chat.node.node import ChatNode
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.chat.subscriptions.presence import Presence
-from impl.chat.subscriptions.subscriber import Subscriber
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.workloads import WORKLOADS
+from telegraft.harness.simulation.workloads.api import pressure, routes, streams
+from telegraft.harness.simulation.workloads.api.caller import run_actions
+from telegraft.impl.api import error_mapping
+from telegraft.impl.api.auth.sessions import Authenticator, SessionService
+from telegraft.impl.api.endpoints.accounts import AccountEndpoints
+from telegraft.impl.api.endpoints.chats import ChatEndpoints
+from telegraft.impl.api.endpoints.exports import ExportEndpoints
+from telegraft.impl.api.quotas import Quota, Turn
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.chat.subscriptions.presence import Presence
+from telegraft.impl.chat.subscriptions.subscriber import Subscriber
 
 pytestmark = pytest.mark.long
 
@@ -81,7 +81,7 @@ def test_a_bug_of_the_http_layer_violates_its_property(name, inject, run_action)
 def test_a_webhook_must_post_while_a_member_runs_an_earlier_release(monkeypatch, run_action):
     assert run_action(pressure.alert_during_upgrade).failure is None
 
-    monkeypatch.setattr("impl.api.auth.sessions.reasons", SimpleNamespace(EARLIER_RELEASE="misspelled"))
+    monkeypatch.setattr("telegraft.impl.api.auth.sessions.reasons", SimpleNamespace(EARLIER_RELEASE="misspelled"))
     assert "during an upgrade" in run_action(pressure.alert_during_upgrade).failure.detail
 
 

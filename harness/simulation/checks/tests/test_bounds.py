@@ -2,15 +2,15 @@
 
 import pytest
 
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.cluster.small_limits import HARMLESS
-from impl.api.quotas import Quota
-from impl.chat.store.cache import TableCache
-from impl.http.connection_limiter import ConnectionLimiter
-from impl.node.requests.writes import Writes
-from impl.raft.log import RaftLog
-from model_checks.mutants import Bug, injected, wrap
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.small_limits import HARMLESS
+from telegraft.impl.api.quotas import Quota
+from telegraft.impl.chat.store.cache import TableCache
+from telegraft.impl.http.connection_limiter import ConnectionLimiter
+from telegraft.impl.node.requests.writes import Writes
+from telegraft.impl.raft.log import RaftLog
+from telegraft.model_checks.mutants import Bug, injected, wrap
 
 pytestmark = pytest.mark.long
 

@@ -5,23 +5,23 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
-from harness.simulation.checks.node.probes import is_probe
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.runtime.scheduler import VirtualClock
-from harness.simulation.themes.raft import TIMING
-from impl.node.replication.admission_control import WriteQueue
-from impl.node.replication.catch_up import CatchUp
-from impl.node.replication.driver import Driver, Ticks
-from impl.node.replication.futures import Deadlines
-from impl.node.requests.reads import Reads
-from impl.node.requests.request_routing import RequestRouter
-from impl.node.requests.writes import Writes
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.runtime.event_loop import Waiter
-from model_checks.mutants import Bug, injected, wrap
-from model_checks.mutants.core import BUGS
+from telegraft.harness.simulation.checks.node.probes import is_probe
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock
+from telegraft.harness.simulation.themes.raft import TIMING
+from telegraft.impl.node.replication.admission_control import WriteQueue
+from telegraft.impl.node.replication.catch_up import CatchUp
+from telegraft.impl.node.replication.driver import Driver, Ticks
+from telegraft.impl.node.replication.futures import Deadlines
+from telegraft.impl.node.requests.reads import Reads
+from telegraft.impl.node.requests.request_routing import RequestRouter
+from telegraft.impl.node.requests.writes import Writes
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.runtime.event_loop import Waiter
+from telegraft.model_checks.mutants import Bug, injected, wrap
+from telegraft.model_checks.mutants.core import BUGS
 
 pytestmark = pytest.mark.long
 

@@ -9,34 +9,34 @@ import msgspec
 import pytest
 import trio
 
-from harness.chat.replay.differences import contrast, shortened
-from harness.simulation.checks.attempts import AttemptChecker
-from harness.simulation.checks.client_conclusions import checked_client_class
-from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.cluster.http_transport import new_transport
-from harness.simulation.cluster.machines import SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
-from impl.api import dispatcher, error_mapping, schemas
-from impl.api.auth import sessions
-from impl.api.auth.passwords import Passwords
-from impl.api.endpoints import user_views
-from impl.chat import commands
-from impl.chat.node.node import ChatNode
-from impl.chat.node.stamps import Stamper
-from impl.chat.rules import chats
-from impl.chat.state_machine import ChatStateMachine
-from impl.client import outcomes
-from impl.client.connections import open_http
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.requests import requests_of_many
-from impl.client.retry_loop import RetryingClient
-from impl.http import problems
-from impl.node.node import Node
-from impl.runtime.limits import DEFAULT_LIMITS
-from model_checks.mutants import Bug, injected, wrap
-from model_checks.mutants.node import BUGS
+from telegraft.harness.chat.replay.differences import contrast, shortened
+from telegraft.harness.simulation.checks.attempts import AttemptChecker
+from telegraft.harness.simulation.checks.client_conclusions import checked_client_class
+from telegraft.harness.simulation.checks.committed_log import CommittedLog
+from telegraft.harness.simulation.cluster.http_transport import new_transport
+from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from telegraft.impl.api import dispatcher, error_mapping, schemas
+from telegraft.impl.api.auth import sessions
+from telegraft.impl.api.auth.passwords import Passwords
+from telegraft.impl.api.endpoints import user_views
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.node.stamps import Stamper
+from telegraft.impl.chat.rules import chats
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.client import outcomes
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.requests import requests_of_many
+from telegraft.impl.client.retry_loop import RetryingClient
+from telegraft.impl.http import problems
+from telegraft.impl.node.node import Node
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.model_checks.mutants import Bug, injected, wrap
+from telegraft.model_checks.mutants.node import BUGS
 
 PASSWORD = "a password for a run"
 pytestmark = pytest.mark.long
@@ -47,7 +47,7 @@ ERRORS = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
 @pytest.fixture(autouse=True)
 def batches_over_http(monkeypatch):
     """A checksum of its ids would decide whether the batch is split into WebSocket frames."""
-    monkeypatch.setattr("harness.simulation.cluster.http_transport.SOCKET_PERIOD", 2**32)
+    monkeypatch.setattr("telegraft.harness.simulation.cluster.http_transport.SOCKET_PERIOD", 2**32)
 
 
 async def script(client, http, cluster):

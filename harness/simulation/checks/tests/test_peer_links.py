@@ -4,11 +4,11 @@ import socket
 
 import pytest
 
-from harness.simulation.cluster.outcome import CHECK_FAILED
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from impl.transport import tcp
-from impl.transport.framing import FrameReader, Hello, PingHello
+from telegraft.harness.simulation.cluster.outcome import CHECK_FAILED
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.impl.transport import tcp
+from telegraft.impl.transport.framing import FrameReader, Hello, PingHello
 
 pytestmark = pytest.mark.long
 

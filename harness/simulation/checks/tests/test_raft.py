@@ -6,21 +6,21 @@ import pytest
 import structlog
 from msgspec.structs import replace
 
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.core.seed_search import seeds_from
-from impl.api import schemas
-from impl.chat.state_machine import ChatStateMachine
-from impl.http.connection import Connection
-from impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
-from impl.node.node import Node
-from impl.raft import Core
-from impl.raft.log import RaftLog
-from impl.raft.messages import RequestVoteResponse
-from impl.storage.identity import FIRST_INCARNATION
-from impl.storage.wal import Wal
-from impl.transport.tcp import TcpNetwork
-from model_checks.mutants import Bug, injected, wrap
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.core.seed_search import seeds_from
+from telegraft.impl.api import schemas
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.http.connection import Connection
+from telegraft.impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
+from telegraft.impl.node.node import Node
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import RequestVoteResponse
+from telegraft.impl.storage.identity import FIRST_INCARNATION
+from telegraft.impl.storage.wal import Wal
+from telegraft.impl.transport.tcp import TcpNetwork
+from telegraft.model_checks.mutants import Bug, injected, wrap
 
 pytestmark = pytest.mark.long
 

@@ -2,15 +2,15 @@
 
 import pytest
 
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.plugin_clients import KILLED
-from harness.simulation.cluster.run import run_plan
-from impl.chat import recovery
-from impl.chat.node.claims import Claims
-from impl.chat.out_of_process.proxy import StateMachineProxy
-from impl.node.replication.tracing import Trace
-from impl.storage import quarantine
-from model_checks.mutants import Bug, injected, wrap
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.plugin_clients import KILLED
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.impl.chat import recovery
+from telegraft.impl.chat.node.claims import Claims
+from telegraft.impl.chat.out_of_process.proxy import StateMachineProxy
+from telegraft.impl.node.replication.tracing import Trace
+from telegraft.impl.storage import quarantine
+from telegraft.model_checks.mutants import Bug, injected, wrap
 
 pytestmark = pytest.mark.long
 
@@ -67,5 +67,5 @@ def test_a_repair_that_changes_a_file_is_found(monkeypatch):
         return folder
 
     # A node repairs most damage by itself, so it takes many trials until a directory is refused.
-    monkeypatch.setattr("harness.simulation.checks.recovery.TRIAL_RATE", 1)
+    monkeypatch.setattr("telegraft.harness.simulation.checks.recovery.TRIAL_RATE", 1)
     assert outcome_with(wrap(quarantine, "move_aside", overwrite)).failure.property == "wrong-repair"

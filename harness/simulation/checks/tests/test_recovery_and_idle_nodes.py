@@ -3,20 +3,20 @@
 import pytest
 import trio
 
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from impl.node.disk.group_commit import LogWriter
-from impl.node.integrity import copy_keeper
-from impl.node.replication.applier import Applier
-from impl.node.replication.driver import Driver
-from impl.node.replication.futures import Future
-from impl.node.snapshots.taker import Snapshotter
-from impl.raft.events import Compact
-from impl.storage.recovery import Recovery
-from impl.storage.segments import Segments
-from impl.storage.snapshots import SnapshotStore
-from model_checks.mutants import Bug, injected, wrap
-from model_checks.mutants.storage import NEVER_SYNCED
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.impl.node.disk.group_commit import LogWriter
+from telegraft.impl.node.integrity import copy_keeper
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.replication.futures import Future
+from telegraft.impl.node.snapshots.taker import Snapshotter
+from telegraft.impl.raft.events import Compact
+from telegraft.impl.storage.recovery import Recovery
+from telegraft.impl.storage.segments import Segments
+from telegraft.impl.storage.snapshots import SnapshotStore
+from telegraft.model_checks.mutants import Bug, injected, wrap
+from telegraft.model_checks.mutants.storage import NEVER_SYNCED
 
 pytestmark = pytest.mark.long
 

@@ -4,18 +4,18 @@ import msgspec
 import pytest
 import trio
 
-from harness.chat.workloads.subscribers import Behavior
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from impl.api import schemas
-from impl.chat.commands import ReadMessages, in_session
-from impl.chat.node.node import ChatNode
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.chat.subscriptions.presence import Presence
-from impl.chat.subscriptions.subscriber import ChatPresence, Ended, Subscriber
-from impl.node.service import NotDone
-from model_checks.mutants import Bug, injected, wrap
-from model_checks.mutants.node import SUBSCRIPTION_BUGS
+from telegraft.harness.chat.workloads.subscribers import Behavior
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.impl.api import schemas
+from telegraft.impl.chat.commands import ReadMessages, in_session
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.chat.subscriptions.presence import Presence
+from telegraft.impl.chat.subscriptions.subscriber import ChatPresence, Ended, Subscriber
+from telegraft.impl.node.service import NotDone
+from telegraft.model_checks.mutants import Bug, injected, wrap
+from telegraft.model_checks.mutants.node import SUBSCRIPTION_BUGS
 
 pytestmark = pytest.mark.long
 

@@ -6,14 +6,14 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 import trio
 
-from harness.simulation.checks import distance, liveness, storage
-from harness.simulation.checks.bounds import Bounds
-from harness.simulation.checks.node.readiness import ReadinessCheck
-from harness.simulation.checks.node.requests import Causes, RequestCheck
-from harness.simulation.checks.node.ticks import TickCheck
-from harness.simulation.checks.peer_links import PEER_PORT, PeerLinks
-from harness.simulation.checks.timestamps import Timestamps
-from impl.raft.events import Tick
+from telegraft.harness.simulation.checks import distance, liveness, storage
+from telegraft.harness.simulation.checks.bounds import Bounds
+from telegraft.harness.simulation.checks.node.readiness import ReadinessCheck
+from telegraft.harness.simulation.checks.node.requests import Causes, RequestCheck
+from telegraft.harness.simulation.checks.node.ticks import TickCheck
+from telegraft.harness.simulation.checks.peer_links import PEER_PORT, PeerLinks
+from telegraft.harness.simulation.checks.timestamps import Timestamps
+from telegraft.impl.raft.events import Tick
 
 
 @pytest.fixture

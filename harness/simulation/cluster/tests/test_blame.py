@@ -7,22 +7,22 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from harness.campaign.simulated.campaign import Campaign, run_campaign
-from harness.campaign.simulated.processes import Sandbox, run_plans
-from harness.run.run_folder import new_folder
-from harness.simulation.checks.node_logs import NodeLogs
-from harness.simulation.checks.raft import RaftInvariants
-from harness.simulation.cluster.blame import is_simulator_error
-from harness.simulation.cluster.clients import Clients
-from harness.simulation.cluster.internal_events import UnloggedSteps
-from harness.simulation.cluster.machines import Machine
-from harness.simulation.cluster.outcome import CHECK_FAILED
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.cluster.supervisor import Supervisor
-from harness.simulation.runtime.socket_options import SocketOptions, UnsupportedOption
-from harness.simulation.service.loading import BUILT_IN
-from impl.node.requests.writes import Writes
+from telegraft.harness.campaign.simulated.campaign import Campaign, run_campaign
+from telegraft.harness.campaign.simulated.processes import Sandbox, run_plans
+from telegraft.harness.run.run_folder import new_folder
+from telegraft.harness.simulation.checks.node_logs import NodeLogs
+from telegraft.harness.simulation.checks.raft import RaftInvariants
+from telegraft.harness.simulation.cluster.blame import is_simulator_error
+from telegraft.harness.simulation.cluster.clients import Clients
+from telegraft.harness.simulation.cluster.internal_events import UnloggedSteps
+from telegraft.harness.simulation.cluster.machines import Machine
+from telegraft.harness.simulation.cluster.outcome import CHECK_FAILED
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.supervisor import Supervisor
+from telegraft.harness.simulation.runtime.socket_options import SocketOptions, UnsupportedOption
+from telegraft.harness.simulation.service.loading import BUILT_IN
+from telegraft.impl.node.requests.writes import Writes
 
 pytestmark = pytest.mark.long
 

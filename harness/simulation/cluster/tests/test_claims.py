@@ -3,9 +3,9 @@
 import pytest
 import trio
 
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.themes.common import BEHIND_PROXY
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.themes.common import BEHIND_PROXY
 
 pytestmark = pytest.mark.long
 
@@ -19,5 +19,5 @@ def test_administration_is_recovered_after_a_power_loss():
 @pytest.mark.nightly
 @pytest.mark.parametrize(("options", "detail"), [(BEHIND_PROXY, "have no claim secret"), ({}, "ignore a request")])
 def test_nodes_that_offer_no_claims_fail_the_run(options, detail, monkeypatch):
-    monkeypatch.setattr("impl.chat.node.claims.Claims.run", staticmethod(trio.sleep_forever))
+    monkeypatch.setattr("telegraft.impl.chat.node.claims.Claims.run", staticmethod(trio.sleep_forever))
     assert detail in run_plan(Plan(seed=1, duration_s=0.1, auth="required", options=options)).failure.detail

@@ -6,16 +6,16 @@ from random import Random
 
 import pytest
 
-from harness.chat.workloads.api_calls import ADDED_CALLS, ADMINISTRATIVE, CALLS, DRAWN_CALLS, UNRECORDABLE
-from harness.chat.workloads.chat import MIX
-from harness.chat.workloads.visitors import Visitors
-from harness.simulation.checks.coverage import required_events
-from harness.simulation.cluster.client_mix import FIXED_SEEDS, draw_clients
-from harness.simulation.cluster.draw import draw_plan
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.run import run_plan
-from harness.tests.new_commands import unless_commands_are_new
-from impl.api.openapi import OPERATIONS, template
+from telegraft.harness.chat.workloads.api_calls import ADDED_CALLS, ADMINISTRATIVE, CALLS, DRAWN_CALLS, UNRECORDABLE
+from telegraft.harness.chat.workloads.chat import MIX
+from telegraft.harness.chat.workloads.visitors import Visitors
+from telegraft.harness.simulation.checks.coverage import required_events
+from telegraft.harness.simulation.cluster.client_mix import FIXED_SEEDS, draw_clients
+from telegraft.harness.simulation.cluster.draw import draw_plan
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.tests.new_commands import unless_commands_are_new
+from telegraft.impl.api.openapi import OPERATIONS, template
 
 
 def test_fifty_plans_enable_every_action_call_and_mode():

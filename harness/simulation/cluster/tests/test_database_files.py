@@ -10,14 +10,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from harness.chat.faulty_disk import FaultyConnection
-from harness.simulation.call_sites import CallSites
-from harness.simulation.cluster.databases import Databases
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.themes.common import FREQUENT_SNAPSHOTS
-from impl.chat.store.database import open_database
-from impl.runtime import free_space
+from telegraft.harness.chat.faulty_disk import FaultyConnection
+from telegraft.harness.simulation.call_sites import CallSites
+from telegraft.harness.simulation.cluster.databases import Databases
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.themes.common import FREQUENT_SNAPSHOTS
+from telegraft.impl.chat.store.database import open_database
+from telegraft.impl.runtime import free_space
 
 COMMITS = 6
 CORRUPT = -1

@@ -10,13 +10,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from harness.campaign.simulated.replay import load_plan
-from harness.simulation.cluster.draw import CYCLE, draw_plan
-from harness.simulation.cluster.run import run_plan
+from telegraft.harness.campaign.simulated.replay import load_plan
+from telegraft.harness.simulation.cluster.draw import CYCLE, draw_plan
+from telegraft.harness.simulation.cluster.run import run_plan
 
 pytestmark = pytest.mark.long
 
-CORPUS = sorted(Path(__file__).parents[2].glob("tests/corpus/*.json"))
+CORPUS = sorted(Path(__file__).resolve().parents[2].glob("tests/corpus/*.json"))
 """Plans that a guided campaign kept, because they reach code that the seeds of ``telegraft verify`` do not."""
 
 GROUPS = {

@@ -4,12 +4,12 @@ import httpx2
 import pytest
 import trio
 
-from harness.simulation.cluster.http_transport import HTTPX_SEED_PERIOD, new_transport
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.runtime.network import LinkConditions, Network
-from harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
-from impl.client.connections import open_http
+from telegraft.harness.simulation.cluster.http_transport import HTTPX_SEED_PERIOD, new_transport
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.runtime.network import LinkConditions, Network
+from telegraft.harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
+from telegraft.impl.client.connections import open_http
 
 OK = b"HTTP/1.1 200 OK\r\n"
 PLAIN = OK + b"Content-Length: 2\r\n\r\nhi"

@@ -3,12 +3,12 @@
 import pytest
 import trio
 
-from harness.simulation.cluster.http_transport import SmallTransport
-from harness.simulation.cluster.machines import SimulatedCluster
-from harness.simulation.runtime.guard import forbid_escapes
-from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
-from impl.chat.commands import CreateUser, Rejected
-from impl.client.connections import open_http
+from telegraft.harness.simulation.cluster.http_transport import SmallTransport
+from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.runtime.guard import forbid_escapes
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from telegraft.impl.chat.commands import CreateUser, Rejected
+from telegraft.impl.client.connections import open_http
 
 
 def simulate(folder, test, voters=1, **options):

@@ -6,28 +6,28 @@ from contextlib import suppress
 import pytest
 import trio
 
-from harness.simulation.checks import recovery
-from harness.simulation.checks.liveness import CalmChecks
-from harness.simulation.cluster.dense_actions import ALL_ACTIONS
-from harness.simulation.cluster.draw import draw_plan
-from harness.simulation.cluster.faults import FAULT_KINDS
-from harness.simulation.cluster.machines import SimulatedCluster
-from harness.simulation.cluster.moments import MOMENTS
-from harness.simulation.cluster.operators import MAX_MACHINES
-from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.runtime.scheduler import VirtualClock
-from harness.simulation.themes.general import draw_mixed
-from impl.chat.store.snapshots import StateSnapshot
-from impl.node.backups.online_backup import OnlineBackups
-from impl.node.disk.group_commit import LogWriter
-from impl.node.membership import changes
-from impl.node.node import Node
-from impl.node.service import NotDone
-from impl.raft import Core
-from impl.storage.errors import StorageFailed
-from model_checks.mutants import Bug, injected, wrap
+from telegraft.harness.simulation.checks import recovery
+from telegraft.harness.simulation.checks.liveness import CalmChecks
+from telegraft.harness.simulation.cluster.dense_actions import ALL_ACTIONS
+from telegraft.harness.simulation.cluster.draw import draw_plan
+from telegraft.harness.simulation.cluster.faults import FAULT_KINDS
+from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.cluster.moments import MOMENTS
+from telegraft.harness.simulation.cluster.operators import MAX_MACHINES
+from telegraft.harness.simulation.cluster.outcome import Journal
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock
+from telegraft.harness.simulation.themes.general import draw_mixed
+from telegraft.impl.chat.store.snapshots import StateSnapshot
+from telegraft.impl.node.backups.online_backup import OnlineBackups
+from telegraft.impl.node.disk.group_commit import LogWriter
+from telegraft.impl.node.membership import changes
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.raft import Core
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.model_checks.mutants import Bug, injected, wrap
 
 SLOW_TICKS = {"tick_ms": 50, "heartbeat_ticks": 2, "election_ticks": 7}
 

@@ -5,14 +5,14 @@ import os
 import pytest
 from msgspec.structs import replace
 
-from harness.chat.workloads.subscribers import Behavior
-from harness.simulation.cluster.draw import draw_plan
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.plugin_clients import COVERAGE, program_problem
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.cluster.simulation import Simulation
-from impl.chat.tests.custom import KV
-from impl.runtime.supervisor import children_of
+from telegraft.harness.chat.workloads.subscribers import Behavior
+from telegraft.harness.simulation.cluster.draw import draw_plan
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.plugin_clients import COVERAGE, program_problem
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.simulation import Simulation
+from telegraft.impl.chat.tests.custom import KV
+from telegraft.impl.runtime.supervisor import children_of
 
 pytestmark = pytest.mark.long
 

@@ -6,16 +6,16 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from harness.simulation.checks.api_contract import conforms
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.probes import RULES, all_probes
-from harness.simulation.cluster.run import run_plan
-from impl.api import binding, dispatcher, parameters, request_body
-from impl.api.common_headers import CommonHeaders
-from impl.api.openapi import OPERATIONS
-from impl.http.problems import Problem
-from impl.node.node import Node
-from model_checks.mutants import Bug, injected, wrap
+from telegraft.harness.simulation.checks.api_contract import conforms
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.probes import RULES, all_probes
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.impl.api import binding, dispatcher, parameters, request_body
+from telegraft.impl.api.common_headers import CommonHeaders
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.http.problems import Problem
+from telegraft.impl.node.node import Node
+from telegraft.model_checks.mutants import Bug, injected, wrap
 
 
 def run_probes(*replacements):

@@ -6,9 +6,9 @@ from random import Random
 import msgspec
 import pytest
 
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.small_limits import HARMLESS, REFUSING, SMALL_VALUES, draw_limits, limits_of
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.small_limits import HARMLESS, REFUSING, SMALL_VALUES, draw_limits, limits_of
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 
 def test_every_limit_has_small_values():
@@ -36,5 +36,5 @@ def test_counts_are_integers_again_after_a_plan_was_saved():
 
 
 def test_an_unknown_limit_is_refused_by_name():
-    with pytest.raises(ValueError, match=r"unknown limits: max_inbx\. Use fields of impl\.runtime\.limits\.Limits"):
+    with pytest.raises(ValueError, match=r"limits: max_inbx\. Use fields of telegraft\.impl\.runtime\.limits\.Limits"):
         limits_of({"max_inbx": 1, "max_inbox": 1})

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, ClassVar, Literal, TypeAlias, get_args
 
-from harness.simulation.core.campaigns.leases import Leases
-from impl.raft.messages import (
+from telegraft.harness.simulation.core.campaigns.leases import Leases
+from telegraft.impl.raft.messages import (
     AppendEntries,
     InstallSnapshot,
     InstallSnapshotResponse,

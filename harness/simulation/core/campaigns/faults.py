@@ -8,7 +8,7 @@ number of ticks to elect a leader, converge on one log and answer every request.
 
 A failing run prints the command that replays its seed, with every action and the resulting states::
 
-    .venv/bin/python -m harness.campaign.raft_core SEED --nodes 5 --kind faults
+    .venv/bin/python -m telegraft.harness.campaign.raft_core SEED --nodes 5 --kind faults
 
 ``--runs N`` runs N consecutive seeds and prints only counts of the events that they reached.
 """
@@ -21,10 +21,10 @@ from dataclasses import asdict, dataclass
 from itertools import permutations
 from typing import Any
 
-from harness.simulation.core.invariants import Violation
-from harness.simulation.core.world import World
-from impl.raft.core import Core
-from impl.raft.messages import AppendEntries, ReadIndexResponse
+from telegraft.harness.simulation.core.invariants import Violation
+from telegraft.harness.simulation.core.world import World
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.messages import AppendEntries, ReadIndexResponse
 
 STEPS = 700
 """Actions per run: enough for several elections, crashes and partitions."""
@@ -147,7 +147,7 @@ class Campaign:
     kind = "faults"
     steps = STEPS
     world_class: type[World] = World
-    module = "harness.campaign.raft_core"  # for the replay command
+    module = "telegraft.harness.campaign.raft_core"  # for the replay command
 
     def __init__(self, seed: int, nodes: int, core_class: type[Core] = Core, verbose: bool = False) -> None:
         self.seed = seed

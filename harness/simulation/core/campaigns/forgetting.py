@@ -6,12 +6,12 @@ from collections.abc import Callable
 from dataclasses import replace
 from itertools import chain
 
-from harness.simulation.core.campaigns.membership import Membership
-from harness.simulation.core.invariants import Violation, is_quorum
-from harness.simulation.core.member import DiskCopy
-from impl.raft.configuration import all_voters, configuration_of
-from impl.raft.core import Core
-from impl.raft.messages import AppendEntries, Configuration, HardState, NodeId
+from telegraft.harness.simulation.core.campaigns.membership import Membership
+from telegraft.harness.simulation.core.invariants import Violation, is_quorum
+from telegraft.harness.simulation.core.member import DiskCopy
+from telegraft.impl.raft.configuration import all_voters, configuration_of
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.messages import AppendEntries, Configuration, HardState, NodeId
 
 REPLACEMENT_ELECTION_TIMEOUTS = 40
 """Election timeouts after healing within which all dead incarnations must be replaced. Each may cause an election."""

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from itertools import permutations
 
-from harness.simulation.core.actions import DRIFT, LEASE_SHARE, TICK_MS
-from harness.simulation.core.campaigns.membership import Membership
-from impl.raft.core import Core
-from impl.raft.messages import RequestVote
+from telegraft.harness.simulation.core.actions import DRIFT, LEASE_SHARE, TICK_MS
+from telegraft.harness.simulation.core.campaigns.membership import Membership
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.messages import RequestVote
 
 LEASE_ELECTION_TICKS = 6
 """The election timeout in ticks. A lease lasts half as long, minus the allowance for clock drift."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from harness.simulation.core.campaigns.faults import Campaign
-from harness.simulation.core.invariants import is_quorum, majority_of
-from impl.raft.configuration import configuration_of
-from impl.raft.core import Core
-from impl.raft.messages import AppendEntries, Configuration
+from telegraft.harness.simulation.core.campaigns.faults import Campaign
+from telegraft.harness.simulation.core.invariants import is_quorum, majority_of
+from telegraft.impl.raft.configuration import configuration_of
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.messages import AppendEntries, Configuration
 
 MAX_MEMBERS = 7
 """The maximum number of nodes in a run, including non-members."""

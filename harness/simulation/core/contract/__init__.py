@@ -2,22 +2,22 @@
 
 The invariants of a cluster notice a wrong step only once it has done harm, and a late one not at all. These rules need
 nothing but the events and effects of one core, so they hold for bare cores and for whole nodes alike. Deadlines,
-bounds and causes are those of ``spec.raft.obligations``.
+bounds and causes are those of ``telegraft.spec.raft.obligations``.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from harness.simulation.core.contract.elections import ElectionRules
-from harness.simulation.core.contract.history import History
-from harness.simulation.core.contract.reads import ReadRules
-from harness.simulation.core.contract.refusals import RequestRules
-from harness.simulation.core.contract.replication import ReplicationRules
-from harness.simulation.core.contract.snapshots import ChunkRules
-from impl.raft import Core
-from impl.raft.events import Effects, Event, Tick
-from impl.raft.messages import (
+from telegraft.harness.simulation.core.contract.elections import ElectionRules
+from telegraft.harness.simulation.core.contract.history import History
+from telegraft.harness.simulation.core.contract.reads import ReadRules
+from telegraft.harness.simulation.core.contract.refusals import RequestRules
+from telegraft.harness.simulation.core.contract.replication import ReplicationRules
+from telegraft.harness.simulation.core.contract.snapshots import ChunkRules
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event, Tick
+from telegraft.impl.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
     InstallSnapshotResponse,
@@ -25,10 +25,10 @@ from impl.raft.messages import (
     ReadIndex,
     ReadIndexResponse,
 )
-from impl.raft.observation import hidden_state, observed
-from model_checks.conformance import refinement_mapping
-from model_checks.conformance.timing_check import TimedStep, TimingCheck
-from spec.raft.obligations import Breach, check_label, check_sleep
+from telegraft.impl.raft.observation import hidden_state, observed
+from telegraft.model_checks.conformance import refinement_mapping
+from telegraft.model_checks.conformance.timing_check import TimedStep, TimingCheck
+from telegraft.spec.raft.obligations import Breach, check_label, check_sleep
 
 
 class CoreContract:

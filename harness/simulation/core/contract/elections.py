@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import math
 
-from harness.simulation.core.contract.history import History
-from harness.simulation.core.invariants import is_quorum
-from impl.raft.events import Contact, Effects, Event, Tick
-from impl.raft.messages import (
+from telegraft.harness.simulation.core.contract.history import History
+from telegraft.harness.simulation.core.invariants import is_quorum
+from telegraft.impl.raft.events import Contact, Effects, Event, Tick
+from telegraft.impl.raft.messages import (
     NOBODY,
     AppendEntries,
     AppendEntriesResponse,
@@ -18,11 +18,11 @@ from impl.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from impl.raft.settings import MAX_PRIORITY
-from model_checks.conformance import refinement_mapping
-from spec.raft.obligations.elections import check_candidacy, check_timer
-from spec.raft.obligations.leadership import is_bridged
-from spec.raft.rules import replaced_members
+from telegraft.impl.raft.settings import MAX_PRIORITY
+from telegraft.model_checks.conformance import refinement_mapping
+from telegraft.spec.raft.obligations.elections import check_candidacy, check_timer
+from telegraft.spec.raft.obligations.leadership import is_bridged
+from telegraft.spec.raft.rules import replaced_members
 
 CARRY_A_TERM = (AppendEntries, AppendEntriesResponse, InstallSnapshot, InstallSnapshotResponse, RequestVoteResponse)
 """The messages whose term a receiver always adopts."""

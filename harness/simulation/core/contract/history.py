@@ -7,10 +7,10 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from harness.simulation.core.invariants import Violation, is_quorum
-from impl.raft import Core
-from impl.raft.events import DiskSpace, Effects, Event, Forgot, Persist, Persisted, Receive, Tick, Unreachable
-from impl.raft.messages import (
+from telegraft.harness.simulation.core.invariants import Violation, is_quorum
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import DiskSpace, Effects, Event, Forgot, Persist, Persisted, Receive, Tick, Unreachable
+from telegraft.impl.raft.messages import (
     NO_ROUND,
     NOBODY,
     AppendEntriesResponse,
@@ -23,11 +23,11 @@ from impl.raft.messages import (
     ReadIndexResponse,
     RequestVoteResponse,
 )
-from spec.raft.obligations import Timing
-from spec.raft.obligations.detection import Acknowledgments
-from spec.raft.obligations.flow_control import Bound, Window
-from spec.raft.obligations.snapshots import ChunkStream
-from spec.raft.obligations.transfers import FollowerStatus
+from telegraft.spec.raft.obligations import Timing
+from telegraft.spec.raft.obligations.detection import Acknowledgments
+from telegraft.spec.raft.obligations.flow_control import Bound, Window
+from telegraft.spec.raft.obligations.snapshots import ChunkStream
+from telegraft.spec.raft.obligations.transfers import FollowerStatus
 
 RESPONSES = (AppendEntriesResponse, InstallSnapshotResponse, RequestVoteResponse, ReadIndexResponse)
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from harness.simulation.core.contract.history import History
-from impl.raft.events import Effects, Event, Read, Token, Withdraw
-from impl.raft.leader import Leader
-from impl.raft.messages import NO_ROUND, NOBODY, ReadIndex, ReadIndexResponse
-from spec.raft.obligations import refusals
-from spec.raft.obligations.reads import check_request
+from telegraft.harness.simulation.core.contract.history import History
+from telegraft.impl.raft.events import Effects, Event, Read, Token, Withdraw
+from telegraft.impl.raft.leader import Leader
+from telegraft.impl.raft.messages import NO_ROUND, NOBODY, ReadIndex, ReadIndexResponse
+from telegraft.spec.raft.obligations import refusals
+from telegraft.spec.raft.obligations.reads import check_request
 
 
 class ReadRules:

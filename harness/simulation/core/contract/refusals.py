@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from harness.simulation.core.contract.history import History
-from impl.raft.events import ANY_COMMITTED, Effects, Event, Propose, Reconfigure, Token, Transfer
-from impl.raft.messages import NOBODY, Member, NodeId, TimeoutNow
-from spec.raft.obligations import refusals
-from spec.raft.obligations.flow_control import Bound
-from spec.raft.obligations.transfers import check_successor
+from telegraft.harness.simulation.core.contract.history import History
+from telegraft.impl.raft.events import ANY_COMMITTED, Effects, Event, Propose, Reconfigure, Token, Transfer
+from telegraft.impl.raft.messages import NOBODY, Member, NodeId, TimeoutNow
+from telegraft.spec.raft.obligations import refusals
+from telegraft.spec.raft.obligations.flow_control import Bound
+from telegraft.spec.raft.obligations.transfers import check_successor
 
 
 class RequestRules:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from harness.simulation.core.contract.history import History
-from harness.simulation.core.invariants import claims_of
-from impl.raft.durability import MAX_HELD_MESSAGES
-from impl.raft.events import Effects, Event, Forgot, Loaded, Unreachable
-from impl.raft.leader import Leader
-from impl.raft.messages import (
+from telegraft.harness.simulation.core.contract.history import History
+from telegraft.harness.simulation.core.invariants import claims_of
+from telegraft.impl.raft.durability import MAX_HELD_MESSAGES
+from telegraft.impl.raft.events import Effects, Event, Forgot, Loaded, Unreachable
+from telegraft.impl.raft.leader import Leader
+from telegraft.impl.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
     Configuration,
@@ -16,8 +16,8 @@ from impl.raft.messages import (
     RequestVote,
     RequestVoteResponse,
 )
-from spec.raft.obligations import detection, flow_control
-from spec.raft.obligations.flow_control import Hint
+from telegraft.spec.raft.obligations import detection, flow_control
+from telegraft.spec.raft.obligations.flow_control import Hint
 
 PROMISES = (AppendEntriesResponse, InstallSnapshotResponse, RequestVote, RequestVoteResponse)
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from harness.simulation.core.contract.history import History
-from impl.raft.events import ChunkStored, Effects, Event, Unreachable
-from impl.raft.leader import Leader
-from impl.raft.messages import AppendEntriesResponse, InstallSnapshot, InstallSnapshotResponse, NodeId
-from spec.raft.obligations.snapshots import check_addressee, check_completion_report, check_progress_report
+from telegraft.harness.simulation.core.contract.history import History
+from telegraft.impl.raft.events import ChunkStored, Effects, Event, Unreachable
+from telegraft.impl.raft.leader import Leader
+from telegraft.impl.raft.messages import AppendEntriesResponse, InstallSnapshot, InstallSnapshotResponse, NodeId
+from telegraft.spec.raft.obligations.snapshots import check_addressee, check_completion_report, check_progress_report
 
 
 class ChunkRules:

@@ -2,13 +2,13 @@
 
 import pytest
 
-from harness.campaign.raft_core import CAMPAIGNS
-from harness.campaign.raft_core.__main__ import run_all
-from harness.simulation.core.contract import ContractCore
-from harness.simulation.core.invariants import Violation
-from harness.simulation.core.world import World
-from model_checks.mutants import injected
-from model_checks.mutants.core import BUGS, OBLIGATION_BUGS, RESPONSE_BUGS
+from telegraft.harness.campaign.raft_core import CAMPAIGNS
+from telegraft.harness.campaign.raft_core.__main__ import run_all
+from telegraft.harness.simulation.core.contract import ContractCore
+from telegraft.harness.simulation.core.invariants import Violation
+from telegraft.harness.simulation.core.world import World
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.core import BUGS, OBLIGATION_BUGS, RESPONSE_BUGS
 
 
 def lead_one_term():

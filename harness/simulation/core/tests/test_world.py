@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from harness.simulation.core.actions import LINK_CAPACITY
-from harness.simulation.core.invariants import Violation
-from harness.simulation.core.world import World
-from impl.raft.core import Core
-from impl.raft.events import Completed, Effects, Event, Read, ReadReady, Receive, Reconfigure, Refused, Tick
-from impl.raft.invariants import view
-from impl.raft.messages import AppendEntries, AppendEntriesResponse, RequestVoteResponse
+from telegraft.harness.simulation.core.actions import LINK_CAPACITY
+from telegraft.harness.simulation.core.invariants import Violation
+from telegraft.harness.simulation.core.world import World
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Completed, Effects, Event, Read, ReadReady, Receive, Reconfigure, Refused, Tick
+from telegraft.impl.raft.invariants import view
+from telegraft.impl.raft.messages import AppendEntries, AppendEntriesResponse, RequestVoteResponse
 
 
 class Tampered(Core):
@@ -96,7 +96,9 @@ def test_basic_scenario_violates_nothing() -> None:
     ],
 )
 def test_tampering_is_detected(core_class: type[Core], invariant: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("harness.simulation.core.world.STORM_LIMIT", 500)  # an endless exchange exceeds any limit
+    monkeypatch.setattr(
+        "telegraft.harness.simulation.core.world.STORM_LIMIT", 500
+    )  # an endless exchange exceeds any limit
     with pytest.raises(Violation) as caught:
         basic_scenario(World(3, core_class))
     assert caught.value.invariant == invariant

@@ -9,21 +9,21 @@ from random import Random
 import pytest
 import trio
 
-from harness.simulation.call_sites import CallSites
-from harness.simulation.cluster.faults import FAULT_KINDS
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.disk import SimulatedDisk
-from harness.simulation.failing_disk import ERRORS, FailingDisk, FailingFile
-from harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
-from impl.node.disk.disk_watchdog import WatchedWorker
-from impl.node.disk.log_reader import LogReader
-from impl.node.environment import Environment
-from impl.storage.checksummed_file import read_if_exists
-from impl.storage.disk import Disk, DiskFile, find_file
-from impl.storage.errors import StorageFailed
-from impl.storage.snapshots import SnapshotWriter
-from impl.storage.sync_marker import SyncMarker
+from telegraft.harness.simulation.call_sites import CallSites
+from telegraft.harness.simulation.cluster.faults import FAULT_KINDS
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.harness.simulation.failing_disk import ERRORS, FailingDisk, FailingFile
+from telegraft.harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
+from telegraft.impl.node.disk.disk_watchdog import WatchedWorker
+from telegraft.impl.node.disk.log_reader import LogReader
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.storage.checksummed_file import read_if_exists
+from telegraft.impl.storage.disk import Disk, DiskFile, find_file
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.impl.storage.snapshots import SnapshotWriter
+from telegraft.impl.storage.sync_marker import SyncMarker
 
 FAULTS = {
     "disk": "disk-error",
@@ -87,7 +87,7 @@ def read_all(draw):
 
 
 def test_site_depends_on_neither_the_command_that_runs_it_nor_the_python_version():
-    product = {"__name__": "impl.example"}
+    product = {"__name__": "telegraft.impl.example"}
     exec(PRODUCT, product)
     clock = VirtualClock()
     sites = CallSites()
@@ -136,7 +136,7 @@ def test_node_that_cannot_read_a_snapshot_to_verify_the_next_warns_and_goes_on()
     ids=["unsynced snapshot", "leaked file", "unnoticed hang"],
 )
 def test_broken_promise_of_storage_is_found(monkeypatch, owner, method, faults, phrase):
-    monkeypatch.setattr("harness.simulation.checks.recovery.TRIAL_RATE", 0)
+    monkeypatch.setattr("telegraft.harness.simulation.checks.recovery.TRIAL_RATE", 0)
     monkeypatch.setattr(owner, method, lambda *_: None)
     assert phrase in outcome_of(*faults, duration_s=2.0).failure.detail
 

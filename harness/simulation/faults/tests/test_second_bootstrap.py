@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
 
 pytestmark = pytest.mark.long
 
@@ -22,5 +22,5 @@ def test_stray_nodes_are_refused():
 
 
 def test_check_fails_if_lineages_are_not_compared(monkeypatch):
-    monkeypatch.setattr("impl.node.membership.foreign_peers.why_foreign", lambda *_: "")
+    monkeypatch.setattr("telegraft.impl.node.membership.foreign_peers.why_foreign", lambda *_: "")
     assert run_plan(PLAN).failure.property == "mixed-clusters"

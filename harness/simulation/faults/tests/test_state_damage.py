@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
 
 OPTIONS = {"snapshot_entries": 5, "keep_entries": 0, "tick_ms": 40, "heartbeat_ticks": 3, "election_ticks": 6}
 
@@ -39,6 +39,6 @@ def test_flipped_bits_of_a_stopped_node_are_never_served():
 
 
 def test_without_comparisons_and_replays_the_damage_spreads(monkeypatch):
-    monkeypatch.setattr("impl.node.comparison.rounds.Comparisons.is_possible", False)
-    monkeypatch.setattr("impl.node.snapshots.verifier.SnapshotVerifier.can_verify", False)
+    monkeypatch.setattr("telegraft.impl.node.comparison.rounds.Comparisons.is_possible", False)
+    monkeypatch.setattr("telegraft.impl.node.snapshots.verifier.SnapshotVerifier.can_verify", False)
     assert run_plan(LEADER_DAMAGED).failure.property == "damage-spread"

@@ -2,9 +2,9 @@
 
 import pytest
 
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from impl.storage.wal import Wal
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.impl.storage.wal import Wal
 
 pytestmark = pytest.mark.long
 

@@ -3,7 +3,7 @@
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from harness.simulation.runtime.certificates import Certificate
+from telegraft.harness.simulation.runtime.certificates import Certificate
 
 
 def test_issued_certificate_has_its_signature_key_names_and_validity():

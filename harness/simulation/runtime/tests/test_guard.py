@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 import trio
 
-from harness.simulation.runtime.guard import Escape, forbid_escapes
+from telegraft.harness.simulation.runtime.guard import Escape, forbid_escapes
 
 
 def open_socket():

@@ -5,10 +5,16 @@ from random import Random
 import pytest
 import trio
 
-from harness.simulation.runtime.links import Link
-from harness.simulation.runtime.network import LinkConditions
-from harness.simulation.runtime.socket_options import TCP_COUNTERS, TCP_INFO
-from harness.simulation.runtime.tests.test_network import CLIENT, read_for, read_to_end, set_options, simulated
+from telegraft.harness.simulation.runtime.links import Link
+from telegraft.harness.simulation.runtime.network import LinkConditions
+from telegraft.harness.simulation.runtime.socket_options import TCP_COUNTERS, TCP_INFO
+from telegraft.harness.simulation.runtime.tests.test_network import (
+    CLIENT,
+    read_for,
+    read_to_end,
+    set_options,
+    simulated,
+)
 
 LINK = Link(round_trip_s=0.2, mbit_per_s=4, queue_s=0.05)
 DATA = Random(0).randbytes(500_000)

@@ -10,9 +10,9 @@ from random import Random
 import pytest
 import trio
 
-from harness.simulation.runtime.network import LinkConditions, Network
-from harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
-from harness.simulation.runtime.socket_options import TCP_NOTSENT_LOWAT, UnsupportedOption
+from telegraft.harness.simulation.runtime.network import LinkConditions, Network
+from telegraft.harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
+from telegraft.harness.simulation.runtime.socket_options import TCP_NOTSENT_LOWAT, UnsupportedOption
 
 CLIENT, SERVER = "127.0.0.2", "127.0.0.1"
 TO_SERVER, TO_CLIENT = [(CLIENT, SERVER)], [(SERVER, CLIENT)]

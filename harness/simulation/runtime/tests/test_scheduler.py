@@ -7,7 +7,7 @@ import pytest
 import trio
 from trio._core import _run, _thread_cache
 
-from harness.simulation.runtime.scheduler import (
+from telegraft.harness.simulation.runtime.scheduler import (
     CURRENT_PROCESS,
     BlockingCall,
     Process,
@@ -32,7 +32,7 @@ async def test_trio_has_the_private_names_that_the_scheduler_uses():
         "THREAD_CACHE._idle_workers": type(getattr(_thread_cache.THREAD_CACHE, "_idle_workers", None)) is dict,
     }
     missing = [name for name, is_there in expected.items() if not is_there]
-    assert not missing, f"trio {trio.__version__} lacks {missing}: adapt harness.simulation.runtime.scheduler"
+    assert not missing, f"trio {trio.__version__} lacks {missing}: adapt harness/simulation/runtime/scheduler.py"
 
 
 def test_the_seed_alone_determines_the_order_of_tasks():
@@ -49,7 +49,7 @@ def test_the_seed_alone_determines_the_order_of_tasks():
             clock.call_at(1.0, event.set)
         return order
 
-    unsupported = f"trio {trio.__version__} orders tasks in another way: adapt harness.simulation.runtime.scheduler"
+    unsupported = f"trio {trio.__version__} orders tasks in another way: adapt harness/simulation/runtime/scheduler.py"
     assert simulate(main, 1) == simulate(main, 1) != simulate(main, 2), unsupported
 
 

@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from harness.campaign.simulated.shrink import Shrinker
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.service import coverage
+from telegraft.harness.campaign.simulated.shrink import Shrinker
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.service import coverage
 
 pytestmark = pytest.mark.long
 
-EXAMPLES = Path(__file__).parents[4] / "docs" / "examples"
+EXAMPLES = Path(__file__).resolve().parents[4] / "docs" / "examples"
 FAULTS = (Fault("power-loss", 0.05, 0.01), Fault("pause", 0.1, 0.1))
 PLAN = Plan(seed=1, duration_s=1.0, voters=1, clients=4, rate_per_client=25.0, faults=FAULTS)
 

@@ -15,10 +15,10 @@ from time import time as now
 import pytest
 from msgspec import msgpack
 
-from harness.simulation.service.diagnosis import Diagnosis
-from harness.simulation.service.instance import Step
-from harness.simulation.service.reference import Reference, reduce_steps
 from telegraft.embedded import Context, Refused
+from telegraft.harness.simulation.service.diagnosis import Diagnosis
+from telegraft.harness.simulation.service.instance import Step
+from telegraft.harness.simulation.service.reference import Reference, reduce_steps
 from telegraft.simulation import Service
 
 TICKETS = count()

@@ -8,19 +8,19 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from harness.campaign.simulated.campaign import Campaign, run_campaign
-from harness.campaign.simulated.replay import load_campaign
-from harness.run.run_folder import new_folder
-from harness.run.user_code import CodeFinder
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.cluster.validation import check_plan
-from harness.simulation.service.coverage import REBUILT
-from harness.simulation.service.diagnosis import ServiceUnusable
-from impl.embedded.member import EmbeddedMember
-from impl.embedded.responses import StoredResponses
-from impl.node.comparison.tally import Tally
 from telegraft.embedded import NotDone, Refused
+from telegraft.harness.campaign.simulated.campaign import Campaign, run_campaign
+from telegraft.harness.campaign.simulated.replay import load_campaign
+from telegraft.harness.run.run_folder import new_folder
+from telegraft.harness.run.user_code import CodeFinder
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.cluster.validation import check_plan
+from telegraft.harness.simulation.service.coverage import REBUILT
+from telegraft.harness.simulation.service.diagnosis import ServiceUnusable
+from telegraft.impl.embedded.member import EmbeddedMember
+from telegraft.impl.embedded.responses import StoredResponses
+from telegraft.impl.node.comparison.tally import Tally
 from telegraft.simulation import Service, assert_valid_in_simulation
 
 pytestmark = pytest.mark.long

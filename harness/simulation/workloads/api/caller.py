@@ -17,20 +17,20 @@ from typing import Any, NamedTuple, TypeAlias
 import httpx2
 import trio
 
-from harness.chat.replay.differences import shortened
-from harness.chat.workloads.client_calls import PASSWORD
-from harness.chat.workloads.sessions import ADMINISTRATOR
-from harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
-from harness.chat.workloads.subscription import Subscription
-from harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS, credential_headers
-from harness.randomness import deck
-from harness.simulation.cluster.clients import ChatClients
-from harness.simulation.cluster.http_transport import ObservedTransport, SmallTransport
-from harness.simulation.cluster.outcome import Event
-from harness.simulation.runtime.scheduler import Process
-from harness.simulation.workloads.workload import Workload
-from impl.http.header_formats import PROBLEM_PREFIX, TXN_HEADER
-from spec import chat
+from telegraft.harness.chat.replay.differences import shortened
+from telegraft.harness.chat.workloads.client_calls import PASSWORD
+from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
+from telegraft.harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
+from telegraft.harness.chat.workloads.subscription import Subscription
+from telegraft.harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS, credential_headers
+from telegraft.harness.randomness import deck
+from telegraft.harness.simulation.cluster.clients import ChatClients
+from telegraft.harness.simulation.cluster.http_transport import ObservedTransport, SmallTransport
+from telegraft.harness.simulation.cluster.outcome import Event
+from telegraft.harness.simulation.runtime.scheduler import Process
+from telegraft.harness.simulation.workloads.workload import Workload
+from telegraft.impl.http.header_formats import PROBLEM_PREFIX, TXN_HEADER
+from telegraft.spec import chat
 
 TIMEOUTS_S = {"connect": 2.0, "read": 30.0, "write": 30.0}
 PAUSE_S = 0.2

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from harness.simulation.workloads.api import presence, pressure, routes, streams
-from harness.simulation.workloads.api.caller import Action, event_of, run_actions
-from harness.simulation.workloads.workload import WorkloadKinds
+from telegraft.harness.simulation.workloads.api import presence, pressure, routes, streams
+from telegraft.harness.simulation.workloads.api.caller import Action, event_of, run_actions
+from telegraft.harness.simulation.workloads.workload import WorkloadKinds
 
 ACTIONS: dict[str, tuple[Action, ...]] = {
     "api-routes": (

@@ -11,12 +11,12 @@ from dataclasses import replace
 
 import trio
 
-from harness.simulation.cluster.plan import Fault
-from harness.simulation.faults import network
-from harness.simulation.faults.injection import Injection
-from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User
-from impl.client.credentials import session_of
+from telegraft.harness.simulation.cluster.plan import Fault
+from telegraft.harness.simulation.faults import network
+from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User
+from telegraft.impl.client.credentials import session_of
 
 CUTOFF_S = 3.0
 """About the time that it takes without other faults."""

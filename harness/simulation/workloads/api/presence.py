@@ -12,14 +12,14 @@ from typing import Any
 
 import trio
 
-from harness.chat.workloads.subscription import Subscription
-from harness.randomness import deck
-from harness.simulation.faults.service_errors import Effect, disturbing
-from harness.simulation.workloads.api.caller import Caller, Draft, Interrupted, User, calling
-from harness.simulation.workloads.workload import Workload
-from impl.chat.commands import ListMembers
-from impl.chat.node.node import PRESENCE_KIND
-from impl.chat.subscriptions.presence import GRACE_S, ROUND_S, TYPING_S
+from telegraft.harness.chat.workloads.subscription import Subscription
+from telegraft.harness.randomness import deck
+from telegraft.harness.simulation.faults.service_errors import Effect, disturbing
+from telegraft.harness.simulation.workloads.api.caller import Caller, Draft, Interrupted, User, calling
+from telegraft.harness.simulation.workloads.workload import Workload
+from telegraft.impl.chat.commands import ListMembers
+from telegraft.impl.chat.node.node import PRESENCE_KIND
+from telegraft.impl.chat.subscriptions.presence import GRACE_S, ROUND_S, TYPING_S
 
 CHECKED = "presence compared with the truth"
 

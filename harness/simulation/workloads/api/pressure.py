@@ -13,15 +13,15 @@ from typing import Any
 
 import trio
 
-from harness.randomness import deck
-from harness.simulation.faults.service_errors import Effect, disturbing
-from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, handshake
-from impl.api.auth.passwords import MAX_WAITING
-from impl.api.endpoints.exports import PAGE_RETRIES
-from impl.chat.commands import SendAsBot, UseSession
-from impl.client.credentials import session_of
-from impl.http.limits import BODY_DRAIN_MAX_BYTES, BODY_TIMEOUT_S, RETRY_AFTER_S
-from impl.node.reasons import EARLIER_RELEASE
+from telegraft.harness.randomness import deck
+from telegraft.harness.simulation.faults.service_errors import Effect, disturbing
+from telegraft.harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, handshake
+from telegraft.impl.api.auth.passwords import MAX_WAITING
+from telegraft.impl.api.endpoints.exports import PAGE_RETRIES
+from telegraft.impl.chat.commands import SendAsBot, UseSession
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.http.limits import BODY_DRAIN_MAX_BYTES, BODY_TIMEOUT_S, RETRY_AFTER_S
+from telegraft.impl.node.reasons import EARLIER_RELEASE
 
 HOUR_MS = 3_600_000
 

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 
-from harness.chat.workloads.client_calls import PASSWORD
-from harness.randomness import deck
-from harness.simulation.cluster.machines import START_MS
-from harness.simulation.workloads.api.caller import Caller, Draft, User, handshake
-from impl.client.credentials import session_of
-from impl.http.header_formats import ID_MAX, TXN_HEADER, token_of
+from telegraft.harness.chat.workloads.client_calls import PASSWORD
+from telegraft.harness.randomness import deck
+from telegraft.harness.simulation.cluster.machines import START_MS
+from telegraft.harness.simulation.workloads.api.caller import Caller, Draft, User, handshake
+from telegraft.impl.client.credentials import session_of
+from telegraft.impl.http.header_formats import ID_MAX, TXN_HEADER, token_of
 
 PUBLIC_PATHS = (
     *("/v1/status", "/v1/registration", "/v1/cluster/health", "/v1/openapi.json"),

@@ -13,15 +13,15 @@ from typing import Any
 
 import trio
 
-from harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
-from harness.chat.workloads.subscription import Notice, Page, Subscription, SubscriptionEnded
-from harness.randomness import deck
-from harness.simulation.faults.service_errors import Effect, disturbing
-from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, calling
-from harness.simulation.workloads.api.cutoff import cut_off_follower
-from harness.simulation.workloads.workload import Workload
-from impl.chat.commands import CatchUp, ListMembers
-from impl.client.credentials import session_of
+from telegraft.harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
+from telegraft.harness.chat.workloads.subscription import Notice, Page, Subscription, SubscriptionEnded
+from telegraft.harness.randomness import deck
+from telegraft.harness.simulation.faults.service_errors import Effect, disturbing
+from telegraft.harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, calling
+from telegraft.harness.simulation.workloads.api.cutoff import cut_off_follower
+from telegraft.harness.simulation.workloads.workload import Workload
+from telegraft.impl.chat.commands import CatchUp, ListMembers
+from telegraft.impl.client.credentials import session_of
 
 STEP_S = 0.2
 MAX_OPEN_CHANGES = 4

@@ -2,14 +2,14 @@
 
 from functools import partial
 
-from harness.chat.workloads.files import LARGEST
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.workloads.distance.black_holes import stall_leaders
-from harness.simulation.workloads.distance.catch_up import catch_up
-from harness.simulation.workloads.distance.files import transfer_files
-from harness.simulation.workloads.distance.requests import make_requests, move_out_of_reach
-from harness.simulation.workloads.distance.user import STEP_BYTES, run_as_user
-from harness.simulation.workloads.workload import WorkloadKinds
+from telegraft.harness.chat.workloads.files import LARGEST
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.workloads.distance.black_holes import stall_leaders
+from telegraft.harness.simulation.workloads.distance.catch_up import catch_up
+from telegraft.harness.simulation.workloads.distance.files import transfer_files
+from telegraft.harness.simulation.workloads.distance.requests import make_requests, move_out_of_reach
+from telegraft.harness.simulation.workloads.distance.user import STEP_BYTES, run_as_user
+from telegraft.harness.simulation.workloads.workload import WorkloadKinds
 
 KINDS: WorkloadKinds = {
     "distant-requests": partial(run_as_user, make_requests),

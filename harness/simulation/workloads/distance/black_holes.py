@@ -9,12 +9,12 @@ from itertools import permutations
 import httpx2
 import trio
 
-from harness.simulation.checks.distance import FAILOVER, REQUEST
-from harness.simulation.cluster.machines import Machine
-from harness.simulation.runtime.network import SMALL_PACKET_BYTES, Route
-from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.workloads.distance.user import DistantUser, background
-from impl.node.alarms import LINK_STALLED
+from telegraft.harness.simulation.checks.distance import FAILOVER, REQUEST
+from telegraft.harness.simulation.cluster.machines import Machine
+from telegraft.harness.simulation.runtime.network import SMALL_PACKET_BYTES, Route
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.harness.simulation.workloads.distance.user import DistantUser, background
+from telegraft.impl.node.alarms import LINK_STALLED
 
 LARGE_TEXT = "tea " * (SMALL_PACKET_BYTES // 2)
 """Too large for a black hole, even if the write is split in two."""

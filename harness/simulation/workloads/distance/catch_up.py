@@ -12,12 +12,12 @@ from typing import Any
 
 import trio
 
-from harness.simulation.checks.distance import CATCH_UP, REQUEST
-from harness.simulation.cluster.machines import Machine
-from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.workloads.distance.files import upload_whole
-from harness.simulation.workloads.distance.user import STEP_BYTES, DistantUser, background
-from impl.node.node import Node
+from telegraft.harness.simulation.checks.distance import CATCH_UP, REQUEST
+from telegraft.harness.simulation.cluster.machines import Machine
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.harness.simulation.workloads.distance.files import upload_whole
+from telegraft.harness.simulation.workloads.distance.user import STEP_BYTES, DistantUser, background
+from telegraft.impl.node.node import Node
 
 BACKUP_PAUSE_S = 1.5
 FROM_LOG = "distant node caught up from the log"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from harness.simulation.cluster.http_transport import intercepted_by
-from harness.simulation.workloads.distance.user import STEP_BYTES, DistantUser, background
-from impl.chat.commands import File
+from telegraft.harness.simulation.cluster.http_transport import intercepted_by
+from telegraft.harness.simulation.workloads.distance.user import STEP_BYTES, DistantUser, background
+from telegraft.impl.chat.commands import File
 
 
 async def transfer_files(user: DistantUser) -> None:

@@ -7,14 +7,14 @@ import math
 import trio
 from msgspec.structs import replace
 
-from harness.chat.workloads.client_calls import Service
-from harness.chat.workloads.scenarios import SCENARIOS, Scenarios
-from harness.simulation.checks.distance import DELIVERY, MESSAGE, REQUEST, UNREADY_S
-from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.workloads.api.caller import Caller, User
-from harness.simulation.workloads.distance.user import NAME, DistantUser, background
-from impl.client.timeouts import CALL_TIMEOUT_S
-from impl.node.alarms import LONG_ROUND_TRIP
+from telegraft.harness.chat.workloads.client_calls import Service
+from telegraft.harness.chat.workloads.scenarios import SCENARIOS, Scenarios
+from telegraft.harness.simulation.checks.distance import DELIVERY, MESSAGE, REQUEST, UNREADY_S
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.harness.simulation.workloads.api.caller import Caller, User
+from telegraft.harness.simulation.workloads.distance.user import NAME, DistantUser, background
+from telegraft.impl.client.timeouts import CALL_TIMEOUT_S
+from telegraft.impl.node.alarms import LONG_ROUND_TRIP
 
 STREAMS = ("events", "socket")
 

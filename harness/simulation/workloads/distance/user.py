@@ -8,9 +8,9 @@ from functools import partial
 
 import trio
 
-from harness.chat.workloads.client_calls import PASSWORD
-from harness.randomness import substream
-from harness.simulation.checks.distance import (
+from telegraft.harness.chat.workloads.client_calls import PASSWORD
+from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.checks.distance import (
     FIRST_REQUEST,
     HEAD_BYTES,
     MESSAGE_BESIDE_BULK,
@@ -18,13 +18,13 @@ from harness.simulation.checks.distance import (
     DistanceChecks,
     Promise,
 )
-from harness.simulation.cluster.clients import ChatClients
-from harness.simulation.cluster.http_transport import new_transport
-from harness.simulation.cluster.machines import Machine
-from harness.simulation.workloads.workload import Workload
-from impl.client.client import Client
-from impl.client.connections import open_http
-from impl.client.operator import REQUEST_TIMEOUT_S
+from telegraft.harness.simulation.cluster.clients import ChatClients
+from telegraft.harness.simulation.cluster.http_transport import new_transport
+from telegraft.harness.simulation.cluster.machines import Machine
+from telegraft.harness.simulation.workloads.workload import Workload
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.operator import REQUEST_TIMEOUT_S
 
 NAME = "traveler"
 PAUSE_S = 0.5

@@ -1,7 +1,7 @@
 """The workloads for the Raft core and for the path of a request through a node."""
 
-from harness.simulation.workloads.raft import cores, old_messages, requests
-from harness.simulation.workloads.workload import WorkloadKinds
+from telegraft.harness.simulation.workloads.raft import cores, old_messages, requests
+from telegraft.harness.simulation.workloads.workload import WorkloadKinds
 
 KINDS: WorkloadKinds = {
     "bare-cores": cores.run_campaigns,

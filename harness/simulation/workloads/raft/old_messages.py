@@ -7,11 +7,11 @@ from functools import partial
 
 import trio
 
-from harness.simulation.cluster.machines import NodeProcess
-from harness.simulation.workloads.workload import Workload
-from impl.raft import Core
-from impl.raft.events import Effects, Event
-from impl.raft.messages import Message
+from telegraft.harness.simulation.cluster.machines import NodeProcess
+from telegraft.harness.simulation.workloads.workload import Workload
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Effects, Event
+from telegraft.impl.raft.messages import Message
 
 INTERVAL_S = 0.02
 KEPT_PER_KIND = 40

@@ -1,6 +1,6 @@
 """Makes bursts of requests inside the nodes' processes, at a fraction of the cost of HTTP.
 
-``harness.simulation.checks.node`` judges them. Their deadlines are mixed, and some callers give up early.
+``telegraft.harness.simulation.checks.node`` judges them. Their deadlines are mixed, and some callers give up early.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from typing import cast
 
 import trio
 
-from harness.simulation.checks.node.probes import MARKER, Probes
-from harness.simulation.cluster.machines import NodeProcess
-from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.workloads.workload import Workload, WorkloadKinds
-from impl.chat.commands import FindSession, ListMembers, UseSession
-from impl.chat.node.node import ChatNode
-from impl.chat.store.logical_state import NEVER_AN_ID
-from impl.node.service import Consistency, NotDone, OutcomeUnknown
+from telegraft.harness.simulation.checks.node.probes import MARKER, Probes
+from telegraft.harness.simulation.cluster.machines import NodeProcess
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.harness.simulation.workloads.workload import Workload, WorkloadKinds
+from telegraft.impl.chat.commands import FindSession, ListMembers, UseSession
+from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
+from telegraft.impl.node.service import Consistency, NotDone, OutcomeUnknown
 
 INTERVAL_S = 0.04
 """The mean time between two steps."""

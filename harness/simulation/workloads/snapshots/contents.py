@@ -10,17 +10,17 @@ from functools import partial
 
 import trio
 
-from harness.simulation.cluster.machines import DATA_DIR, NodeProcess
-from harness.simulation.workloads.workload import Workload
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import IN_MEMORY
-from impl.chat.store.snapshots import SnapshotUnusable, decode_footer, decode_header, read_blocks
-from impl.raft import Core
-from impl.raft.events import Compact, Effects, Event
-from impl.storage.errors import SnapshotDamaged
-from impl.storage.initialization import SNAPSHOTS_FOLDER
-from impl.storage.snapshot_file import payload
-from impl.storage.snapshots import snapshot_name
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, NodeProcess
+from telegraft.harness.simulation.workloads.workload import Workload
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store.database import IN_MEMORY
+from telegraft.impl.chat.store.snapshots import SnapshotUnusable, decode_footer, decode_header, read_blocks
+from telegraft.impl.raft import Core
+from telegraft.impl.raft.events import Compact, Effects, Event
+from telegraft.impl.storage.errors import SnapshotDamaged
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.impl.storage.snapshot_file import payload
+from telegraft.impl.storage.snapshots import snapshot_name
 
 COMPARED = "snapshot compared with the committed log"
 

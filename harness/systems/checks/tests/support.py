@@ -7,20 +7,20 @@ from types import SimpleNamespace
 
 import trio
 
-from harness.report.remarks import doubt_of
-from harness.report.result_keys import SystemKeys
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorder import Recorder
-from harness.run.verdict import Findings, decide
-from harness.run.workload import Request
-from harness.systems.checks.check import Context
-from harness.systems.checks.merge import merge
-from harness.systems.params import SystemParams
-from harness.systems.service.adapter import adapter_for
-from harness.systems.service.replies import typed_reply
-from harness.systems.service.tests.line_store import Store
-from harness.systems.tests.scripted_system import SITES
-from harness.systems.tests.table_system import Table
+from telegraft.harness.report.remarks import doubt_of
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.verdict import Findings, decide
+from telegraft.harness.run.workload import Request
+from telegraft.harness.systems.checks.check import Context
+from telegraft.harness.systems.checks.merge import merge
+from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.systems.service.adapter import adapter_for
+from telegraft.harness.systems.service.replies import typed_reply
+from telegraft.harness.systems.service.tests.line_store import Store
+from telegraft.harness.systems.tests.scripted_system import SITES
+from telegraft.harness.systems.tests.table_system import Table
 
 VALID = HistoryCheck("valid", "all is explained")
 

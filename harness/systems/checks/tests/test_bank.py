@@ -2,10 +2,11 @@
 
 import pytest
 
-from harness.report.remarks import doubt_of
-from harness.run.recorded_calls import SetUpFailed
-from harness.systems.checks.bank import Bank
-from harness.systems.checks.tests.support import (
+from linearizability.models.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
+from telegraft.harness.report.remarks import doubt_of
+from telegraft.harness.run.recorded_calls import SetUpFailed
+from telegraft.harness.systems.checks.bank import Bank
+from telegraft.harness.systems.checks.tests.support import (
     MemoryStore,
     check_of,
     cluster_of,
@@ -15,7 +16,6 @@ from harness.systems.checks.tests.support import (
     record,
     service,
 )
-from linearizability.models.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
 
 
 @pytest.mark.parametrize(

@@ -6,18 +6,18 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import trio
 
-from harness.cluster.restart_policy import RestartPolicy
-from harness.cluster.tests.test_log_errors import UNCAUGHT
-from harness.faults.nemesis import RECOVERY_S
-from harness.report.check_section import check_section
-from harness.report.result_keys import SystemKeys
-from harness.run.backlog import Shortfall
-from harness.run.recorded_calls import SetUpFailed
-from harness.systems.check_calls import CheckCall, FaultExcuses
-from harness.systems.checks.check_command import CALM_S, CheckCommand, Complaint
-from harness.systems.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
-from harness.systems.service.tests.test_commands import BOTH, adapter
-from harness.systems.system import NotDone
+from telegraft.harness.cluster.restart_policy import RestartPolicy
+from telegraft.harness.cluster.tests.test_log_errors import UNCAUGHT
+from telegraft.harness.faults.nemesis import RECOVERY_S
+from telegraft.harness.report.check_section import check_section
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.backlog import Shortfall
+from telegraft.harness.run.recorded_calls import SetUpFailed
+from telegraft.harness.systems.check_calls import CheckCall, FaultExcuses
+from telegraft.harness.systems.checks.check_command import CALM_S, CheckCommand, Complaint
+from telegraft.harness.systems.checks.tests.support import FAULT, VALID, check_of, cluster_of, merged, outcome, record
+from telegraft.harness.systems.service.tests.test_commands import BOTH, adapter
+from telegraft.harness.systems.system import NotDone
 
 PASS = (0, "", "")
 ROWS = (0, "row\n", "")

@@ -6,10 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from harness.run.recorded_calls import Completion
-from harness.run.workload import FINAL_READ
-from harness.systems.checks import client_retries
-from harness.systems.checks.tests.support import (
+from telegraft.harness.run.recorded_calls import Completion
+from telegraft.harness.run.workload import FINAL_READ
+from telegraft.harness.systems.checks import client_retries
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     check_of,
     cluster_of,

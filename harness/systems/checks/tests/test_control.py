@@ -7,17 +7,17 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import trio
 
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checker_process import check_history
-from harness.run.keyed_workload import KeyedWorkload
-from harness.run.tests.conclusion import idle_run
-from harness.run.verdict import sanity_rows
-from harness.systems import NotDone
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.checks.control import FIRST_UPDATES_PER_CLIENT, FIRST_UPDATES_S, PROBES, TEST, Control
-from harness.systems.checks.read_values import WrittenValues
-from harness.systems.checks.registry import checks_of
-from harness.systems.checks.tests.support import (
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.keyed_workload import KeyedWorkload
+from telegraft.harness.run.tests.conclusion import idle_run
+from telegraft.harness.run.verdict import sanity_rows
+from telegraft.harness.systems import NotDone
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.checks.control import FIRST_UPDATES_PER_CLIENT, FIRST_UPDATES_S, PROBES, TEST, Control
+from telegraft.harness.systems.checks.read_values import WrittenValues
+from telegraft.harness.systems.checks.registry import checks_of
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     MemoryStore,
     check_of,
@@ -27,9 +27,9 @@ from harness.systems.checks.tests.support import (
     outcome,
     record,
 )
-from harness.systems.service.tests.line_store import Store
-from harness.systems.system_run import SystemRun
-from harness.systems.tests.scripted_system import SITES
+from telegraft.harness.systems.service.tests.line_store import Store
+from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.systems.tests.scripted_system import SITES
 
 
 async def controlled(folder, system, leader=None, options=(), first_updates=False, **params):

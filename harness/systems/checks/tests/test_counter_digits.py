@@ -4,19 +4,19 @@ from itertools import count
 
 import pytest
 
-from harness.run.built_in_workloads import WORKLOADS
-from harness.systems.checks import read_values
-from harness.systems.checks.counter_digits import CounterDigits, describe_miscount
-from harness.systems.checks.tests.support import (
+from linearizability.online.tests.recordings import lines_of
+from linearizability.tests.support import sequential
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.systems.checks import read_values
+from telegraft.harness.systems.checks.counter_digits import CounterDigits, describe_miscount
+from telegraft.harness.systems.checks.tests.support import (
     check_of,
     invalid,
     merged,
     record,
 )
-from harness.systems.tests.test_application_workloads import checked
-from harness.systems.tests.test_shaped_workloads import Store, records
-from linearizability.online.tests.recordings import lines_of
-from linearizability.tests.support import sequential
+from telegraft.harness.systems.tests.test_application_workloads import checked
+from telegraft.harness.systems.tests.test_shaped_workloads import Store, records
 
 
 class Counters(Store):

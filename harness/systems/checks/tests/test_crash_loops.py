@@ -3,9 +3,9 @@
 import pytest
 import trio
 
-from harness.cluster.restart_policy import RestartPolicy
-from harness.systems.checks.crash_loops import CrashLoops
-from harness.systems.checks.tests.support import (
+from telegraft.harness.cluster.restart_policy import RestartPolicy
+from telegraft.harness.systems.checks.crash_loops import CrashLoops
+from telegraft.harness.systems.checks.tests.support import (
     check_of,
     cluster_of,
 )

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result_keys import CheckOutcome, SystemKeys
-from harness.run.verdict import Findings
-from harness.systems.checks.doubled_requests import DoubledRequests
-from harness.systems.checks.tests.support import VALID, check_of, merged, outcome, service
-from harness.systems.request_copier import Copy, Route
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result_keys import CheckOutcome, SystemKeys
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems.checks.doubled_requests import DoubledRequests
+from telegraft.harness.systems.checks.tests.support import VALID, check_of, merged, outcome, service
+from telegraft.harness.systems.request_copier import Copy, Route
 
 
 def check_with(tmp_path, *copies):

@@ -6,13 +6,13 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from harness.run.checker_process import HistoryCheck
-from harness.run.recorded_calls import Completion
-from harness.systems.checks import fail_fast
-from harness.systems.checks.control import EVIDENCE
-from harness.systems.checks.fail_fast import EVIDENCE_CALLS, FailFast
-from harness.systems.checks.paged_reads import PagedReads
-from harness.systems.checks.tests.support import VALID, check_of, invalid, merged, outcome, service
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.recorded_calls import Completion
+from telegraft.harness.systems.checks import fail_fast
+from telegraft.harness.systems.checks.control import EVIDENCE
+from telegraft.harness.systems.checks.fail_fast import EVIDENCE_CALLS, FailFast
+from telegraft.harness.systems.checks.paged_reads import PagedReads
+from telegraft.harness.systems.checks.tests.support import VALID, check_of, invalid, merged, outcome, service
 
 
 @pytest.fixture

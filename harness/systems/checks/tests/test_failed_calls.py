@@ -2,9 +2,9 @@
 
 import pytest
 
-from harness.report.remarks import HARNESS_RUN
-from harness.systems.checks.failed_calls import FailedCalls
-from harness.systems.checks.tests.support import (
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.systems.checks.failed_calls import FailedCalls
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     check_of,
     record,

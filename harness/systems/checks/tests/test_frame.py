@@ -4,16 +4,16 @@ from pkgutil import iter_modules
 
 import pytest
 
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checker_process import HistoryCheck, check_history
-from harness.run.tests.conclusion import codes, concluded, idle_run
-from harness.run.verdict import MIN_UPDATES
-from harness.run.words import words_of
-from harness.run.workload import FINAL_READ
-from harness.systems import checks
-from harness.systems.checks.check import Check
-from harness.systems.checks.registry import checks_of
-from harness.systems.checks.tests.support import (
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.checker_process import HistoryCheck, check_history
+from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run
+from telegraft.harness.run.verdict import MIN_UPDATES
+from telegraft.harness.run.words import words_of
+from telegraft.harness.run.workload import FINAL_READ
+from telegraft.harness.systems import checks
+from telegraft.harness.systems.checks.check import Check
+from telegraft.harness.systems.checks.registry import checks_of
+from telegraft.harness.systems.checks.tests.support import (
     FAULT,
     VALID,
     check_of,
@@ -22,9 +22,9 @@ from harness.systems.checks.tests.support import (
     record,
     service,
 )
-from harness.systems.system_run import SystemRun
-from harness.systems.tests.scripted_system import SITES
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.systems.tests.scripted_system import SITES
+from telegraft.harness.systems.tests.table_system import Table
 
 
 def run_of(folder, system=None, kind=SystemRun, succeeded=("read", "write"), **params):

@@ -5,12 +5,12 @@ import sys
 
 import pytest
 
-from harness.cluster.machines.image import read_config
-from harness.cluster.machines.tests.local_images import save_image
-from harness.cluster.node import SupervisedCluster, SupervisedNode
-from harness.cluster.stop_signal import parse_stop_signal
-from harness.systems.checks.graceful_stops import GracefulStops
-from harness.systems.checks.tests.support import check_of
+from telegraft.harness.cluster.machines.image import read_config
+from telegraft.harness.cluster.machines.tests.local_images import save_image
+from telegraft.harness.cluster.node import SupervisedCluster, SupervisedNode
+from telegraft.harness.cluster.stop_signal import parse_stop_signal
+from telegraft.harness.systems.checks.graceful_stops import GracefulStops
+from telegraft.harness.systems.checks.tests.support import check_of
 
 SERVER = "sh -c " + shlex.quote("trap 'echo flushed; exit' TERM; sleep 60 & echo ready; wait")
 

@@ -4,17 +4,17 @@ from itertools import count
 
 import pytest
 
-from harness.systems.checks.health_check import HealthCheck
-from harness.systems.checks.initial_data import EmptyKeys, KeyReader
-from harness.systems.checks.tests.support import (
+from telegraft.harness.systems.checks.health_check import HealthCheck
+from telegraft.harness.systems.checks.initial_data import EmptyKeys, KeyReader
+from telegraft.harness.systems.checks.tests.support import (
     MemoryStore,
     check_of,
     cluster_of,
     invalid,
     outcome,
 )
-from harness.systems.tests.scripted_system import SITES
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems.tests.scripted_system import SITES
+from telegraft.harness.systems.tests.table_system import Table
 
 
 @pytest.mark.parametrize(

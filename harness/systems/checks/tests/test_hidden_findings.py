@@ -3,14 +3,14 @@
 import pytest
 import trio
 
-from harness.run.checker_process import check_history
-from harness.run.tests.conclusion import idle_run
-from harness.run.verdict import sanity_rows, success_row
-from harness.systems.checks.shared_files import DataFiles
-from harness.systems.checks.tests.support import VALID, MemoryStore, check_of, cluster_of, invalid, outcome
-from harness.systems.checks.tests.test_control import controlled
-from harness.systems.checks.tests.test_initial_data import examined
-from harness.systems.system_run import SystemRun
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.tests.conclusion import idle_run
+from telegraft.harness.run.verdict import sanity_rows, success_row
+from telegraft.harness.systems.checks.shared_files import DataFiles
+from telegraft.harness.systems.checks.tests.support import VALID, MemoryStore, check_of, cluster_of, invalid, outcome
+from telegraft.harness.systems.checks.tests.test_control import controlled
+from telegraft.harness.systems.checks.tests.test_initial_data import examined
+from telegraft.harness.systems.system_run import SystemRun
 
 
 class GetOrCreate(MemoryStore):

@@ -7,13 +7,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.workload import Client
-from harness.shape import KeyPool, Shape
-from harness.systems.checks.initial_data import EmptyKeys, InitialData, KeyReader, examine
-from harness.systems.checks.read_values import WrittenValues
-from harness.systems.checks.shared_files import DataFiles
-from harness.systems.checks.tests.support import (
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.workload import Client
+from telegraft.harness.shape import KeyPool, Shape
+from telegraft.harness.systems.checks.initial_data import EmptyKeys, InitialData, KeyReader, examine
+from telegraft.harness.systems.checks.read_values import WrittenValues
+from telegraft.harness.systems.checks.shared_files import DataFiles
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     MemoryStore,
     check_of,
@@ -21,9 +21,9 @@ from harness.systems.checks.tests.support import (
     invalid,
     outcome,
 )
-from harness.systems.service.replies import typed_reply
-from harness.systems.service.tests.line_store import Store
-from harness.systems.tests.scripted_system import SITES, Scripted
+from telegraft.harness.systems.service.replies import typed_reply
+from telegraft.harness.systems.service.tests.line_store import Store
+from telegraft.harness.systems.tests.scripted_system import SITES, Scripted
 
 KEYED = [model for model in WORKLOADS if model != "bank-total"]
 

@@ -2,16 +2,16 @@
 
 import pytest
 
-from harness.run.backlog import Shortfall
-from harness.systems.checks.late_updates import LateUpdates
-from harness.systems.checks.tests.support import (
+from telegraft.harness.run.backlog import Shortfall
+from telegraft.harness.systems.checks.late_updates import LateUpdates
+from telegraft.harness.systems.checks.tests.support import (
     check_of,
     cluster_of,
     invalid,
     merged,
     outcome,
 )
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems.tests.table_system import Table
 
 
 def waited(waited_s=30, gaining=False, total=False, finished=True, model="eventual-set", **worker):

@@ -6,11 +6,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from harness.cluster.network.proxy import Direction
-from harness.run.recorded_calls import Completion
-from harness.systems.checks.load_command import Balancer, LoadCommand, TrafficWatcher
-from harness.systems.checks.tests.support import VALID, check_of, cluster_of, merged, outcome, record
-from harness.systems.service.tests.test_commands import BOTH, adapter
+from telegraft.harness.cluster.network.proxy import Direction
+from telegraft.harness.run.recorded_calls import Completion
+from telegraft.harness.systems.checks.load_command import Balancer, LoadCommand, TrafficWatcher
+from telegraft.harness.systems.checks.tests.support import VALID, check_of, cluster_of, merged, outcome, record
+from telegraft.harness.systems.service.tests.test_commands import BOTH, adapter
 
 SUCCESS = ("load", None, 1, None)
 

@@ -4,20 +4,20 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.campaign.real.suspects import read_timeline, suspects
-from harness.faults.tests.support import plan
-from harness.report.result import Result
-from harness.run.recorder import Recorder
-from harness.systems.checks.late_updates import LateUpdates
-from harness.systems.checks.lost_writes import Losses, _episodes, lost_writes
-from harness.systems.checks.tests.support import (
+from telegraft.harness.campaign.real.suspects import read_timeline, suspects
+from telegraft.harness.faults.tests.support import plan
+from telegraft.harness.report.result import Result
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.systems.checks.late_updates import LateUpdates
+from telegraft.harness.systems.checks.lost_writes import Losses, _episodes, lost_writes
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     check_of,
     invalid,
     merged,
     record,
 )
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems.tests.table_system import Table
 
 
 @pytest.mark.parametrize(
@@ -110,7 +110,7 @@ def test_all_candidates_are_named_or_else_the_interval(tmp_path, faults, ending)
 
 
 def test_only_the_writes_of_the_first_loss_are_tied_to_its_fault(tmp_path, monkeypatch):
-    monkeypatch.setattr("harness.systems.checks.lost_writes.SAME_EPISODE_S", 60)
+    monkeypatch.setattr("telegraft.harness.systems.checks.lost_writes.SAME_EPISODE_S", 60)
     lost = lost_writes(write_history(tmp_path, "a+1 a+2 K1 a+3 a=3 a+4 a+5 a+6 K2 a+7 a=7 K3 a="))
     assert (lost.missing, lost.together, lost.faults) == (7, 2, ["K1"])
 

@@ -6,14 +6,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from harness.report import doubts, warnings
-from harness.report.remarks import Doubt, doubt_of
-from harness.report.violations import ImpossibleStep, Violation
-from harness.run.checker_process import HistoryCheck
-from harness.run.found_violations import proof_in
-from harness.run.verdict import Findings, decide, violations_in
-from harness.systems.checks.merge import Comment, Excuse, merge
-from harness.systems.checks.tests.support import (
+from telegraft.harness.report import doubts, warnings
+from telegraft.harness.report.remarks import Doubt, doubt_of
+from telegraft.harness.report.violations import ImpossibleStep, Violation
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.found_violations import proof_in
+from telegraft.harness.run.verdict import Findings, decide, violations_in
+from telegraft.harness.systems.checks.merge import Comment, Excuse, merge
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     invalid,
 )

@@ -6,21 +6,21 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.campaign.real.processes import RunOutcome, RunPlan
-from harness.campaign.real.shrink import RunShrinker
-from harness.campaign.real.suspects import read_timeline
-from harness.faults.tests.support import plan, system
-from harness.report.next_steps import next_steps
-from harness.report.remarks import HARNESS_RUN
-from harness.report.result_keys import SystemKeys
-from harness.run.backlog import Shortfall
-from harness.run.recorder import Recorder
-from harness.run.summary import headline_text
-from harness.run.verdict import Findings, result_of
-from harness.run.workload import FINAL_READ, Request
-from harness.systems.checks.lost_writes import Losses
-from harness.systems.checks.tests.support import check_of, cluster_of, invalid
-from harness.systems.tests.table_system import Table
+from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
+from telegraft.harness.campaign.real.shrink import RunShrinker
+from telegraft.harness.campaign.real.suspects import read_timeline
+from telegraft.harness.faults.tests.support import plan, system
+from telegraft.harness.report.next_steps import next_steps
+from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.backlog import Shortfall
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.summary import headline_text
+from telegraft.harness.run.verdict import Findings, result_of
+from telegraft.harness.run.workload import FINAL_READ, Request
+from telegraft.harness.systems.checks.lost_writes import Losses
+from telegraft.harness.systems.checks.tests.support import check_of, cluster_of, invalid
+from telegraft.harness.systems.tests.table_system import Table
 
 MANY = "+" * 10
 

@@ -4,15 +4,15 @@ import json
 
 import pytest
 
-from harness.run.workload import Request
-from harness.systems.checks.paged_reads import PagedReads, page_size_of_sets
-from harness.systems.checks.tests.support import (
+from telegraft.harness.run.workload import Request
+from telegraft.harness.systems.checks.paged_reads import PagedReads, page_size_of_sets
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     MemoryStore,
     invalid,
     outcome,
 )
-from harness.systems.checks.tests.test_control import controlled
+from telegraft.harness.systems.checks.tests.test_control import controlled
 
 
 def history(folder, calls):

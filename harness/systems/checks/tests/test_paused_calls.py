@@ -5,14 +5,14 @@ import io
 import pytest
 import trio
 
-from harness.faults.ledger import Unreached
-from harness.faults.nemesis import Nemesis
-from harness.faults.schedule import Schedule
-from harness.faults.tests.support import plan, target
-from harness.run.recorded_calls import Completion
-from harness.systems.checks.signal_reach import SignalReach
-from harness.systems.paused_calls import PausedCalls
-from harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.faults.ledger import Unreached
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.schedule import Schedule
+from telegraft.harness.faults.tests.support import plan, target
+from telegraft.harness.run.recorded_calls import Completion
+from telegraft.harness.systems.checks.signal_reach import SignalReach
+from telegraft.harness.systems.paused_calls import PausedCalls
+from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 
 STALLED = ("write", 0.5, 2.0, "ok")
 SERVED = ("write", 0.5, 0.1, "ok")

@@ -2,9 +2,9 @@
 
 import pytest
 
-from harness.systems.bypass_detection import Bypass
-from harness.systems.checks.proxies import Proxies
-from harness.systems.checks.tests.support import (
+from telegraft.harness.systems.bypass_detection import Bypass
+from telegraft.harness.systems.checks.proxies import Proxies
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     check_of,
     cluster_of,

@@ -5,11 +5,11 @@ from random import Random
 
 import pytest
 
-from harness.run.built_in_workloads import MIXES
-from harness.run.recorder import Recorder
-from harness.run.workload import Client
-from harness.systems.checks.read_values import WrittenValues, classify
-from harness.systems.checks.tests.support import (
+from telegraft.harness.run.built_in_workloads import MIXES
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.workload import Client
+from telegraft.harness.systems.checks.read_values import WrittenValues, classify
+from telegraft.harness.systems.checks.tests.support import (
     FAULT,
     check_of,
     cluster_of,
@@ -17,7 +17,7 @@ from harness.systems.checks.tests.support import (
     outcome,
     record,
 )
-from harness.systems.tests.table_system import Table
+from telegraft.harness.systems.tests.table_system import Table
 
 
 def reads_of(tmp_path, model, read, *, swaps=True):

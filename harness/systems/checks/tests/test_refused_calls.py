@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.systems.checks.refused_calls import RefusedCalls
-from harness.systems.checks.tests.support import VALID, check_of, cluster_of, invalid, merged, outcome
+from telegraft.harness.systems.checks.refused_calls import RefusedCalls
+from telegraft.harness.systems.checks.tests.support import VALID, check_of, cluster_of, invalid, merged, outcome
 
 REFUSAL = "the harness had refused io_setup (kernel AIO)"
 

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.systems.checks.service_client import ServiceClient
-from harness.systems.checks.tests.support import (
+from telegraft.harness.systems.checks.service_client import ServiceClient
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     check_of,
     cluster_of,

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.systems.checks.service_cluster import ServiceCluster
-from harness.systems.checks.shared_files import DataFiles
-from harness.systems.checks.tests.support import (
+from telegraft.harness.systems.checks.service_cluster import ServiceCluster
+from telegraft.harness.systems.checks.shared_files import DataFiles
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     check_of,
     cluster_of,

@@ -9,9 +9,9 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from harness.cluster.tracer.file_tree import Inotify
-from harness.systems.checks.shared_files import OTHER_RUN, DataFiles, _SharedFile
-from harness.systems.checks.tests.support import (
+from telegraft.harness.cluster.tracer.file_tree import Inotify
+from telegraft.harness.systems.checks.shared_files import OTHER_RUN, DataFiles, _SharedFile
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     check_of,
     cluster_of,
@@ -19,10 +19,10 @@ from harness.systems.checks.tests.support import (
     outcome,
     share_file,
 )
-from harness.systems.cluster import prepare
-from harness.systems.other_runs import OtherRuns
-from harness.systems.service.adapter import adapter_for
-from harness.systems.tests.scripted_system import Scripted
+from telegraft.harness.systems.cluster import prepare
+from telegraft.harness.systems.other_runs import OtherRuns
+from telegraft.harness.systems.service.adapter import adapter_for
+from telegraft.harness.systems.tests.scripted_system import Scripted
 
 pytestmark = pytest.mark.long
 

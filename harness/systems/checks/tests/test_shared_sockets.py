@@ -2,11 +2,11 @@
 
 import pytest
 
-from harness.report import doubts
-from harness.systems import socket_owners
-from harness.systems.checks.shared_files import DataFiles
-from harness.systems.checks.shared_sockets import SharedSockets, find
-from harness.systems.checks.tests.support import (
+from telegraft.harness.report import doubts
+from telegraft.harness.systems import socket_owners
+from telegraft.harness.systems.checks.shared_files import DataFiles
+from telegraft.harness.systems.checks.shared_sockets import SharedSockets, find
+from telegraft.harness.systems.checks.tests.support import (
     check_of,
     cluster_of,
     invalid,

@@ -10,18 +10,18 @@ from tempfile import TemporaryDirectory
 import pytest
 import trio
 
-from harness.cluster.network.ports import free_ports
-from harness.cluster.node import HOST, SupervisedNode
-from harness.faults.ledger import Unreached
-from harness.faults.nemesis import Nemesis
-from harness.faults.schedule import Schedule
-from harness.faults.tests.support import plan, target
-from harness.run.checker_process import HistoryCheck
-from harness.run.tests.records import verdict_record
-from harness.run.tests.sample_findings import PARAMS, findings
-from harness.systems import socket_owners
-from harness.systems.checks.signal_reach import NodeReach, SignalReach
-from harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.harness.cluster.node import HOST, SupervisedNode
+from telegraft.harness.faults.ledger import Unreached
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.schedule import Schedule
+from telegraft.harness.faults.tests.support import plan, target
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.tests.records import verdict_record
+from telegraft.harness.run.tests.sample_findings import PARAMS, findings
+from telegraft.harness.systems import socket_owners
+from telegraft.harness.systems.checks.signal_reach import NodeReach, SignalReach
+from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from harness.report import doubts
-from harness.report.result_keys import SystemKeys
-from harness.run.recorder import Tally
-from harness.run.verdict import Findings
-from harness.systems.checks.smoke_test import Smoke
-from harness.systems.checks.tests.support import (
+from telegraft.harness.report import doubts
+from telegraft.harness.report.result_keys import SystemKeys
+from telegraft.harness.run.recorder import Tally
+from telegraft.harness.run.verdict import Findings
+from telegraft.harness.systems.checks.smoke_test import Smoke
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     check_of,
     record,

@@ -2,16 +2,16 @@
 
 import pytest
 
-from harness.systems.checks.shared_files import DataFiles
-from harness.systems.checks.steps import StepCheck, Steps
-from harness.systems.checks.tests.support import (
+from telegraft.harness.systems.checks.shared_files import DataFiles
+from telegraft.harness.systems.checks.steps import StepCheck, Steps
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     check_of,
     cluster_of,
     outcome,
     share_file,
 )
-from harness.systems.service.tests.test_protocol import checked, finished
+from telegraft.harness.systems.service.tests.test_protocol import checked, finished
 
 
 @pytest.mark.parametrize(

@@ -7,22 +7,22 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.cluster.network.links import Links
-from harness.cluster.network.proxy import Direction
-from harness.cluster.node import SupervisedNode
-from harness.faults.adapter_fault import AdapterFault
-from harness.report import write_report
-from harness.report.tests.fixtures import History
-from harness.run.display import Display
-from harness.run.failed_restarts import RestartCheck
-from harness.run.tests.records import verdict_record
-from harness.run.tests.sample_findings import PARAMS, findings
-from harness.systems import rejoining
-from harness.systems.checks.tests.support import check_of, record
-from harness.systems.checks.unreadable_nodes import UnreadableNodes
-from harness.systems.cluster import SystemCluster
-from harness.systems.system import NotDone, Site
-from harness.systems.tests.table_system import Table
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.network.proxy import Direction
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.faults.adapter_fault import AdapterFault
+from telegraft.harness.report import write_report
+from telegraft.harness.report.tests.fixtures import History
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.failed_restarts import RestartCheck
+from telegraft.harness.run.tests.records import verdict_record
+from telegraft.harness.run.tests.sample_findings import PARAMS, findings
+from telegraft.harness.systems import rejoining
+from telegraft.harness.systems.checks.tests.support import check_of, record
+from telegraft.harness.systems.checks.unreadable_nodes import UnreadableNodes
+from telegraft.harness.systems.cluster import SystemCluster
+from telegraft.harness.systems.system import NotDone, Site
+from telegraft.harness.systems.tests.table_system import Table
 
 PATIENCE_S = 1.0
 EXITS = -1

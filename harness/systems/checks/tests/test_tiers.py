@@ -4,12 +4,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.cluster.topology import FRONT
-from harness.faults.ledger import Unreached
-from harness.faults.tests.support import plan
-from harness.run.verdict import decide
-from harness.systems.checks.shared_files import OTHER_RUN, DataFiles
-from harness.systems.checks.tests.support import (
+from telegraft.harness.cluster.topology import FRONT
+from telegraft.harness.faults.ledger import Unreached
+from telegraft.harness.faults.tests.support import plan
+from telegraft.harness.run.verdict import decide
+from telegraft.harness.systems.checks.shared_files import OTHER_RUN, DataFiles
+from telegraft.harness.systems.checks.tests.support import (
     VALID,
     check_of,
     cluster_of,
@@ -20,7 +20,7 @@ from harness.systems.checks.tests.support import (
     routes,
     share_file,
 )
-from harness.systems.checks.tiers import Tiers
+from telegraft.harness.systems.checks.tiers import Tiers
 
 
 @pytest.mark.parametrize(

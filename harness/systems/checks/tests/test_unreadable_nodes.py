@@ -6,11 +6,11 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from harness.run.runner import WARM_UP_S, Run
-from harness.run.workload import Request
-from harness.systems.checks import unreadable_nodes
-from harness.systems.checks.tests.support import check_of, cluster_of, record
-from harness.systems.recovery import Symptom, is_refusal
+from telegraft.harness.run.runner import WARM_UP_S, Run
+from telegraft.harness.run.workload import Request
+from telegraft.harness.systems.checks import unreadable_nodes
+from telegraft.harness.systems.checks.tests.support import check_of, cluster_of, record
+from telegraft.harness.systems.recovery import Symptom, is_refusal
 
 UNREADABLE = Symptom("read its data", "bad index")
 FOUND = ["node 1 cannot read its data after kill -9. Its error: bad index"]

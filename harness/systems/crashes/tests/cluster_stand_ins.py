@@ -8,17 +8,17 @@ from string import ascii_lowercase
 
 import trio
 
-from harness.cluster.network.links import Links
-from harness.cluster.node import SupervisedNode
-from harness.cluster.restart_policy import RestartPolicy
-from harness.cluster.tracer.crash_images import REAL_KILL
-from harness.cluster.tracer.messages import Place, Takes, TracerSettings, TracerStatus
-from harness.systems.checks.crash_images import CrashImages
-from harness.systems.checks.tests.support import check_of
-from harness.systems.cluster import SystemCluster
-from harness.systems.crashes.tests.stand_ins import PATIENCE_S, after_workload, take
-from harness.systems.system import NotDone, Site
-from harness.systems.tests.table_system import Table
+from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.cluster.restart_policy import RestartPolicy
+from telegraft.harness.cluster.tracer.crash_images import REAL_KILL
+from telegraft.harness.cluster.tracer.messages import Place, Takes, TracerSettings, TracerStatus
+from telegraft.harness.systems.checks.crash_images import CrashImages
+from telegraft.harness.systems.checks.tests.support import check_of
+from telegraft.harness.systems.cluster import SystemCluster
+from telegraft.harness.systems.crashes.tests.stand_ins import PATIENCE_S, after_workload, take
+from telegraft.harness.systems.system import NotDone, Site
+from telegraft.harness.systems.tests.table_system import Table
 
 MEMBERS = (1, 2, 3)
 

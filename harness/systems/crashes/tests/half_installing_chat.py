@@ -3,13 +3,13 @@
 A node saves the snapshot that it has received, and then resets its log. This one assumes at a start that it did both.
 """
 
-from harness.chat import system
+from telegraft.harness.chat import system
 
 NODE = """
 import runpy
-from impl.node.disk import data_directory
+from telegraft.impl.node.disk import data_directory
 data_directory.log_contains = lambda snapshot, base, entries: True
-runpy.run_module("harness.chat.node_main", run_name="__main__")
+runpy.run_module("telegraft.harness.chat.node_main", run_name="__main__")
 """
 
 

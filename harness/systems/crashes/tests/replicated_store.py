@@ -17,7 +17,7 @@ from runpy import run_path
 from socketserver import StreamRequestHandler, ThreadingTCPServer
 from threading import Lock, Thread
 
-Store = run_path(str(Path(__file__).parents[2] / "service/tests/line_store.py"))["Store"]
+Store = run_path(str(Path(__file__).resolve().parents[2] / "service/tests/line_store.py"))["Store"]
 
 ENTRIES_KEPT = 30
 POLL_S = 0.1

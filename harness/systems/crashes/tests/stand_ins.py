@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import trio
 
-from harness.cluster.tracer.messages import (
+from telegraft.harness.cluster.tracer.messages import (
     CallSeries,
     Place,
     StartFault,
@@ -20,11 +20,11 @@ from harness.cluster.tracer.messages import (
     TracerSettings,
     TracerStatus,
 )
-from harness.run.machine_load import LoadMonitor
-from harness.run.workload import Request
-from harness.systems.checks.crash_images import CrashImages
-from harness.systems.checks.tests.support import check_of
-from harness.systems.tests.table_system import Table
+from telegraft.harness.run.machine_load import LoadMonitor
+from telegraft.harness.run.workload import Request
+from telegraft.harness.systems.checks.crash_images import CrashImages
+from telegraft.harness.systems.checks.tests.support import check_of
+from telegraft.harness.systems.tests.table_system import Table
 
 PATIENCE_S = 20
 

@@ -7,13 +7,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.cluster.tracer.crash_images import END_OF_WORKLOAD
-from harness.cluster.tracer.messages import StartFault
-from harness.run.keyed_workload import PROGRESS_KEY
-from harness.systems.checks import crash_images
-from harness.systems.crashes.tests.stand_ins import GOOD, Files, Hit, Store, prepared, take
-from harness.systems.recovery_clients import QUICK_START_S, RecoveryClients
-from harness.systems.system import System
+from telegraft.harness.cluster.tracer.crash_images import END_OF_WORKLOAD
+from telegraft.harness.cluster.tracer.messages import StartFault
+from telegraft.harness.run.keyed_workload import PROGRESS_KEY
+from telegraft.harness.systems.checks import crash_images
+from telegraft.harness.systems.crashes.tests.stand_ins import GOOD, Files, Hit, Store, prepared, take
+from telegraft.harness.systems.recovery_clients import QUICK_START_S, RecoveryClients
+from telegraft.harness.systems.system import System
 
 pytestmark = pytest.mark.usefixtures("without_threads")
 
@@ -89,8 +89,8 @@ def search(tmp_path, monkeypatch):
         return verdict, client, check._outcome
 
     # The node is no part of the adapter, although it is defined beside it.
-    monkeypatch.setattr("harness.systems.adapter_memory._folder", lambda module: None)
-    monkeypatch.setattr("harness.systems.recovery_clients.DescribedService", Program)
+    monkeypatch.setattr("telegraft.harness.systems.adapter_memory._folder", lambda module: None)
+    monkeypatch.setattr("telegraft.harness.systems.recovery_clients.DescribedService", Program)
     monkeypatch.setattr(crash_images, "save", lambda number, failures, *rest: failures)
     monkeypatch.setattr(crash_images, "CrashOutcome", SimpleNamespace)
     return search

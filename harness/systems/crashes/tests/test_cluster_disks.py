@@ -3,9 +3,9 @@
 from collections import Counter
 from types import SimpleNamespace
 
-from harness.cluster.tracer.messages import LostFile, Place, Restore, Takes, TracerStatus
-from harness.systems.crashes.cluster_disks import ClusterDisks
-from harness.systems.crashes.tests.stand_ins import take
+from telegraft.harness.cluster.tracer.messages import LostFile, Place, Restore, Takes, TracerStatus
+from telegraft.harness.systems.crashes.cluster_disks import ClusterDisks
+from telegraft.harness.systems.crashes.tests.stand_ins import take
 
 LOST = LostFile("log", 1, 0, "lost unsynced data", ext4_keeps=False)
 

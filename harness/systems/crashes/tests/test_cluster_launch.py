@@ -12,9 +12,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.systems.crashes.cluster_launch import ClusterLaunch, Member, Route
-from harness.systems.crashes.start_script import SCRIPT, Launch, launch_of_cluster
-from harness.systems.system import Site
+from telegraft.harness.systems.crashes.cluster_launch import ClusterLaunch, Member, Route
+from telegraft.harness.systems.crashes.start_script import SCRIPT, Launch, launch_of_cluster
+from telegraft.harness.systems.system import Site
 
 PYTHON = [sys.executable, "-P", "-S", "-u", "-c"]
 

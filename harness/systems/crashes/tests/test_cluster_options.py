@@ -7,9 +7,9 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from harness import cli
-from harness.run.options import campaign_command
-from harness.systems.tests.scripted_system import SMALL
+from telegraft.harness import cli
+from telegraft.harness.run.options import campaign_command
+from telegraft.harness.systems.tests.scripted_system import SMALL
 
 
 @pytest.fixture

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.tracer.tests.traced_programs import wait_until
-from harness.systems.harness_process import run_harness
-from harness.systems.service.tests.conftest import flags as flags
-from harness.systems.service.tests.local_service import PROGRAM
+from telegraft.harness.cluster.tracer.tests.traced_programs import wait_until
+from telegraft.harness.systems.harness_process import run_harness
+from telegraft.harness.systems.service.tests.conftest import flags as flags
+from telegraft.harness.systems.service.tests.local_service import PROGRAM
 
 pytestmark = pytest.mark.long
 
@@ -84,7 +84,7 @@ def test_campaign_finds_the_bug_in_the_installation(cluster):
 
 @pytest.mark.nightly
 def test_interrupted_search_keeps_the_finding_that_it_has_announced(cluster, tmp_path):
-    command = [sys.executable, "-P", "-m", "impl", "harness", "run", *cluster("trims-first")]
+    command = [sys.executable, "-P", "-m", "telegraft.impl", "harness", "run", *cluster("trims-first")]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as run:
         assert any("found failed-restart" in line for line in run.stderr)
         run.send_signal(signal.SIGINT)
@@ -96,7 +96,7 @@ def test_interrupted_search_keeps_the_finding_that_it_has_announced(cluster, tmp
 
 @pytest.mark.nightly
 def test_interrupted_search_without_a_finding_is_unknown(cluster, tmp_path):
-    with subprocess.Popen([sys.executable, "-P", "-m", "impl", "harness", "run", *cluster("")]) as run:
+    with subprocess.Popen([sys.executable, "-P", "-m", "telegraft.impl", "harness", "run", *cluster("")]) as run:
         wait_until((tmp_path / "latest/nodes/3.recovery.txt").exists)
         run.send_signal(signal.SIGINT)
     assert json.loads((tmp_path / "latest/verdict.json").read_text())["verdict"] == "unknown"

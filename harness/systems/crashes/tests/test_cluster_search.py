@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.faults.schedule import draw_schedule
-from harness.report.doubts import ImagesLeft
-from harness.systems.crashes import findings, search
-from harness.systems.crashes.tests.cluster_stand_ins import (
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.report.doubts import ImagesLeft
+from telegraft.harness.systems.crashes import findings, search
+from telegraft.harness.systems.crashes.tests.cluster_stand_ins import (
     BROKEN,
     FIRST_ERROR,
     GOOD,
@@ -19,7 +19,7 @@ from harness.systems.crashes.tests.cluster_stand_ins import (
     Files,
     prepared,
 )
-from harness.systems.crashes.tests.stand_ins import PATIENCE_S
+from telegraft.harness.systems.crashes.tests.stand_ins import PATIENCE_S
 
 LOST = Files(value=1)
 

@@ -5,11 +5,11 @@ from itertools import product
 
 import pytest
 
-from harness.report.result_keys import CrashFinding
-from harness.systems.checks import crash_images
-from harness.systems.checks.tests.support import VALID, merged, outcome
-from harness.systems.crashes import search, trials
-from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, prepared, take
+from telegraft.harness.report.result_keys import CrashFinding
+from telegraft.harness.systems.checks import crash_images
+from telegraft.harness.systems.checks.tests.support import VALID, merged, outcome
+from telegraft.harness.systems.crashes import search, trials
+from telegraft.harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, prepared, take
 
 pytestmark = pytest.mark.usefixtures("without_threads")
 

@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.tracer.messages import LostFile
-from harness.report.crash_findings import FOLDER, shown_findings
-from harness.systems.crashes import findings
-from harness.systems.crashes.node_launch import Launch
-from harness.systems.crashes.tests.stand_ins import Files, Store, prepared, take
+from telegraft.harness.cluster.fault_interface import FaultUnsupported
+from telegraft.harness.cluster.tracer.messages import LostFile
+from telegraft.harness.report.crash_findings import FOLDER, shown_findings
+from telegraft.harness.systems.crashes import findings
+from telegraft.harness.systems.crashes.node_launch import Launch
+from telegraft.harness.systems.crashes.tests.stand_ins import Files, Store, prepared, take
 
 FULL = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 

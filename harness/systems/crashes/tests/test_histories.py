@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checked_workload import CheckedWorkload
-from harness.run.keyed_workload import PROGRESS_KEY
-from harness.run.params import Checker
-from harness.run.workload import Request
-from harness.systems.crashes.histories import Histories
-from harness.systems.crashes.tests.stand_ins import prepared, take
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.checked_workload import CheckedWorkload
+from telegraft.harness.run.keyed_workload import PROGRESS_KEY
+from telegraft.harness.run.params import Checker
+from telegraft.harness.run.workload import Request
+from telegraft.harness.systems.crashes.histories import Histories
+from telegraft.harness.systems.crashes.tests.stand_ins import prepared, take
 
 
 def call(f, key, *, at_ns=0, value=None, reply=None):

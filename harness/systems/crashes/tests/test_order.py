@@ -2,9 +2,9 @@
 
 from collections import Counter
 
-from harness.cluster.tracer.messages import Effect, Place, Takes
-from harness.systems.crashes.order import rounds_of
-from harness.systems.crashes.tests.stand_ins import take
+from telegraft.harness.cluster.tracer.messages import Effect, Place, Takes
+from telegraft.harness.systems.crashes.order import rounds_of
+from telegraft.harness.systems.crashes.tests.stand_ins import take
 
 
 def test_rare_places_come_first_then_other_effects_and_then_the_rest_in_turns():

@@ -9,15 +9,15 @@ import pytest
 import trio
 import typer
 
-from harness.cluster.tracer.crash_images import END_OF_WORKLOAD
-from harness.cluster.tracer.messages import Effect, Place
-from harness.run.checker_process import HistoryCheck
-from harness.run.options import check_faults
-from harness.run.verdict import MIN_SUCCEEDED
-from harness.systems.checks import crash_images
-from harness.systems.crashes.grouping import anomaly_of
-from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Store, prepared, take
-from harness.systems.params import SystemParams
+from telegraft.harness.cluster.tracer.crash_images import END_OF_WORKLOAD
+from telegraft.harness.cluster.tracer.messages import Effect, Place
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.options import check_faults
+from telegraft.harness.run.verdict import MIN_SUCCEEDED
+from telegraft.harness.systems.checks import crash_images
+from telegraft.harness.systems.crashes.grouping import anomaly_of
+from telegraft.harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Store, prepared, take
+from telegraft.harness.systems.params import SystemParams
 
 LOST = Files(value=1)
 
@@ -69,14 +69,14 @@ async def test_image_before_the_first_update_needs_no_verdict(search, autojump_c
 
 async def test_image_after_an_update_needs_a_verdict(search, autojump_clock, monkeypatch):
     monkeypatch.setattr(
-        "harness.systems.checks.check.check_history", lambda *arguments: HistoryCheck("unknown", "too hard")
+        "telegraft.harness.systems.checks.check.check_history", lambda *arguments: HistoryCheck("unknown", "too hard")
     )
     result = await search(take(at_ns=21, kill=LOST))
     assert (result.verdict, result.outcome.checked) == ("unknown", 0)
 
 
 async def test_client_programs_reconnect_after_each_start(search, autojump_clock, monkeypatch):
-    monkeypatch.setattr("harness.systems.recovery.DescribedService", Store)
+    monkeypatch.setattr("telegraft.harness.systems.recovery.DescribedService", Store)
     result = await search(take(at_ns=25, kill=LOST))
     assert result.store.reconnections == result.outcome.starts == 6  # two images, each started once and then twice
 
@@ -297,8 +297,8 @@ async def test_error_is_confirmed_before_the_time_ends(search, autojump_clock, t
 async def test_time_limit_grows_on_a_busy_machine_within_that_of_a_campaign(
     tmp_path, monkeypatch, without_threads, autojump_clock, slowdown, left_s, is_finished
 ):
-    monkeypatch.setattr("harness.run.machine_load.slowdown", lambda share: slowdown)
-    monkeypatch.setattr("harness.run.machine_load.SAMPLE_S", 5)
+    monkeypatch.setattr("telegraft.harness.run.machine_load.slowdown", lambda share: slowdown)
+    monkeypatch.setattr("telegraft.harness.run.machine_load.SAMPLE_S", 5)
     monkeypatch.setattr(crash_images, "save_image", lambda *arguments: "")
     slow = [take(str(n), kill=Files(trouble="unhealthy", for_s=PATIENCE_S - 1, loads_s=n / 1000)) for n in range(12)]
     check = prepared(tmp_path, slow)
@@ -345,7 +345,7 @@ async def test_further_visits_get_a_bounded_time_and_are_counted(search, autojum
 async def test_long_first_round_leaves_other_effects_less_time(
     search, autojump_clock, monkeypatch, spare_until_s, effects
 ):
-    monkeypatch.setattr("harness.systems.crashes.search.SPARE_UNTIL_S", spare_until_s)
+    monkeypatch.setattr("telegraft.harness.systems.crashes.search.SPARE_UNTIL_S", spare_until_s)
     firsts = [take(str(n), kill=Files(loads_s=2, for_s=n)) for n in range(20)]
     cuts = [
         take(str(n), at_ns=45, kill=Files(loads_s=2, for_s=50 + n))._replace(effect=Effect(cuts_file=True))

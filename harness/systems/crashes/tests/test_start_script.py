@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.systems.crashes.start_script import SCRIPT, Launch
+from telegraft.harness.systems.crashes.start_script import SCRIPT, Launch
 
 
 @pytest.mark.parametrize("has_moved", [False, True])

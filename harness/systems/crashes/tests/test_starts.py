@@ -7,15 +7,15 @@ from errno import EIO, EMFILE, ENOSPC
 import pytest
 import typer
 
-from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.tracer.messages import KILL, CallSeries, StartFault
-from harness.run.options import check_faults
-from harness.systems.crashes.findings import _other_faults
-from harness.systems.crashes.tests import stand_ins
-from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Hit, Store, take
-from harness.systems.crashes.tests.test_search import LOST
-from harness.systems.crashes.tests.test_search import search as search
-from harness.systems.params import SystemParams
+from telegraft.harness.cluster.fault_interface import FaultUnsupported
+from telegraft.harness.cluster.tracer.messages import KILL, CallSeries, StartFault
+from telegraft.harness.run.options import check_faults
+from telegraft.harness.systems.crashes.findings import _other_faults
+from telegraft.harness.systems.crashes.tests import stand_ins
+from telegraft.harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Hit, Store, take
+from telegraft.harness.systems.crashes.tests.test_search import LOST
+from telegraft.harness.systems.crashes.tests.test_search import search as search
+from telegraft.harness.systems.params import SystemParams
 
 OPEN = StartFault("openat log", EMFILE)
 STAT = StartFault("stat log", EIO, is_rare=True)
@@ -89,7 +89,7 @@ async def test_first_call_on_the_last_file_gets_an_error(errors, autojump_clock,
 async def test_start_with_fewer_calls_gets_the_error_at_its_own_last_one(errors, autojump_clock, monkeypatch):
     lengths = iter([9])
     monkeypatch.setattr(stand_ins, "CallSeries", lambda length: CallSeries(next(lengths, length)))
-    monkeypatch.setattr("harness.systems.crashes.starts._between", lambda series: [])
+    monkeypatch.setattr("telegraft.harness.systems.crashes.starts._between", lambda series: [])
     result = await errors(Hit(OPEN._replace(skip=5), after=LOST))
     assert [bug[0].outcome.start.fault.skip for bug in result.found] == [5]
 

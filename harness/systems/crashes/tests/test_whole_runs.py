@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.tracer.tests.traced_programs import wait_until
-from harness.systems.harness_process import run_harness
-from harness.systems.service.tests.conftest import flags as flags
-from harness.systems.service.tests.local_service import PROGRAM
-from harness.systems.service.tests.test_protocol import MODEL, PROTOCOL
-from harness.systems.service.tests.test_protocol_runs import ROUND
-from harness.systems.service.tests.test_workload_file import WORKLOAD
+from telegraft.harness.cluster.tracer.tests.traced_programs import wait_until
+from telegraft.harness.systems.harness_process import run_harness
+from telegraft.harness.systems.service.tests.conftest import flags as flags
+from telegraft.harness.systems.service.tests.local_service import PROGRAM
+from telegraft.harness.systems.service.tests.test_protocol import MODEL, PROTOCOL
+from telegraft.harness.systems.service.tests.test_protocol_runs import ROUND
+from telegraft.harness.systems.service.tests.test_workload_file import WORKLOAD
 
 pytestmark = pytest.mark.long
 
@@ -154,7 +154,9 @@ def test_steps_of_the_recoveries_are_not_checked(store, tmp_path):
 
 @pytest.mark.nightly
 def test_interrupted_search_is_unknown(store, tmp_path):
-    with subprocess.Popen([sys.executable, "-P", "-m", "impl", "harness", "run", *store("marks silent")]) as run:
+    with subprocess.Popen(
+        [sys.executable, "-P", "-m", "telegraft.impl", "harness", "run", *store("marks silent")]
+    ) as run:
         wait_until((tmp_path / "latest/nodes/1.recovery.txt").exists)
         run.send_signal(signal.SIGINT)
     assert json.loads((tmp_path / "latest/verdict.json").read_text())["verdict"] == "unknown"

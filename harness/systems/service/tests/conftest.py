@@ -1,6 +1,6 @@
 import pytest
 
-from harness.cluster.machines import private_network
+from telegraft.harness.cluster.machines import private_network
 
 
 @pytest.fixture

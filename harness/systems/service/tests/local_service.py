@@ -10,13 +10,13 @@ from pathlib import Path
 import trio
 import trio.testing
 
-from harness.cluster.network.proxy import close_with_reset
-from harness.run.adapter_error import AdapterError
-from harness.run.workload import Request
-from harness.systems.adapter_calls import SystemCaller
-from harness.systems.service.adapter import adapter_for
-from harness.systems.service.description import REQUEST_VARIABLES
-from harness.systems.system import Site
+from telegraft.harness.cluster.network.proxy import close_with_reset
+from telegraft.harness.run.adapter_error import AdapterError
+from telegraft.harness.run.workload import Request
+from telegraft.harness.systems.adapter_calls import SystemCaller
+from telegraft.harness.systems.service.adapter import adapter_for
+from telegraft.harness.systems.service.description import REQUEST_VARIABLES
+from telegraft.harness.systems.system import Site
 
 PATIENCE_S = 60
 

@@ -8,9 +8,9 @@ from itertools import product
 
 import pytest
 
-from harness.run.built_in_workloads import WORKLOADS
-from harness.systems.reply_limits import MAX_REPLY_BYTES, TOO_DEEP, TOO_LARGE
-from harness.systems.service.tests.local_service import (
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.systems.reply_limits import MAX_REPLY_BYTES, TOO_DEEP, TOO_LARGE
+from telegraft.harness.systems.service.tests.local_service import (
     PATIENCE_S,
     PROGRAM,
     Ending,
@@ -21,7 +21,7 @@ from harness.systems.service.tests.local_service import (
     http_table,
     local_service,
 )
-from harness.systems.system import NotDone, UnknownOutcome
+from telegraft.harness.systems.system import NotDone, UnknownOutcome
 
 pytestmark = pytest.mark.long
 

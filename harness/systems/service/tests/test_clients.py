@@ -7,13 +7,13 @@ import pytest
 import trio
 import trio.testing
 
-from harness.run.adapter_error import AdapterError
-from harness.systems.http_response import Response
-from harness.systems.service.client_program import ClientProgram, ProgramSettings
-from harness.systems.service.description import HttpOperation
-from harness.systems.service.http_client import interpret
-from harness.systems.service.replies import typed_reply
-from harness.systems.system import NotDone, UnknownOutcome
+from telegraft.harness.run.adapter_error import AdapterError
+from telegraft.harness.systems.http_response import Response
+from telegraft.harness.systems.service.client_program import ClientProgram, ProgramSettings
+from telegraft.harness.systems.service.description import HttpOperation
+from telegraft.harness.systems.service.http_client import interpret
+from telegraft.harness.systems.service.replies import typed_reply
+from telegraft.harness.systems.system import NotDone, UnknownOutcome
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ async def test_late_answer_at_the_end_is_not_an_extra_one(tmp_path):
 
 @pytest.mark.parametrize("script", ["read r; cat; ok 1", """read r; printf '{"type": "ok"}'; cat"""])
 async def test_program_that_answers_only_at_the_end_of_its_input_is_told_to_flush(tmp_path, script, monkeypatch):
-    monkeypatch.setattr("harness.systems.service.client_program.FLUSH_S", 60)
+    monkeypatch.setattr("telegraft.harness.systems.service.client_program.FLUSH_S", 60)
     with program(tmp_path, script, limit_s=0) as client:
         await abandon_request(client)
         with pytest.raises(AdapterError, match="flush its output"):

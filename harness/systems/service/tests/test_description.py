@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.machines.tests.local_images import save_image
-from harness.systems.registry import SystemUnusable, load
-from harness.systems.service.adapter import scratch_patterns
-from harness.systems.system import Site
+from telegraft.harness.cluster.machines.tests.local_images import save_image
+from telegraft.harness.systems.registry import SystemUnusable, load
+from telegraft.harness.systems.service.adapter import scratch_patterns
+from telegraft.harness.systems.system import Site
 
-DOCS = Path(__file__).parents[4] / "docs"
+DOCS = Path(__file__).resolve().parents[4] / "docs"
 
 GOOD = '''# port = 1, colour = 2
 command = """env \\

@@ -5,10 +5,10 @@ from urllib.parse import parse_qsl, unquote
 
 import pytest
 
-from harness.systems.service.description import HttpOperation, read_description
-from harness.systems.service.http_request import FORM, JSON, TEXT
-from harness.systems.service.tests.local_service import http_response, http_table, local_service
-from impl.runtime.config import ConfigError
+from telegraft.harness.systems.service.description import HttpOperation, read_description
+from telegraft.harness.systems.service.http_request import FORM, JSON, TEXT
+from telegraft.harness.systems.service.tests.local_service import http_response, http_table, local_service
+from telegraft.impl.runtime.config import ConfigError
 
 AWKWARD = 'a"\\ &b=<é>%20+\r\nX: $value'
 

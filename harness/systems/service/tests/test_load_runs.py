@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.faults.nemesis import RETRIES
-from harness.systems.harness_process import run_harness
-from harness.systems.service.tests.test_tier_runs import RUN, application, codes
+from telegraft.harness.faults.nemesis import RETRIES
+from telegraft.harness.systems.harness_process import run_harness
+from telegraft.harness.systems.service.tests.test_tier_runs import RUN, application, codes
 
 pytestmark = pytest.mark.long
 
@@ -172,6 +172,6 @@ def test_load_that_ignores_its_errors_is_unknown(flags):
 def test_example_shows_its_race_although_each_instance_has_its_own_data(flags, bug, verdict):
     if shutil.which("curl") is None:
         pytest.skip("this example needs curl (Debian: apt install curl)")
-    example = Path(__file__).parents[4] / "docs/examples/applications/cards.toml"
+    example = Path(__file__).resolve().parents[4] / "docs/examples/applications/cards.toml"
     record = run_harness(flags("", f"--system={example}", "--faults=double-request", "--duration=2"), {"BUG": bug})
     assert record["verdict"] == verdict, record["reason"]

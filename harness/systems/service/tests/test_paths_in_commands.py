@@ -5,10 +5,10 @@ import subprocess
 
 import pytest
 
-from harness.systems.service.adapter import adapter_for
-from harness.systems.service.commands import Call
-from harness.systems.service.paths_in_commands import UnsafePath, substitute_word
-from harness.systems.system import Site
+from telegraft.harness.systems.service.adapter import adapter_for
+from telegraft.harness.systems.service.commands import Call
+from telegraft.harness.systems.service.paths_in_commands import UnsafePath, substitute_word
+from telegraft.harness.systems.system import Site
 
 HOSTILE = 'My  Ann\'s "$(touch x)" `touch x`; *\\ \n#'
 

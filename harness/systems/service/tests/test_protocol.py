@@ -10,19 +10,19 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.campaign.versions import differences, versions
-from harness.cluster.node import SupervisedCluster, SupervisedNode
-from harness.cluster.step_log import Gap, StepLog
-from harness.report.doubts import DataFileShared
-from harness.run.checker_process import HistoryCheck
-from harness.run.verdict import decide
-from harness.systems import step_checker_process
-from harness.systems.checks import steps as step_check
-from harness.systems.checks.merge import Excuse
-from harness.systems.checks.tests.support import check_of, merged
-from harness.systems.service.adapter import adapter_for
-from harness.systems.system import Site
-from impl.runtime.config import ConfigError
+from telegraft.harness.campaign.versions import differences, versions
+from telegraft.harness.cluster.node import SupervisedCluster, SupervisedNode
+from telegraft.harness.cluster.step_log import Gap, StepLog
+from telegraft.harness.report.doubts import DataFileShared
+from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run.verdict import decide
+from telegraft.harness.systems import step_checker_process
+from telegraft.harness.systems.checks import steps as step_check
+from telegraft.harness.systems.checks.merge import Excuse
+from telegraft.harness.systems.checks.tests.support import check_of, merged
+from telegraft.harness.systems.service.adapter import adapter_for
+from telegraft.harness.systems.system import Site
+from telegraft.impl.runtime.config import ConfigError
 
 MODEL = """
 from telegraft.spec.language import Always
@@ -211,7 +211,7 @@ async def test_log_that_was_cut_is_never_valid(tmp_path, monkeypatch, found, ver
         return step_check.StepCheck(found, "why")
 
     monkeypatch.setattr(step_check, "run_checker", run_checker)
-    monkeypatch.setattr("harness.cluster.step_log.MAX_BYTES", 5)
+    monkeypatch.setattr("telegraft.harness.cluster.step_log.MAX_BYTES", 5)
     with closing(StepLog(tmp_path / "steps.jsonl", {}, int)) as log:
         append(log, "Write")
         check = await step_check.check_steps(tmp_path, log, SimpleNamespace(nodes={}), tmp_path, 60, trio.move_on_after)

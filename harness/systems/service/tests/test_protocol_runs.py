@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.machines.tests.local_images import programs, save_image
-from harness.report import write_report
-from harness.systems.harness_process import run_harness
-from harness.systems.service.tests.local_service import PROGRAM
-from harness.systems.service.tests.test_protocol import MODEL, PROTOCOL
+from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
+from telegraft.harness.report import write_report
+from telegraft.harness.systems.harness_process import run_harness
+from telegraft.harness.systems.service.tests.local_service import PROGRAM
+from telegraft.harness.systems.service.tests.test_protocol import MODEL, PROTOCOL
 
 pytestmark = pytest.mark.long
 
@@ -44,7 +44,7 @@ def test_impossible_step_is_in_every_report(flags, tmp_path):
     assert "<i>" not in page
 
     (tmp_path / "latest/verdict.json").write_text(json.dumps(record | {"history_verdict": "unknown"}))
-    again = subprocess.run([sys.executable, "-P", "-m", "impl", "check", tmp_path / "latest"], check=False)
+    again = subprocess.run([sys.executable, "-P", "-m", "telegraft.impl", "check", tmp_path / "latest"], check=False)
     assert again.returncode == 3  # it checks only the history, which must not clear the run
 
 

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.machines import namespaces
-from harness.cluster.machines.tests.local_images import programs, save_image
-from harness.systems.harness_process import run_harness
-from harness.systems.service.tests.local_service import PROGRAM
-from impl.runtime.supervisor import with_descendants
+from telegraft.harness.cluster.machines import namespaces
+from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
+from telegraft.harness.systems.harness_process import run_harness
+from telegraft.harness.systems.service.tests.local_service import PROGRAM
+from telegraft.impl.runtime.supervisor import with_descendants
 
 pytestmark = pytest.mark.long
 
-COMMAND = [sys.executable, "-P", "-m", "impl", "harness", "run"]
+COMMAND = [sys.executable, "-P", "-m", "telegraft.impl", "harness", "run"]
 
 SERVICE = f"""
 command = {json.dumps([sys.executable, "-P", str(Path(__file__).with_name("relay_store.py"))])}

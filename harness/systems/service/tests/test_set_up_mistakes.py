@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.machines import private_network
-from harness.systems.harness_process import run_harness
-from harness.systems.other_runs import OtherRuns
+from telegraft.harness.cluster.machines import private_network
+from telegraft.harness.systems.harness_process import run_harness
+from telegraft.harness.systems.other_runs import OtherRuns
 
 pytestmark = pytest.mark.long
 
@@ -208,7 +208,7 @@ def test_history_of_a_client_that_answers_twice_is_no_evidence(flags):
 
 
 def test_error_of_every_update_is_shown_before_the_faults_begin(flags):
-    command = [sys.executable, "-P", "-m", "impl", "harness", "run", *flags("data refuses", fault="pause")]
+    command = [sys.executable, "-P", "-m", "telegraft.impl", "harness", "run", *flags("data refuses", fault="pause")]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as harness:
         line = next(line for line in harness.stdout if "status 500" in line or "faults anyway" in line)
         harness.send_signal(signal.SIGTERM)

@@ -2,12 +2,12 @@
 
 import pytest
 
-from harness.cluster.topology import Topology
-from harness.faults.tests.support import system
-from harness.systems.cluster import _create_sites
-from harness.systems.params import params_for
-from harness.systems.registry import SystemUnusable, load
-from harness.systems.service.adapter import scratch_patterns
+from telegraft.harness.cluster.topology import Topology
+from telegraft.harness.faults.tests.support import system
+from telegraft.harness.systems.cluster import _create_sites
+from telegraft.harness.systems.params import params_for
+from telegraft.harness.systems.registry import SystemUnusable, load
+from telegraft.harness.systems.service.adapter import scratch_patterns
 
 GOOD = """command = "echo $name $id $nodes $peers"
 port = 1

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.machines.tests.local_images import programs, save_image
-from harness.systems.harness_process import run_harness
+from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
+from telegraft.harness.systems.harness_process import run_harness
 
 pytestmark = pytest.mark.long
 
@@ -77,7 +77,15 @@ def test_short_run_names_what_it_left_out_and_a_replay_hits_the_same_links(flags
     left_out = "warning: left out: kill of the top-level nodes, lost replies from db to "
     assert any(line.startswith(left_out) for line in record["headline"])
 
-    command = [sys.executable, "-P", "-m", "impl", *shlex.split(record["replay"])[1:], "--json", "--no-report"]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "telegraft.impl",
+        *shlex.split(record["replay"])[1:],
+        "--json",
+        "--no-report",
+    ]
     replayed = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
     assert saved_faults(replayed) == saved_faults(record)
 

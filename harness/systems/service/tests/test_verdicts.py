@@ -9,14 +9,20 @@ from random import Random
 import httpx2
 import pytest
 
-from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checker_process import check_history
-from harness.run.recorded_calls import RecordedCaller
-from harness.run.recorder import Recorder
-from harness.run.workload import FINAL_READ, Client
-from harness.systems.http_pool import HttpPool
-from harness.systems.service.tests.line_store import Store
-from harness.systems.service.tests.local_service import PATIENCE_S, PROGRAM, http_response, http_table, local_service
+from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.recorded_calls import RecordedCaller
+from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.workload import FINAL_READ, Client
+from telegraft.harness.systems.http_pool import HttpPool
+from telegraft.harness.systems.service.tests.line_store import Store
+from telegraft.harness.systems.service.tests.local_service import (
+    PATIENCE_S,
+    PROGRAM,
+    http_response,
+    http_table,
+    local_service,
+)
 
 pytestmark = pytest.mark.long
 

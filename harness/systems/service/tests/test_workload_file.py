@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.campaign.versions import differences, versions
-from harness.systems.registry import SystemUnusable, load
-from harness.systems.service.replies import typed_reply
-from harness.systems.service.tests.local_service import PROGRAM
+from telegraft.harness.campaign.versions import differences, versions
+from telegraft.harness.systems.registry import SystemUnusable, load
+from telegraft.harness.systems.service.replies import typed_reply
+from telegraft.harness.systems.service.tests.local_service import PROGRAM
 
 WORKLOAD = """from linearizability.models import Register
 from telegraft.harness.systems import Request, Workload
@@ -85,7 +85,9 @@ def test_a_worker_with_another_workload_differs(service):
 @pytest.mark.nightly
 def test_a_run_is_replayed_with_the_workload_and_the_model_of_another_checkout(service, tmp_path):
     def exit_code(folder, words):
-        return subprocess.run([sys.executable, "-P", "-m", "impl", "harness", *words.split()], cwd=folder).returncode
+        return subprocess.run(
+            [sys.executable, "-P", "-m", "telegraft.impl", "harness", *words.split()], cwd=folder
+        ).returncode
 
     first = Path(service()).parent
     assert exit_code(first, "run --system app.toml --nodes 1 --faults none --duration 2 --seed 1") == 0

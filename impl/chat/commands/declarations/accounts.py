@@ -6,9 +6,9 @@ from typing import TypeAlias
 
 import msgspec
 
-from impl.chat.commands import replies
-from impl.chat.commands.declarations.registry import Route, Values, declare
-from impl.chat.commands.traits import Access, Reads
+from telegraft.impl.chat.commands import replies
+from telegraft.impl.chat.commands.declarations.registry import Route, Values, declare
+from telegraft.impl.chat.commands.traits import Access, Reads
 
 
 @declare(2, replies.UserCreated, Route("POST /v1/users"), access=Access.ANYONE, rules=(10,))
@@ -69,7 +69,7 @@ class UseSession(msgspec.Struct, frozen=True, array_like=True, tag=13):
 
 @declare(7, replies.Done, internal=True, access=Access.ANYONE, rules=())
 class CorrectClock(msgspec.Struct, frozen=True, array_like=True, tag=90):
-    """Record how far the time in stamps is ahead of the true time from now on (``impl.chat.node.id_clock``)."""
+    """Record how far the time in stamps is ahead of the true time from now on (``impl/chat/node/id_clock.py``)."""
 
     ahead_ms: int
     skip_to_ms: int = 0  # the time from the stamp to this one does not count as log time

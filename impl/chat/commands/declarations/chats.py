@@ -6,9 +6,9 @@ from typing import TypeAlias
 
 import msgspec
 
-from impl.chat.commands import replies
-from impl.chat.commands.declarations.registry import Page, Route, Values, declare
-from impl.chat.commands.traits import Access, Reads, Text
+from telegraft.impl.chat.commands import replies
+from telegraft.impl.chat.commands.declarations.registry import Page, Route, Values, declare
+from telegraft.impl.chat.commands.traits import Access, Reads, Text
 
 
 @declare(1, replies.UserCreated, Route("POST /v1/users", {"username": "username"}), access=Access.SESSION, rules=(10,))

@@ -6,9 +6,9 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from impl.chat.commands import replies
-from impl.chat.commands.declarations.registry import Page, Route, declare
-from impl.chat.commands.traits import Access, Reads, Text
+from telegraft.impl.chat.commands import replies
+from telegraft.impl.chat.commands.declarations.registry import Page, Route, declare
+from telegraft.impl.chat.commands.traits import Access, Reads, Text
 
 CHUNK_BYTES: Final = 65536
 """The length of every chunk of a file but the last."""

@@ -6,9 +6,9 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from impl.chat.commands import replies
-from impl.chat.commands.declarations.registry import Route, declare
-from impl.chat.commands.traits import Access, Reads, Text
+from telegraft.impl.chat.commands import replies
+from telegraft.impl.chat.commands.declarations.registry import Route, declare
+from telegraft.impl.chat.commands.traits import Access, Reads, Text
 
 MAX_JOIN_LINKS: Final = 100
 """The most unexpired join links of a cluster."""

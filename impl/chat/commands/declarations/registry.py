@@ -8,8 +8,8 @@ from typing import Final, Literal, NamedTuple, TypeAlias, TypeVar, get_args
 
 import msgspec
 
-from impl.chat.commands.traits import Access, Reads, Text
-from impl.runtime import formats
+from telegraft.impl.chat.commands.traits import Access, Reads, Text
+from telegraft.impl.runtime import formats
 
 SCHEMA_VERSION: Final = formats.CHAT_VERSIONS[formats.FORMAT].commands
 """The newest version that this release knows. Version 2 added accounts, sessions, private chats and messages about
@@ -26,7 +26,7 @@ STEPS_SINCE: Final = formats.CHAT_VERSIONS[3].commands
 """The schema version that introduced ``WriteInSteps``."""
 
 RULES_V6: Final = formats.CHAT_VERSIONS[5].commands
-"""The schema version that changed the rules of membership; see ``spec.chat.old_rules``."""
+"""The schema version that changed the rules of membership; see ``telegraft.spec.chat.old_rules``."""
 
 RULES_V7: Final = formats.CHAT_VERSIONS[6].commands
 """The schema version since which a ban withdraws invitations, a demotion ends reset codes, and deleting another user's
@@ -59,7 +59,7 @@ class Values(NamedTuple):
 
 
 class Route(NamedTuple):
-    """A template of the HTTP request for a command, which ``impl.client.requests`` fills with the command's fields."""
+    """A template of a command's HTTP request, which ``impl/client/requests.py`` fills with its fields."""
 
     template: str
     """The method and the path, with field names in braces. ``{page}`` expands to the paging parameters, ``{options}``

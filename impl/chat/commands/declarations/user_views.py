@@ -6,9 +6,9 @@ from typing import TypeAlias
 
 import msgspec
 
-from impl.chat.commands import replies
-from impl.chat.commands.declarations.registry import Page, Route, Values, declare
-from impl.chat.commands.traits import Access, Reads
+from telegraft.impl.chat.commands import replies
+from telegraft.impl.chat.commands.declarations.registry import Page, Route, Values, declare
+from telegraft.impl.chat.commands.traits import Access, Reads
 
 
 @declare(

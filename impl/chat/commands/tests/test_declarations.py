@@ -5,12 +5,12 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
-from impl.chat import commands
-from impl.chat.commands import DECLARATIONS, RULES_VERSIONS, SCHEMA_VERSION
-from impl.chat.commands.declarations import registry
-from impl.chat.commands.traits import Access, Reads
-from impl.chat.rules.dispatch import WithinBudget
-from model_checks.conformance.chat_lockstep import pair_with_spec
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import DECLARATIONS, RULES_VERSIONS, SCHEMA_VERSION
+from telegraft.impl.chat.commands.declarations import registry
+from telegraft.impl.chat.commands.traits import Access, Reads
+from telegraft.impl.chat.rules.dispatch import WithinBudget
+from telegraft.model_checks.conformance.chat_lockstep import pair_with_spec
 
 
 @pytest.fixture(autouse=True)

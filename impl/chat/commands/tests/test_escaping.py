@@ -2,8 +2,8 @@
 
 from itertools import product
 
-from impl.chat.commands import PutChunk, WriteInSession, decode_command, encode_command
-from impl.storage.codec import FRAME_MAGIC
+from telegraft.impl.chat.commands import PutChunk, WriteInSession, decode_command, encode_command
+from telegraft.impl.storage.codec import FRAME_MAGIC
 
 
 def test_entry_of_a_chunk_never_holds_the_magic_of_a_frame_and_decodes_unchanged():

@@ -9,10 +9,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from harness.tools import released_commands
-from harness.tools.released_commands import current, problems, recorded
-from impl.chat import commands
-from impl.chat.commands import (
+from telegraft.harness.tools import released_commands
+from telegraft.harness.tools.released_commands import current, problems, recorded
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import (
     ABOUT,
     DESCRIBE,
     MANAGE,
@@ -28,12 +28,12 @@ from impl.chat.commands import (
     encode_command,
     schema_of,
 )
-from impl.chat.commands.batch_entry import BATCH_SCHEMA, can_batch
-from impl.chat.commands.declarations import DECLARATIONS, SCHEMA_VERSION, UNKNOWN, Values
-from model_checks.conformance.chat_lockstep import to_impl
-from model_checks.conformance.chat_rules import walks
-from model_checks.conformance.chat_rules.arguments import choices_for
-from spec.chat import account_types
+from telegraft.impl.chat.commands.batch_entry import BATCH_SCHEMA, can_batch
+from telegraft.impl.chat.commands.declarations import DECLARATIONS, SCHEMA_VERSION, UNKNOWN, Values
+from telegraft.model_checks.conformance.chat_lockstep import to_impl
+from telegraft.model_checks.conformance.chat_rules import walks
+from telegraft.model_checks.conformance.chat_rules.arguments import choices_for
+from telegraft.spec.chat import account_types
 
 KINDS = {SendAbout: ABOUT, Manage: MANAGE, Describe: DESCRIBE}
 

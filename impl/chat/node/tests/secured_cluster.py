@@ -2,20 +2,20 @@
 
 import trio
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     ClaimAdministration,
     LogIn,
     Register,
     SetRegistration,
     WriteInSession,
 )
-from impl.chat.node.claims import POLL_S
-from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
-from impl.node.tests.scripted_cluster import (
+from telegraft.impl.chat.node.claims import POLL_S
+from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
+from telegraft.impl.node.tests.scripted_cluster import (
     ScriptedCluster,
     ask,
 )
-from impl.storage.checksummed_file import replace_file
+from telegraft.impl.storage.checksummed_file import replace_file
 
 
 class Secured(ScriptedCluster):

@@ -6,14 +6,14 @@ from random import Random
 
 import trio
 
-from harness.simulation.cluster.databases import ERRORS, Databases
-from harness.simulation.cluster.state_machine_process import SimulatedProcess
-from impl.chat.search_index import SearchQuery
-from impl.chat.tests.erased_words import marker, markers_in_index
-from impl.http.header_formats import ID_MAX
-from impl.node.tests.chatting import open_chat
-from impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine
-from impl.runtime.limits import Limits
+from telegraft.harness.simulation.cluster.databases import ERRORS, Databases
+from telegraft.harness.simulation.cluster.state_machine_process import SimulatedProcess
+from telegraft.impl.chat.search_index import SearchQuery
+from telegraft.impl.chat.tests.erased_words import marker, markers_in_index
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.node.tests.chatting import open_chat
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine
+from telegraft.impl.runtime.limits import Limits
 
 LIMITS = Limits(
     segment_bytes=4096,

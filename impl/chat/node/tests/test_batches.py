@@ -2,13 +2,13 @@
 
 import pytest
 
-from impl.chat.commands import Decline
-from impl.chat.node.node import MAX_ENTRY_BYTES
-from impl.node import reasons
-from impl.node.alarms import Action, AlarmKind
-from impl.node.tests.chatting import chatting
-from impl.node.tests.replayed_log import ReplayedLog
-from model_checks.conformance.chat_lockstep import to_spec
+from telegraft.impl.chat.commands import Decline
+from telegraft.impl.chat.node.node import MAX_ENTRY_BYTES
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import Action, AlarmKind
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.replayed_log import ReplayedLog
+from telegraft.model_checks.conformance.chat_lockstep import to_spec
 
 pytestmark = pytest.mark.long
 

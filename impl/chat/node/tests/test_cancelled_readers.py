@@ -8,13 +8,13 @@ from contextlib import suppress
 import pytest
 import trio
 
-from impl.chat import state_machine
-from impl.chat.search_index import SearchQuery, words_in
-from impl.chat.state_machine import ChatStateMachine
-from impl.http.header_formats import ID_MAX
-from impl.node.service import NotDone
-from impl.node.tests.applier_task import Task
-from impl.node.tests.chatting import chatting
+from telegraft.impl.chat import state_machine
+from telegraft.impl.chat.search_index import SearchQuery, words_in
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.applier_task import Task
+from telegraft.impl.node.tests.chatting import chatting
 
 
 async def backup(chat, timeout_s):

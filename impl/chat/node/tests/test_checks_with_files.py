@@ -8,8 +8,8 @@ from random import Random
 import pytest
 import trio
 
-from impl.chat import recovery
-from impl.chat.commands import (
+from telegraft.impl.chat import recovery
+from telegraft.impl.chat.commands import (
     CHUNK_BYTES,
     BeginUpload,
     Posted,
@@ -20,12 +20,12 @@ from impl.chat.commands import (
     SendFiles,
     SetNotificationLevel,
 )
-from impl.chat.node.tests.sole_voter import LIMITS, TICKS, sole_voter
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import abridged, database, snapshots
-from impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask, until
+from telegraft.impl.chat.node.tests.sole_voter import LIMITS, TICKS, sole_voter
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import abridged, database, snapshots
+from telegraft.impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ask, until
 
 pytestmark = pytest.mark.long
 

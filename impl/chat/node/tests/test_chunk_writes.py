@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     CHUNK_BYTES,
     BeginUpload,
     FindSession,
@@ -13,10 +13,10 @@ from impl.chat.commands import (
     Page,
     PutChunk,
 )
-from impl.node import reasons
-from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask
+from telegraft.impl.node import reasons
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ask
 
 pytestmark = pytest.mark.long
 

@@ -3,19 +3,19 @@
 import pytest
 import trio
 
-from harness.simulation.cluster.claims import has_request, secret_on
-from impl.chat.commands import (
+from telegraft.harness.simulation.cluster.claims import has_request, secret_on
+from telegraft.impl.chat.commands import (
     Done,
     MayOperate,
     QueryInSession,
     RedeemResetCode,
     Rejected,
 )
-from impl.chat.node.claims import OFFER_TIMEOUT_S, POLL_S
-from impl.chat.node.tests.secured_cluster import Secured
-from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
-from impl.node.tests.replayed_log import ReplayedLog, assert_specified
-from impl.node.tests.scripted_cluster import (
+from telegraft.impl.chat.node.claims import OFFER_TIMEOUT_S, POLL_S
+from telegraft.impl.chat.node.tests.secured_cluster import Secured
+from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
+from telegraft.impl.node.tests.replayed_log import ReplayedLog, assert_specified
+from telegraft.impl.node.tests.scripted_cluster import (
     QUIET,
     capture_node_logs,
     until,

@@ -2,12 +2,12 @@
 
 import pytest
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.chat.commands import EndSession, LogIn, Register, SetAdministrator, WriteInSession
-from impl.chat.secrets import digest_of
-from impl.http.header_formats import token_of
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.chat.commands import EndSession, LogIn, Register, SetAdministrator, WriteInSession
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.http.header_formats import token_of
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
 
 pytestmark = pytest.mark.long
 

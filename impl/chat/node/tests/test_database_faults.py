@@ -9,16 +9,16 @@ from itertools import cycle, islice
 import pytest
 import trio
 
-from harness.simulation.cluster.databases import CORRUPT, FAILED_SYNC, FULL
-from harness.simulation.faults.file_damage import snapshots_of
-from impl.chat.node.data_directory import DATABASE
-from impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
-from impl.node.tests.replayed_log import assert_specified
-from impl.node.tests.scripted_cluster import until
-from impl.node.threads.disk_io import RETRY_S
-from impl.storage.safety_copies import COPIES_FOLDER
-from model_checks.conformance.chat_lockstep import to_impl
-from spec.chat.timeline import ReadTimeline
+from telegraft.harness.simulation.cluster.databases import CORRUPT, FAILED_SYNC, FULL
+from telegraft.harness.simulation.faults.file_damage import snapshots_of
+from telegraft.impl.chat.node.data_directory import DATABASE
+from telegraft.impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
+from telegraft.impl.node.tests.replayed_log import assert_specified
+from telegraft.impl.node.tests.scripted_cluster import until
+from telegraft.impl.node.threads.disk_io import RETRY_S
+from telegraft.impl.storage.safety_copies import COPIES_FOLDER
+from telegraft.model_checks.conformance.chat_lockstep import to_impl
+from telegraft.spec.chat.timeline import ReadTimeline
 
 pytestmark = pytest.mark.long
 

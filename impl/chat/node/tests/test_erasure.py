@@ -5,21 +5,21 @@ from dataclasses import replace
 import pytest
 import trio
 
-from harness.simulation.cluster.databases import FULL
-from harness.simulation.cluster.machines import SIMULATED_LIMITS
-from impl.chat.commands import CHUNK_BYTES, ForgetTexts, RemoveFiles, Send, SendAbout
-from impl.chat.node import maintenance
-from impl.chat.node.maintenance import HOUR_MS
-from impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
-from impl.chat.node.tests.uploads import send_file
-from impl.chat.tests.erased_words import leave_stale_copies, marker, markers_in_index
-from impl.node.disk import eraser
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import (
+from telegraft.harness.simulation.cluster.databases import FULL
+from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
+from telegraft.impl.chat.commands import CHUNK_BYTES, ForgetTexts, RemoveFiles, Send, SendAbout
+from telegraft.impl.chat.node import maintenance
+from telegraft.impl.chat.node.maintenance import HOUR_MS
+from telegraft.impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
+from telegraft.impl.chat.node.tests.uploads import send_file
+from telegraft.impl.chat.tests.erased_words import leave_stale_copies, marker, markers_in_index
+from telegraft.impl.node.disk import eraser
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import (
     ask,
     until,
 )
-from impl.storage.errors import DiskFull
+from telegraft.impl.storage.errors import DiskFull
 
 pytestmark = pytest.mark.long
 

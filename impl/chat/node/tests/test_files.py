@@ -8,19 +8,27 @@ import msgspec
 import pytest
 import trio
 
-from harness.simulation.cluster.databases import FULL
-from impl.chat import commands
-from impl.chat.commands import CHUNK_BYTES, UPLOAD_LIFETIME_MS, BeginUpload, Granted, PutChunk, ReadChunk, UploadBegun
-from impl.chat.node import maintenance
-from impl.chat.node.file_quota import RESERVED_BYTES
-from impl.chat.node.tests.log_entries import entries_after
-from impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
-from impl.chat.node.tests.uploads import begin, send_file
-from impl.node.node import Node
-from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ScriptedMachine, ask, until
-from impl.runtime.formats import CHAT_VERSIONS
+from telegraft.harness.simulation.cluster.databases import FULL
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.commands import (
+    CHUNK_BYTES,
+    UPLOAD_LIFETIME_MS,
+    BeginUpload,
+    Granted,
+    PutChunk,
+    ReadChunk,
+    UploadBegun,
+)
+from telegraft.impl.chat.node import maintenance
+from telegraft.impl.chat.node.file_quota import RESERVED_BYTES
+from telegraft.impl.chat.node.tests.log_entries import entries_after
+from telegraft.impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
+from telegraft.impl.chat.node.tests.uploads import begin, send_file
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ScriptedMachine, ask, until
+from telegraft.impl.runtime.formats import CHAT_VERSIONS
 
 pytestmark = pytest.mark.long
 

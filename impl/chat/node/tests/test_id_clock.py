@@ -3,24 +3,33 @@
 import pytest
 import trio
 
-from harness.chat.replay.specified_log import commands_in
-from harness.simulation.cluster.machines import START_MS
-from impl.api.schemas.response_builders import event, message_page
-from impl.chat.commands import CloseAccount, CreateChat, CreateUser, FindSession, Join, MakeToken, Manage, Send
-from impl.chat.node.id_clock import CORRECTIONS_SINCE, LAST_MS
-from impl.chat.node.maintenance import HOUR_MS
-from impl.chat.node.version_gate import VersionGate
-from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT, unix_ms
-from impl.client import requests
-from impl.node.tests.chatting import chatting
-from impl.node.tests.replayed_log import ReplayedLog, assert_specified
-from impl.node.tests.scripted_cluster import (
+from telegraft.harness.chat.replay.specified_log import commands_in
+from telegraft.harness.simulation.cluster.machines import START_MS
+from telegraft.impl.api.schemas.response_builders import event, message_page
+from telegraft.impl.chat.commands import (
+    CloseAccount,
+    CreateChat,
+    CreateUser,
+    FindSession,
+    Join,
+    MakeToken,
+    Manage,
+    Send,
+)
+from telegraft.impl.chat.node.id_clock import CORRECTIONS_SINCE, LAST_MS
+from telegraft.impl.chat.node.maintenance import HOUR_MS
+from telegraft.impl.chat.node.version_gate import VersionGate
+from telegraft.impl.chat.snowflake import EPOCH_MS, TIME_SHIFT, unix_ms
+from telegraft.impl.client import requests
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.replayed_log import ReplayedLog, assert_specified
+from telegraft.impl.node.tests.scripted_cluster import (
     QUIET,
     ScriptedMachine,
     ask,
 )
-from spec.chat import id_ahead_ms
-from spec.chat.account_types import CorrectClock
+from telegraft.spec.chat import id_ahead_ms
+from telegraft.spec.chat.account_types import CorrectClock
 
 pytestmark = pytest.mark.long
 

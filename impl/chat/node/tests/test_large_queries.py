@@ -5,17 +5,17 @@ import threading
 
 import pytest
 
-from impl.chat import commands
-from impl.chat.out_of_process import protocol
-from impl.chat.out_of_process.tests.in_thread import InThread, opened
-from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
-from impl.chat.search_index import IndexStatus, SearchIndex
-from impl.chat.state_machine import ChatStateMachine
-from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask
-from impl.raft.messages import Entry
-from impl.runtime.limits import Limits
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.out_of_process import protocol
+from telegraft.impl.chat.out_of_process.tests.in_thread import InThread, opened
+from telegraft.impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
+from telegraft.impl.chat.search_index import IndexStatus, SearchIndex
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ask
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.runtime.limits import Limits
 
 TINY_BUDGET = Limits(max_query_instructions=8)
 

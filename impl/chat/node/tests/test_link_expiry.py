@@ -3,11 +3,11 @@
 import pytest
 import trio
 
-from impl.chat import commands
-from impl.chat.node.maintenance import HOUR_MS
-from impl.chat.rules.join_links import INVALID
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.node.maintenance import HOUR_MS
+from telegraft.impl.chat.rules.join_links import INVALID
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ask
 
 pytestmark = pytest.mark.long
 

@@ -3,10 +3,10 @@
 import pytest
 import trio
 
-from impl.chat.commands import FindSession, LogIn, Register
-from impl.chat.rules import accounts
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
-from impl.runtime.limits import Limits
+from telegraft.impl.chat.commands import FindSession, LogIn, Register
+from telegraft.impl.chat.rules import accounts
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.runtime.limits import Limits
 
 pytestmark = pytest.mark.long
 

@@ -6,8 +6,8 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from harness.simulation.cluster.claims import secret_on
-from impl.chat.commands import (
+from telegraft.harness.simulation.cluster.claims import secret_on
+from telegraft.impl.chat.commands import (
     RULES_V10,
     AskForSessions,
     ClaimAdministration,
@@ -26,19 +26,19 @@ from impl.chat.commands import (
     UserCreated,
     WriteInSession,
 )
-from impl.chat.node.claims import UNTIL_UPGRADED
-from impl.chat.node.tests.secured_cluster import Secured
-from impl.chat.secrets import CLAIM_FILE, digest_of
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import chatting, open_chat_in_session
-from impl.node.tests.monitoring import readiness
-from impl.node.tests.replayed_log import ReplayedLog, assert_specified
-from impl.node.tests.scripted_cluster import BEHIND_PROXY, QUIET, ScriptedCluster, ask, until
-from impl.runtime.config import is_loopback
-from model_checks.conformance.chat_lockstep import to_impl, to_spec
-from model_checks.conformance.chat_rules.arguments import all_requests
-from spec.chat import logins, service
-from spec.chat.account_types import InSession
+from telegraft.impl.chat.node.claims import UNTIL_UPGRADED
+from telegraft.impl.chat.node.tests.secured_cluster import Secured
+from telegraft.impl.chat.secrets import CLAIM_FILE, digest_of
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import chatting, open_chat_in_session
+from telegraft.impl.node.tests.monitoring import readiness
+from telegraft.impl.node.tests.replayed_log import ReplayedLog, assert_specified
+from telegraft.impl.node.tests.scripted_cluster import BEHIND_PROXY, QUIET, ScriptedCluster, ask, until
+from telegraft.impl.runtime.config import is_loopback
+from telegraft.model_checks.conformance.chat_lockstep import to_impl, to_spec
+from telegraft.model_checks.conformance.chat_rules.arguments import all_requests
+from telegraft.spec.chat import logins, service
+from telegraft.spec.chat.account_types import InSession
 
 pytestmark = pytest.mark.long
 

@@ -5,15 +5,15 @@ from itertools import product
 import pytest
 import trio
 
-from impl.node.service import OutcomeUnknown
-from impl.node.tests.chatting import chatting
-from impl.node.tests.replayed_log import ReplayedLog
-from impl.node.tests.scripted_cluster import QUIET, direct
-from impl.transport.framing import ForwardReply
-from model_checks.conformance.chat_lockstep import to_impl, to_spec
-from spec.chat import CreateChat, Rejected, Send
-from spec.chat.account_types import DeleteChat, EndSession, InSession, LogIn, UseSession
-from spec.chat.user_views import SetProfile
+from telegraft.impl.node.service import OutcomeUnknown
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.replayed_log import ReplayedLog
+from telegraft.impl.node.tests.scripted_cluster import QUIET, direct
+from telegraft.impl.transport.framing import ForwardReply
+from telegraft.model_checks.conformance.chat_lockstep import to_impl, to_spec
+from telegraft.spec.chat import CreateChat, Rejected, Send
+from telegraft.spec.chat.account_types import DeleteChat, EndSession, InSession, LogIn, UseSession
+from telegraft.spec.chat.user_views import SetProfile
 
 WRITES = {
     "message": lambda user, session, chat: [Send(user, chat, "a", "tea")],

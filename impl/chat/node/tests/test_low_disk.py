@@ -6,15 +6,15 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.simulation.faults.file_damage import snapshots_of
-from impl.chat.commands import CHUNK_BYTES, CancelUpload, DeleteChat, ForgetTexts, PutChunk, RemoveFiles
-from impl.chat.node import log_shortener
-from impl.chat.node.file_quota import RESERVED_BYTES
-from impl.chat.node.node import FILE_QUOTA_KIND
-from impl.chat.node.tests.uploads import begin, send_file
-from impl.chat.recovery import replayed
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ScriptedMachine, losing, until
+from telegraft.harness.simulation.faults.file_damage import snapshots_of
+from telegraft.impl.chat.commands import CHUNK_BYTES, CancelUpload, DeleteChat, ForgetTexts, PutChunk, RemoveFiles
+from telegraft.impl.chat.node import log_shortener
+from telegraft.impl.chat.node.file_quota import RESERVED_BYTES
+from telegraft.impl.chat.node.node import FILE_QUOTA_KIND
+from telegraft.impl.chat.node.tests.uploads import begin, send_file
+from telegraft.impl.chat.recovery import replayed
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ScriptedMachine, losing, until
 
 pytestmark = pytest.mark.long
 

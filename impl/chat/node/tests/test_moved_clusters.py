@@ -5,15 +5,15 @@ import re
 import pytest
 import trio
 
-from impl.api.app import create_app
-from impl.api.auth.loopback_guard import PROXY_HEADERS
-from impl.api.openapi import OPERATIONS
-from impl.api.tests.asgi import call
-from impl.chat.commands import CreateChat, CreateUser, LogIn, Register, SetAdministrator
-from impl.chat.secrets import digest_of
-from impl.http.header_formats import token_of
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
-from impl.storage.identity import read_identity_file
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.auth.loopback_guard import PROXY_HEADERS
+from telegraft.impl.api.openapi import OPERATIONS
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.chat.commands import CreateChat, CreateUser, LogIn, Register, SetAdministrator
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.http.header_formats import token_of
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.storage.identity import read_identity_file
 
 pytestmark = pytest.mark.long
 
@@ -117,7 +117,7 @@ async def test_a_node_that_joins_learns_that_its_cluster_has_accounts(tmp_path, 
 @pytest.fixture
 def long_wait(monkeypatch):
     """Keep a request waiting until the node has joined, as happens if it arrives just before."""
-    monkeypatch.setattr("impl.node.requests.request_routing.JOIN_WAIT_S", 10.0)
+    monkeypatch.setattr("telegraft.impl.node.requests.request_routing.JOIN_WAIT_S", 10.0)
 
 
 @pytest.mark.parametrize("path", ["/v1/users/me", BACKUP])

@@ -9,16 +9,16 @@ from random import Random
 import pytest
 import trio
 
-from impl.chat.commands import CustomCommand, CustomQuery, CustomReply, ListCustomDigests
-from impl.chat.out_of_process.tests.in_thread import served
-from impl.chat.tests.custom import KV
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_time
-from impl.plugin import process
-from impl.runtime.config import ConfigError
-from impl.runtime.limits import Limits
-from impl.runtime.output import leaf_exceptions
-from model_checks.conformance.chat_rules.plugin import InlineProcess
+from telegraft.impl.chat.commands import CustomCommand, CustomQuery, CustomReply, ListCustomDigests
+from telegraft.impl.chat.out_of_process.tests.in_thread import served
+from telegraft.impl.chat.tests.custom import KV
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_time
+from telegraft.impl.plugin import process
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.runtime.output import leaf_exceptions
+from telegraft.model_checks.conformance.chat_rules.plugin import InlineProcess
 
 pytestmark = pytest.mark.long
 

@@ -6,15 +6,15 @@ import os
 import pytest
 import trio
 
-from impl.chat.commands import CustomCommand, CustomQuery, SetAdministrator
-from impl.chat.rules import plugin as plugin_rules
-from impl.chat.tests.custom import KV
-from impl.node.integrity.tests.state_damage import TEXT, alter, rebuilt, send_and_commit
-from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask, until
-from impl.node.tests.snapshotting import download, files
-from impl.plugin.process import PluginProcess
+from telegraft.impl.chat.commands import CustomCommand, CustomQuery, SetAdministrator
+from telegraft.impl.chat.rules import plugin as plugin_rules
+from telegraft.impl.chat.tests.custom import KV
+from telegraft.impl.node.integrity.tests.state_damage import TEXT, alter, rebuilt, send_and_commit
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ask, until
+from telegraft.impl.node.tests.snapshotting import download, files
+from telegraft.impl.plugin.process import PluginProcess
 
 pytestmark = pytest.mark.long
 

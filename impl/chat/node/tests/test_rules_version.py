@@ -8,13 +8,13 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.chat.commands import RULES_V6, RULES_V7, RULES_V10, SCHEMA_VERSION, STEPS_SINCE, CreateUser
-from impl.chat.node.tests.log_entries import entries_after
-from impl.node.node import Node
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.chat.commands import RULES_V6, RULES_V7, RULES_V10, SCHEMA_VERSION, STEPS_SINCE, CreateUser
+from telegraft.impl.chat.node.tests.log_entries import entries_after
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ask
 
 pytestmark = pytest.mark.long
 

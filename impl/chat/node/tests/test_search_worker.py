@@ -7,24 +7,24 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from harness.simulation.cluster.databases import CORRUPT
-from impl.api.costs import SEARCH
-from impl.api.quotas import Quotas
-from impl.chat import search_index
-from impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, Rejected, Send, SendAbout
-from impl.chat.node.id_clock import CORRECTIONS_SINCE
-from impl.chat.node.tests.sole_voter import INDEXED_S, LIMITS, sole_voter
-from impl.chat.node.version_gate import VersionGate
-from impl.chat.out_of_process import server
-from impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_in
-from impl.chat.snowflake import TIME_SHIFT
-from impl.chat.state_machine import ChatStateMachine
-from impl.http.header_formats import ID_MAX
-from impl.node.service import NotDone
-from impl.node.tests.chatting import OFTEN, chatting
-from impl.node.tests.scripted_cluster import ask
-from impl.runtime.config import DEFAULT_WRITES_PER_S
-from impl.runtime.limits import Limits
+from telegraft.harness.simulation.cluster.databases import CORRUPT
+from telegraft.impl.api.costs import SEARCH
+from telegraft.impl.api.quotas import Quotas
+from telegraft.impl.chat import search_index
+from telegraft.impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, Rejected, Send, SendAbout
+from telegraft.impl.chat.node.id_clock import CORRECTIONS_SINCE
+from telegraft.impl.chat.node.tests.sole_voter import INDEXED_S, LIMITS, sole_voter
+from telegraft.impl.chat.node.version_gate import VersionGate
+from telegraft.impl.chat.out_of_process import server
+from telegraft.impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_in
+from telegraft.impl.chat.snowflake import TIME_SHIFT
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import OFTEN, chatting
+from telegraft.impl.node.tests.scripted_cluster import ask
+from telegraft.impl.runtime.config import DEFAULT_WRITES_PER_S
+from telegraft.impl.runtime.limits import Limits
 
 pytestmark = pytest.mark.long
 

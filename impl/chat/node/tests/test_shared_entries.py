@@ -9,8 +9,8 @@ from itertools import product
 import pytest
 import trio
 
-from impl.api.auth.sessions import WebhookService
-from impl.chat.commands import (
+from telegraft.impl.api.auth.sessions import WebhookService
+from telegraft.impl.chat.commands import (
     ABOUT,
     SCHEMA_VERSION,
     EndSession,
@@ -30,15 +30,15 @@ from impl.chat.commands import (
     encode_command,
     with_step_limit,
 )
-from impl.chat.commands.batch_entry import BatchEntry, can_batch, count_writes, encode_batch, shared_bytes
-from impl.chat.node.node import MAX_ENTRY_BYTES
-from impl.chat.recovery import VERIFY_BATCH, replayed
-from impl.chat.state_machine import NO_ORIGIN, writes_of
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import BEFORE_ADOPTION, chatting
-from impl.node.tests.scripted_cluster import ask
-from impl.raft.messages import Entry
-from impl.runtime.limits import Limits
+from telegraft.impl.chat.commands.batch_entry import BatchEntry, can_batch, count_writes, encode_batch, shared_bytes
+from telegraft.impl.chat.node.node import MAX_ENTRY_BYTES
+from telegraft.impl.chat.recovery import VERIFY_BATCH, replayed
+from telegraft.impl.chat.state_machine import NO_ORIGIN, writes_of
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import BEFORE_ADOPTION, chatting
+from telegraft.impl.node.tests.scripted_cluster import ask
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.runtime.limits import Limits
 
 pytestmark = pytest.mark.long
 

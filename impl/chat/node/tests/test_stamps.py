@@ -2,12 +2,12 @@
 
 import pytest
 
-from impl.chat.commands import MAX_LINK_CHATS, RegisterByLink, Send
-from impl.chat.node.id_clock import TOLERANCE_MS
-from impl.chat.snowflake import SEQUENCE_MAX, decode
-from impl.node.requests.request_routing import RETRIED
-from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
+from telegraft.impl.chat.commands import MAX_LINK_CHATS, RegisterByLink, Send
+from telegraft.impl.chat.node.id_clock import TOLERANCE_MS
+from telegraft.impl.chat.snowflake import SEQUENCE_MAX, decode
+from telegraft.impl.node.requests.request_routing import RETRIED
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import chatting
 
 BATCH = 500
 

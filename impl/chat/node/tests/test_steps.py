@@ -7,13 +7,13 @@ from dataclasses import replace
 import pytest
 import trio
 
-from harness.simulation.cluster.machines import SIMULATED_LIMITS
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.chat.commands import STEPS_SINCE, CreateChat, ListChats, Rejected
-from impl.chat.node.tests.log_entries import entries_after
-from impl.node.tests.chatting import BEFORE_ADOPTION, chatting
-from impl.node.tests.scripted_cluster import ask
+from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.chat.commands import STEPS_SINCE, CreateChat, ListChats, Rejected
+from telegraft.impl.chat.node.tests.log_entries import entries_after
+from telegraft.impl.node.tests.chatting import BEFORE_ADOPTION, chatting
+from telegraft.impl.node.tests.scripted_cluster import ask
 
 pytestmark = pytest.mark.long
 

@@ -3,9 +3,9 @@
 import pytest
 import trio
 
-from impl.chat.subscriptions.subscriber import Ended
-from impl.node.tests.chatting import chatting
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.chat.subscriptions.subscriber import Ended
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 pytestmark = pytest.mark.long
 

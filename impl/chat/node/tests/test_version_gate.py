@@ -6,8 +6,8 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from harness.chat.replay.specified_log import commands_in
-from impl.chat.commands import (
+from telegraft.harness.chat.replay.specified_log import commands_in
+from telegraft.impl.chat.commands import (
     DECLARATIONS,
     SCHEMA_VERSION,
     CreateChat,
@@ -19,19 +19,19 @@ from impl.chat.commands import (
     SendAbout,
     SetRegistration,
 )
-from impl.node.membership.cluster_clock import TIME_KIND, TIME_REQUEST_KIND
-from impl.node.membership.member_health import REPORT_KIND
-from impl.node.service import EARLIER_RELEASE, NotDone
-from impl.node.tests.chatting import BEFORE_ADOPTION, chatting, open_chat
-from impl.node.tests.replayed_log import assert_specified
-from impl.node.tests.scripted_cluster import (
+from telegraft.impl.node.membership.cluster_clock import TIME_KIND, TIME_REQUEST_KIND
+from telegraft.impl.node.membership.member_health import REPORT_KIND
+from telegraft.impl.node.service import EARLIER_RELEASE, NotDone
+from telegraft.impl.node.tests.chatting import BEFORE_ADOPTION, chatting, open_chat
+from telegraft.impl.node.tests.replayed_log import assert_specified
+from telegraft.impl.node.tests.scripted_cluster import (
     QUIET,
     ScriptedCluster,
     ask,
     direct,
     losing,
 )
-from spec import chat as spec
+from telegraft.spec import chat as spec
 
 
 @pytest.mark.long

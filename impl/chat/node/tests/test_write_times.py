@@ -4,14 +4,14 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.commands import CorrectClock, CreateUser, encode_command
-from impl.chat.node.write_times import time_of_backup, time_of_copy, time_of_database
-from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
-from impl.chat.state_machine import ChatStateMachine
-from impl.node.disk.copies import Copy, StoredState
-from impl.raft.messages import Entry
-from impl.runtime.entry_time import describe_entry
-from impl.storage.spans import Span
+from telegraft.impl.chat.commands import CorrectClock, CreateUser, encode_command
+from telegraft.impl.chat.node.write_times import time_of_backup, time_of_copy, time_of_database
+from telegraft.impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.node.disk.copies import Copy, StoredState
+from telegraft.impl.raft.messages import Entry
+from telegraft.impl.runtime.entry_time import describe_entry
+from telegraft.impl.storage.spans import Span
 
 PAYLOADS = [
     b"",

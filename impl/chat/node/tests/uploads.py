@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from impl.chat.commands import CHUNK_BYTES, BeginUpload, PutChunk, SendFiles
+from telegraft.impl.chat.commands import CHUNK_BYTES, BeginUpload, PutChunk, SendFiles
 
 
 class Sent(NamedTuple):

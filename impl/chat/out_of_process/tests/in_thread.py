@@ -4,13 +4,13 @@ import socket
 import threading
 from contextlib import suppress
 
-from impl.chat.out_of_process.proxy import Process, StateMachineProxy
-from impl.chat.out_of_process.server import StateMachineServer
-from impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.out_of_process.proxy import Process, StateMachineProxy
+from telegraft.impl.chat.out_of_process.server import StateMachineServer
+from telegraft.impl.chat.state_machine import ChatStateMachine
 
 
 class InThread(Process):
-    """Stands for ``impl.chat.out_of_process.proxy.Process``."""
+    """Stands for ``telegraft.impl.chat.out_of_process.proxy.Process``."""
 
     def __init__(self, database, *, is_child=True, machine_class=ChatStateMachine):
         self.server = StateMachineServer(database, machine_class)

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 from structlog.testing import capture_logs
 
-from impl.chat.out_of_process import protocol, server
+from telegraft.impl.chat.out_of_process import protocol, server
 
 
 def test_an_error_of_accept_is_retried(monkeypatch):

@@ -14,16 +14,16 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.out_of_process.protocol import Applied, Disconnected, Status
-from impl.chat.out_of_process.proxy import Process, StateMachineProxy
-from impl.chat.out_of_process.server import StateMachineServer, address_of, listen
-from impl.chat.out_of_process.tests.in_thread import InThread, opened
-from impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
-from impl.chat.store.cache import AuthMode
-from impl.chat.store.database import StateUnusable
-from impl.chat.tests.logs import LENGTH, digest_after, the_log
-from impl.node.state_machine import SnapshotAbandoned
-from impl.raft.messages import Entry
+from telegraft.impl.chat.out_of_process.protocol import Applied, Disconnected, Status
+from telegraft.impl.chat.out_of_process.proxy import Process, StateMachineProxy
+from telegraft.impl.chat.out_of_process.server import StateMachineServer, address_of, listen
+from telegraft.impl.chat.out_of_process.tests.in_thread import InThread, opened
+from telegraft.impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
+from telegraft.impl.chat.store.cache import AuthMode
+from telegraft.impl.chat.store.database import StateUnusable
+from telegraft.impl.chat.tests.logs import LENGTH, digest_after, the_log
+from telegraft.impl.node.state_machine import SnapshotAbandoned
+from telegraft.impl.raft.messages import Entry
 
 BATCH = 20
 BATCHES_IN_COMMIT = 3
@@ -143,9 +143,9 @@ def test_entries_are_sent_ahead_as_far_as_the_credit_allows(credit_bytes, most, 
 NODE = """
 import os, sys
 from pathlib import Path
-from impl.chat.out_of_process.proxy import Process
-from impl.chat.out_of_process.tests.in_thread import opened
-from impl.chat.tests.logs import the_log
+from telegraft.impl.chat.out_of_process.proxy import Process
+from telegraft.impl.chat.out_of_process.tests.in_thread import opened
+from telegraft.impl.chat.tests.logs import the_log
 path = Path(sys.argv[1])
 machine = opened(Process(path, is_child=True), path)
 machine.apply(the_log()[:60])

@@ -8,9 +8,9 @@ from threading import Event
 
 import pytest
 
-from impl.chat.commands import FindSession
-from impl.chat.out_of_process import protocol, server
-from impl.chat.store.database import Origin
+from telegraft.impl.chat.commands import FindSession
+from telegraft.impl.chat.out_of_process import protocol, server
+from telegraft.impl.chat.store.database import Origin
 
 OPEN = protocol.Open(protocol.VERSION, Origin(), "")
 READ_USERS = "import sqlite3, sys; sqlite3.connect(sys.argv[1], timeout=0).execute('SELECT * FROM users')"

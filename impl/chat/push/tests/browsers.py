@@ -12,10 +12,10 @@ import trio
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from impl.chat import commands
-from impl.chat.push.keys import ServerKey, new_key
-from impl.chat.push.responses import Response
-from impl.node.tests.scripted_cluster import QUIET, QUIET_LIMITS, ScriptedCluster
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.push.keys import ServerKey, new_key
+from telegraft.impl.chat.push.responses import Response
+from telegraft.impl.node.tests.scripted_cluster import QUIET, QUIET_LIMITS, ScriptedCluster
 
 CONTACT = "mailto:ops@example.org"
 PEM = new_key()

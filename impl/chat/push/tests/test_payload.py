@@ -2,9 +2,9 @@ import json
 
 import pytest
 
-from impl.chat.commands import Activity, File, Message, OwnChat, User
-from impl.chat.push.payload import Notification, encode_payload
-from impl.chat.push.tests.browsers import SERVER_KEY, Browser
+from telegraft.impl.chat.commands import Activity, File, Message, OwnChat, User
+from telegraft.impl.chat.push.payload import Notification, encode_payload
+from telegraft.impl.chat.push.tests.browsers import SERVER_KEY, Browser
 
 
 def payload_of(text, kind="text", name="Ann", files=(), bot="", chat=""):

@@ -1,6 +1,6 @@
 import pytest
 
-from impl.chat.push.responses import Response
+from telegraft.impl.chat.push.responses import Response
 
 
 @pytest.mark.parametrize(

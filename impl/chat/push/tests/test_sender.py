@@ -8,16 +8,16 @@ import pytest
 import trio
 from py_vapid import Vapid02
 
-from impl.chat import commands
-from impl.chat.out_of_process import proxy
-from impl.chat.out_of_process.tests.in_thread import InThread
-from impl.chat.push import client, recipient, responses, sender
-from impl.chat.push.client import REQUESTS_PER_SERVICE
-from impl.chat.push.keys import new_key
-from impl.chat.push.responses import Response
-from impl.chat.push.tests.browsers import CONTACT, HANG, SERVER_KEY, subscribed_team
-from impl.chat.rules import accounts
-from impl.node.tests.scripted_cluster import capture_node_logs, until
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.out_of_process import proxy
+from telegraft.impl.chat.out_of_process.tests.in_thread import InThread
+from telegraft.impl.chat.push import client, recipient, responses, sender
+from telegraft.impl.chat.push.client import REQUESTS_PER_SERVICE
+from telegraft.impl.chat.push.keys import new_key
+from telegraft.impl.chat.push.responses import Response
+from telegraft.impl.chat.push.tests.browsers import CONTACT, HANG, SERVER_KEY, subscribed_team
+from telegraft.impl.chat.rules import accounts
+from telegraft.impl.node.tests.scripted_cluster import capture_node_logs, until
 
 pytestmark = pytest.mark.long
 

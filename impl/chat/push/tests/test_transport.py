@@ -9,11 +9,11 @@ import pytest
 import trio
 import trustme
 
-from impl.chat.push import transport as transport_module
-from impl.chat.push.responses import Response
-from impl.chat.push.transport import HttpTransport, tls_context
-from impl.node.tests.scripted_cluster import until
-from impl.runtime.push_hosts import Destination, Origin
+from telegraft.impl.chat.push import transport as transport_module
+from telegraft.impl.chat.push.responses import Response
+from telegraft.impl.chat.push.transport import HttpTransport, tls_context
+from telegraft.impl.node.tests.scripted_cluster import until
+from telegraft.impl.runtime.push_hosts import Destination, Origin
 
 pytestmark = pytest.mark.long
 

@@ -6,9 +6,9 @@ import shutil
 from contextlib import closing
 from pathlib import Path
 
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.tests.logs import LENGTH, digest_after, the_log
-from impl.raft.messages import Entry
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.tests.logs import LENGTH, digest_after, the_log
+from telegraft.impl.raft.messages import Entry
 
 
 def in_batches(machine: ChatStateMachine, log: list[Entry], size: int) -> None:

@@ -6,11 +6,11 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import database
-from impl.chat.store.database import Checkpoints
-from impl.chat.tests.logs import LENGTH, digest_after, the_log
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import database
+from telegraft.impl.chat.store.database import Checkpoints
+from telegraft.impl.chat.tests.logs import LENGTH, digest_after, the_log
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 
 @pytest.fixture

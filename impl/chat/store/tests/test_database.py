@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     AskForSessions,
     CreateChat,
     CreateUser,
@@ -19,20 +19,20 @@ from impl.chat.commands import (
     Write,
     encode_command,
 )
-from impl.chat.recovery import applied_in
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import database
-from impl.chat.store.database import (
+from telegraft.impl.chat.recovery import applied_in
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import database
+from telegraft.impl.chat.store.database import (
     DATABASE_VERSION,
     Origin,
     StateDamaged,
     StateUnusable,
     is_corruption,
 )
-from impl.chat.store.snapshots import prepare_state
-from impl.chat.store.tests.files import check_every_transaction
-from impl.chat.tests.logs import applied, the_log
-from impl.raft.messages import Entry
+from telegraft.impl.chat.store.snapshots import prepare_state
+from telegraft.impl.chat.store.tests.files import check_every_transaction
+from telegraft.impl.chat.tests.logs import applied, the_log
+from telegraft.impl.raft.messages import Entry
 
 STAMP = 1 << 40
 

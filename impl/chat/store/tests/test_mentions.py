@@ -5,10 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.commands import CreateChat, CreateUser, Join, ListMentions, Send, SendAbout, encode_command
-from impl.chat.snowflake import ID_MAX
-from impl.chat.state_machine import ChatStateMachine
-from impl.raft.messages import Entry
+from telegraft.impl.chat.commands import CreateChat, CreateUser, Join, ListMentions, Send, SendAbout, encode_command
+from telegraft.impl.chat.snowflake import ID_MAX
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.raft.messages import Entry
 
 ANN, BOB, TEA = 1, 2, 3
 

@@ -5,10 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.store import snapshots
-from impl.chat.store.tests.files import pinned_pages
-from impl.chat.tests.logs import LENGTH, applied, the_log
-from impl.node.state_machine import SnapshotAbandoned
+from telegraft.impl.chat.store import snapshots
+from telegraft.impl.chat.store.tests.files import pinned_pages
+from telegraft.impl.chat.tests.logs import LENGTH, applied, the_log
+from telegraft.impl.node.state_machine import SnapshotAbandoned
 
 
 @pytest.fixture

@@ -15,16 +15,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from impl.chat.commands import CreateChat, CreateUser, DeleteChat, Send, SendAbout
-from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import scrubber
-from impl.chat.store.database import derived_data_problems
-from impl.chat.store.scrubber import stale_ranges
-from impl.chat.tests.logs import entries_of, stamp
-from impl.runtime.limits import Limits
-from impl.storage.disk import RealFile
-from impl.storage.errors import StorageFailed
+from telegraft.impl.chat.commands import CreateChat, CreateUser, DeleteChat, Send, SendAbout
+from telegraft.impl.chat.search_index import SearchIndex
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import scrubber
+from telegraft.impl.chat.store.database import derived_data_problems
+from telegraft.impl.chat.store.scrubber import stale_ranges
+from telegraft.impl.chat.tests.logs import entries_of, stamp
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.disk import RealFile
+from telegraft.impl.storage.errors import StorageFailed
 
 pytestmark = pytest.mark.long
 

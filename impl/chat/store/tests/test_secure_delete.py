@@ -3,9 +3,9 @@
 import sqlite3
 from contextlib import closing
 
-from impl.chat.commands import CreateChat, CreateUser, Send, SendAbout
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.tests.logs import entries_of, snapshot_of, stamp
+from telegraft.impl.chat.commands import CreateChat, CreateUser, Send, SendAbout
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.tests.logs import entries_of, snapshot_of, stamp
 
 MESSAGES = 300
 

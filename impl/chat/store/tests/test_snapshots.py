@@ -11,10 +11,10 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from impl.chat.commands import CreateChat, CreateUser, Send
-from impl.chat.state_machine import ChatStateMachine, OutOfOrder
-from impl.chat.store.database import Origin, StateUnusable
-from impl.chat.store.logical_state import (
+from telegraft.impl.chat.commands import CreateChat, CreateUser, Send
+from telegraft.impl.chat.state_machine import ChatStateMachine, OutOfOrder
+from telegraft.impl.chat.store.database import Origin, StateUnusable
+from telegraft.impl.chat.store.logical_state import (
     END_OF_TABLE,
     LOGICAL_TABLES,
     RETENTION_MS,
@@ -22,7 +22,7 @@ from impl.chat.store.logical_state import (
     begin_digest,
     encode_rows,
 )
-from impl.chat.store.snapshots import (
+from telegraft.impl.chat.store.snapshots import (
     FOOTER,
     HEADER,
     LATEST_FORMAT,
@@ -38,9 +38,9 @@ from impl.chat.store.snapshots import (
     prepare_state,
     read_blocks,
 )
-from impl.chat.store.statements import ROWS_PER_STATEMENT
-from impl.chat.tests.crash_points import crash_points
-from impl.chat.tests.logs import (
+from telegraft.impl.chat.store.statements import ROWS_PER_STATEMENT
+from telegraft.impl.chat.tests.crash_points import crash_points
+from telegraft.impl.chat.tests.logs import (
     LENGTH,
     MIDDLE,
     applied,
@@ -52,12 +52,12 @@ from impl.chat.tests.logs import (
     stamp,
     the_log,
 )
-from impl.node.state_machine import SnapshotAbandoned
-from impl.raft.messages import Base, Configuration, Entry, Member
-from impl.runtime.limits import Limits
-from impl.storage.disk import RealDisk, RealFile
-from impl.storage.identity import Identity
-from impl.storage.snapshots import SnapshotStore
+from telegraft.impl.node.state_machine import SnapshotAbandoned
+from telegraft.impl.raft.messages import Base, Configuration, Entry, Member
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.disk import RealDisk, RealFile
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.snapshots import SnapshotStore
 
 # --- taking ------------------------------------------------------------------------------------------------------
 

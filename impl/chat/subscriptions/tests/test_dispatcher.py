@@ -1,4 +1,4 @@
-"""The queues and counters of a dispatcher. ``model_checks.conformance`` compares its deliveries with the spec."""
+"""The queues and counters of a dispatcher. ``model_checks/conformance`` compares its deliveries with the spec."""
 
 from dataclasses import replace
 
@@ -8,13 +8,13 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from trio.testing import wait_all_tasks_blocked
 
-from impl.api.tests.subscription_server import subscription_server
-from impl.api.tests.virtual_time import in_virtual_time
-from impl.chat import commands
-from impl.chat.subscriptions.subscriber import Ended, Gap
-from impl.http.header_formats import ID_MAX
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.tests.budget import examples
+from telegraft.impl.api.tests.subscription_server import subscription_server
+from telegraft.impl.api.tests.virtual_time import in_virtual_time
+from telegraft.impl.chat import commands
+from telegraft.impl.chat.subscriptions.subscriber import Ended, Gap
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.tests.budget import examples
 
 LIMITS = replace(DEFAULT_LIMITS, queue_events=4, read_events=3, skip_events=4, dispatch_batch=1, fan_out_batch=1)
 STEPS = st.tuples(st.sampled_from(["send", "read", "read at once"]), st.integers(1, 5))

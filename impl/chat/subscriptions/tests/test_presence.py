@@ -4,13 +4,13 @@ import msgspec
 import pytest
 import trio
 
-from impl.chat.commands import CreateUser, Join, Leave, Send
-from impl.chat.subscriptions import presence
-from impl.chat.subscriptions.presence import PresenceReport
-from impl.chat.subscriptions.subscriber import ChatPresence
-from impl.http.header_formats import ID_MAX
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask
+from telegraft.impl.chat.commands import CreateUser, Join, Leave, Send
+from telegraft.impl.chat.subscriptions import presence
+from telegraft.impl.chat.subscriptions.presence import PresenceReport
+from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+from telegraft.impl.http.header_formats import ID_MAX
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import ask
 
 
 class Listening:

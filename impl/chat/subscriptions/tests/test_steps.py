@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from impl.chat.commands import Members, Missed
-from impl.chat.store.change_log import ChangeLog
-from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.runtime.limits import Limits
+from telegraft.impl.chat.commands import Members, Missed
+from telegraft.impl.chat.store.change_log import ChangeLog
+from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
+from telegraft.impl.runtime.limits import Limits
 
 SUBSCRIBERS, BATCH, CHATS = 100, 10, (1, 2, 3)
 

@@ -8,11 +8,11 @@ import httpx2
 import pytest
 import trio
 
-from harness.simulation.cluster.machines import CLUSTER_NAME
-from harness.simulation.faults.file_damage import snapshots_of
-from impl.http import header_formats
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import QUIET_LIMITS
+from telegraft.harness.simulation.cluster.machines import CLUSTER_NAME
+from telegraft.harness.simulation.faults.file_damage import snapshots_of
+from telegraft.impl.http import header_formats
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import QUIET_LIMITS
 
 pytestmark = pytest.mark.long
 

@@ -7,10 +7,10 @@ from random import Random
 
 import pytest
 
-from harness.simulation.disk import SimulatedDisk
-from impl.node.backups.backup_file import backup_draft
-from impl.node.tests.chatting import chatting
-from impl.storage.errors import SnapshotDamaged
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.node.backups.backup_file import backup_draft
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.storage.errors import SnapshotDamaged
 
 FILE = Path("/chat.backup")
 

@@ -10,19 +10,19 @@ import pytest
 import trio
 import trio.testing
 
-from harness.simulation.cluster.machines import DATA_DIR
-from impl.node import reasons
-from impl.node.backups.online_backup import BACKUP_ATTEMPTS
-from impl.node.node import BLOCKING_THREADS
-from impl.node.service import NotDone
-from impl.node.tests.chatting import OFTEN, chatting, open_chat
-from impl.node.tests.inline_workers import InlineRunner, InlineWorker
-from impl.node.tests.scripted_cluster import ScriptedCluster
-from impl.node.tests.snapshotting import SELDOM, damage, download, fails_cleanly, files
-from impl.runtime.limits import Limits
-from impl.storage.errors import StorageFailed
-from impl.storage.initialization import SNAPSHOTS_FOLDER
-from impl.storage.snapshots import SnapshotStore
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.impl.node import reasons
+from telegraft.impl.node.backups.online_backup import BACKUP_ATTEMPTS
+from telegraft.impl.node.node import BLOCKING_THREADS
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import OFTEN, chatting, open_chat
+from telegraft.impl.node.tests.inline_workers import InlineRunner, InlineWorker
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster
+from telegraft.impl.node.tests.snapshotting import SELDOM, damage, download, fails_cleanly, files
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.impl.storage.snapshots import SnapshotStore
 
 UNCONFIRMED = DATA_DIR / f"{SNAPSHOTS_FOLDER}.unconfirmed"
 

@@ -11,27 +11,35 @@ from tempfile import mkdtemp
 import pytest
 import trio
 
-from harness.simulation.cluster.claims import has_request, request_claim, secret_on
-from harness.simulation.cluster.machines import DATA_DIR
-from harness.simulation.disk import SimulatedDisk
-from harness.simulation.faults.file_damage import damage_file
-from impl.chat.commands import CatchUp, ClaimAdministration, Done, IssueResetCode, LogIn, QueryInSession, Rejected
-from impl.chat.node.maintenance import PROPOSAL_TIMEOUT_S
-from impl.chat.rules.accounts import REVOKED_CLAIM
-from impl.chat.secrets import digest_of
-from impl.cli.backup import save
-from impl.cli.restore import restore_chat
-from impl.node.backups.rescue import RESCUE_FOLDER, RETRY_S
-from impl.node.backups.restore import CannotRestore
-from impl.node.disk.data_directory import check_owner, open_directory
-from impl.node.environment import Environment
-from impl.node.tests.chatting import SESSION_SECRET, chatting
-from impl.node.tests.replayed_log import ReplayedLog, assert_specified
-from impl.node.tests.scripted_cluster import BEHIND_PROXY, QUIET, ScriptedCluster, capture_node_logs, until
-from impl.storage.checksummed_file import replace_file
-from impl.storage.errors import StorageError
-from impl.storage.identity import IDENTITY_FILE
-from spec.chat.sessions import without_claims
+from telegraft.harness.simulation.cluster.claims import has_request, request_claim, secret_on
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.harness.simulation.faults.file_damage import damage_file
+from telegraft.impl.chat.commands import (
+    CatchUp,
+    ClaimAdministration,
+    Done,
+    IssueResetCode,
+    LogIn,
+    QueryInSession,
+    Rejected,
+)
+from telegraft.impl.chat.node.maintenance import PROPOSAL_TIMEOUT_S
+from telegraft.impl.chat.rules.accounts import REVOKED_CLAIM
+from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.cli.backup import save
+from telegraft.impl.cli.restore import restore_chat
+from telegraft.impl.node.backups.rescue import RESCUE_FOLDER, RETRY_S
+from telegraft.impl.node.backups.restore import CannotRestore
+from telegraft.impl.node.disk.data_directory import check_owner, open_directory
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.tests.chatting import SESSION_SECRET, chatting
+from telegraft.impl.node.tests.replayed_log import ReplayedLog, assert_specified
+from telegraft.impl.node.tests.scripted_cluster import BEHIND_PROXY, QUIET, ScriptedCluster, capture_node_logs, until
+from telegraft.impl.storage.checksummed_file import replace_file
+from telegraft.impl.storage.errors import StorageError
+from telegraft.impl.storage.identity import IDENTITY_FILE
+from telegraft.spec.chat.sessions import without_claims
 
 pytestmark = pytest.mark.long
 

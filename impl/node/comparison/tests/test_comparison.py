@@ -7,16 +7,16 @@ from itertools import count
 import pytest
 import trio
 
-from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
-from impl.chat.search_index import SearchQuery
-from impl.chat.state_machine import ChatStateMachine
-from impl.node.comparison.rounds import COMPARISON_KIND, MIN_PEER_TIMEOUT_S
-from impl.node.disk.state_marker import MARKER_FILE
-from impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
-from impl.node.membership.member_versions import MemberVersions
-from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import (
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
+from telegraft.impl.chat.search_index import SearchQuery
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.node.comparison.rounds import COMPARISON_KIND, MIN_PEER_TIMEOUT_S
+from telegraft.impl.node.disk.state_marker import MARKER_FILE
+from telegraft.impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
+from telegraft.impl.node.membership.member_versions import MemberVersions
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import (
     until,
 )
 

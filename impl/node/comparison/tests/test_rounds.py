@@ -6,9 +6,9 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from impl.node import reasons
-from impl.node.alarms import Action, AlarmKind
-from impl.node.comparison.rounds import (
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import Action, AlarmKind
+from telegraft.impl.node.comparison.rounds import (
     ASK_S,
     COMPARISON_KIND,
     IDLE_PAUSE_RATIO,
@@ -19,7 +19,7 @@ from impl.node.comparison.rounds import (
     PEER_TIMEOUT_RATIO,
     ComparisonStatistics,
 )
-from impl.node.integrity.tests.summing_cluster import (
+from telegraft.impl.node.integrity.tests.summing_cluster import (
     DELIVERY_S,
     PERIOD_S,
     SLACK_S,
@@ -28,7 +28,7 @@ from impl.node.integrity.tests.summing_cluster import (
     Exports,
     summing,
 )
-from impl.node.tests.scripted_cluster import altering, delaying, direct, losing, until
+from telegraft.impl.node.tests.scripted_cluster import altering, delaying, direct, losing, until
 
 pytestmark = pytest.mark.long
 

@@ -1,13 +1,13 @@
-"""The node decides as ``spec.state_comparison`` does, and that rule never replaces a good state."""
+"""The node decides as ``telegraft.spec.state_comparison`` does, and that rule never replaces a good state."""
 
 from itertools import product
 
 import pytest
 
-from impl.node.comparison.tally import TRUSTED, Reading, Tally
-from impl.node.state_machine import StateDigest
-from impl.raft.messages import Configuration
-from spec import state_comparison as spec
+from telegraft.impl.node.comparison.tally import TRUSTED, Reading, Tally
+from telegraft.impl.node.state_machine import StateDigest
+from telegraft.impl.raft.messages import Configuration
+from telegraft.spec import state_comparison as spec
 
 MEMBERS = (1, 2, 3, 4)
 SILENT = "silent"

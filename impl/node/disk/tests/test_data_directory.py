@@ -7,20 +7,20 @@ from random import Random
 
 import pytest
 
-from harness.simulation.disk import SimulatedDisk
-from impl.chat.commands import CreateUser, encode_command
-from impl.chat.node.data_directory import open_chat_directory, origin_of
-from impl.chat.state_machine import ChatStateMachine
-from impl.node.disk.data_directory import last_index, log_contains
-from impl.raft.configuration import initial_configuration
-from impl.raft.messages import NOBODY, Base, Configuration, Entry, HardState, Member
-from impl.runtime.config import NodeConfig
-from impl.storage.errors import SnapshotNeeded
-from impl.storage.identity import Identity
-from impl.storage.initialization import format_directory
-from impl.storage.snapshots import SnapshotStore
-from impl.storage.wal import Wal
-from impl.tests.cleanup import closed_after_test
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.impl.chat.commands import CreateUser, encode_command
+from telegraft.impl.chat.node.data_directory import open_chat_directory, origin_of
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.node.disk.data_directory import last_index, log_contains
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.messages import NOBODY, Base, Configuration, Entry, HardState, Member
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.storage.errors import SnapshotNeeded
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.initialization import format_directory
+from telegraft.impl.storage.snapshots import SnapshotStore
+from telegraft.impl.storage.wal import Wal
+from telegraft.impl.tests.cleanup import closed_after_test
 
 DIRECTORY = Path("/node-1")
 IDENTITY = Identity("town", 1)

@@ -7,21 +7,21 @@ from contextlib import closing, contextmanager, suppress
 import pytest
 import trio
 
-from harness.simulation.cluster.environment import SimulatedThreads
-from harness.simulation.cluster.machines import DATA_DIR
-from impl.chat.state_machine import ChatStateMachine
-from impl.node.alarms import DISK_HUNG, FILES_MISSING, STATE_MACHINE_HUNG
-from impl.node.backups.rescue import RESCUE_FOLDER
-from impl.node.disk.disk_watchdog import CHECKS_PER_PROBE, HANG_CHECKS
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import OFTEN, chatting
-from impl.node.tests.watched_log import PROMPT_S, WatchedLog
-from impl.raft.messages import Base
-from impl.storage.codec import segment_name
-from impl.storage.errors import StorageFailed
-from impl.storage.snapshots import Snapshot, SnapshotStore
-from impl.storage.tests.faulty_host import DIRECTORY
-from impl.storage.tests.log_changes import Change
+from telegraft.harness.simulation.cluster.environment import SimulatedThreads
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.node.alarms import DISK_HUNG, FILES_MISSING, STATE_MACHINE_HUNG
+from telegraft.impl.node.backups.rescue import RESCUE_FOLDER
+from telegraft.impl.node.disk.disk_watchdog import CHECKS_PER_PROBE, HANG_CHECKS
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import OFTEN, chatting
+from telegraft.impl.node.tests.watched_log import PROMPT_S, WatchedLog
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.storage.codec import segment_name
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
+from telegraft.impl.storage.tests.faulty_host import DIRECTORY
+from telegraft.impl.storage.tests.log_changes import Change
 
 SLOW_TICKS = {"tick_ms": 100, "election_ticks": 10}
 MOVED = DATA_DIR.with_name("moved")

@@ -6,13 +6,13 @@ from __future__ import annotations
 import pytest
 import trio
 
-from impl.chat.commands import ListChats
-from impl.chat.out_of_process.tests.in_thread import served
-from impl.chat.store import cache
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import chatting
-from impl.runtime.limits import Limits
-from impl.storage.sync_marker import SYNC_MARKER_FILE
+from telegraft.impl.chat.commands import ListChats
+from telegraft.impl.chat.out_of_process.tests.in_thread import served
+from telegraft.impl.chat.store import cache
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.sync_marker import SYNC_MARKER_FILE
 
 pytestmark = pytest.mark.long
 

@@ -9,17 +9,17 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from harness.simulation.checks.stored_log import read_segments
-from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
-from impl.node.disk.group_commit import SYNC_BUCKETS_S, LogWriter
-from impl.node.tests.watched_log import CALL_S, PROMPT_S, WatchedLog
-from impl.node.threads.disk_io import RETRY_S, DiskMonitor
-from impl.node.threads.worker_thread import WorkerThread
-from impl.raft.events import DiskSpace, Persist
-from impl.raft.messages import HardState
-from impl.storage.errors import StorageFailed
-from impl.storage.tests.log_changes import Change, changes
-from impl.tests.budget import examples
+from telegraft.harness.simulation.checks.stored_log import read_segments
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from telegraft.impl.node.disk.group_commit import SYNC_BUCKETS_S, LogWriter
+from telegraft.impl.node.tests.watched_log import CALL_S, PROMPT_S, WatchedLog
+from telegraft.impl.node.threads.disk_io import RETRY_S, DiskMonitor
+from telegraft.impl.node.threads.worker_thread import WorkerThread
+from telegraft.impl.raft.events import DiskSpace, Persist
+from telegraft.impl.raft.messages import HardState
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.impl.storage.tests.log_changes import Change, changes
+from telegraft.impl.tests.budget import examples
 
 LARGE = Change(entries=("sectors",))
 LONG = Change(entries=("long",))
@@ -198,7 +198,7 @@ def test_a_disk_is_full_until_every_writer_has_found_space():
 
 
 async def test_long_log_is_removed_in_steps_between_writes_and_then_without_any(autojump_clock, monkeypatch):
-    monkeypatch.setattr("impl.storage.wal.FREE_STEP_BYTES", 1)
+    monkeypatch.setattr("telegraft.impl.storage.wal.FREE_STEP_BYTES", 1)
     async with WatchedLog().running() as log:
         await log.write(*[LARGE] * 12)
         log.take(Change("compact"), Change())
@@ -211,7 +211,7 @@ async def test_long_log_is_removed_in_steps_between_writes_and_then_without_any(
 
 
 async def test_removal_in_steps_goes_on_while_a_write_waits_for_space(autojump_clock, monkeypatch):
-    monkeypatch.setattr("impl.storage.wal.FREE_STEP_BYTES", 1)
+    monkeypatch.setattr("telegraft.impl.storage.wal.FREE_STEP_BYTES", 1)
     async with WatchedLog().running() as log:
         await log.write(*[LARGE] * 12)
         log.host.disk.capacity_bytes = log.host.disk.used_bytes // 2

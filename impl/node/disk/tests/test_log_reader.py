@@ -11,24 +11,24 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from harness.simulation.checks.stored_log import LogState, Record
-from harness.simulation.cluster.machines import DATA_DIR
-from harness.simulation.disk import SimulatedDisk
-from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
-from impl.node.disk.log_reader import LogReader
-from impl.node.service import NotDone
-from impl.node.tests.chatting import OFTEN, chatting, open_chat
-from impl.node.tests.inline_workers import InlineRunner
-from impl.node.tests.scripted_cluster import ScriptedCluster
-from impl.raft.events import Loaded
-from impl.raft.log import ENTRY_OVERHEAD_BYTES, RaftLog
-from impl.runtime.limits import Limits
-from impl.storage.errors import StorageFailed
-from impl.storage.identity import Identity
-from impl.storage.tests.log_changes import Change, changes
-from impl.storage.wal import Wal
-from impl.tests.budget import examples
-from model_checks.conformance.traces.validation import validate
+from telegraft.harness.simulation.checks.stored_log import LogState, Record
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.harness.simulation.disk import SimulatedDisk
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from telegraft.impl.node.disk.log_reader import LogReader
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import OFTEN, chatting, open_chat
+from telegraft.impl.node.tests.inline_workers import InlineRunner
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster
+from telegraft.impl.raft.events import Loaded
+from telegraft.impl.raft.log import ENTRY_OVERHEAD_BYTES, RaftLog
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.storage.errors import StorageFailed
+from telegraft.impl.storage.identity import Identity
+from telegraft.impl.storage.tests.log_changes import Change, changes
+from telegraft.impl.storage.wal import Wal
+from telegraft.impl.tests.budget import examples
+from telegraft.model_checks.conformance.traces.validation import validate
 
 SMALL = Limits(max_log_memory_bytes=3000, max_entries_per_append=4, max_in_flight_appends=2, max_apply_entries=4)
 

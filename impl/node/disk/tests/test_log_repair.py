@@ -11,22 +11,22 @@ from random import Random
 import pytest
 import trio
 
-from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.disk import PowerLost
-from harness.simulation.faults.file_damage import (
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
+from telegraft.harness.simulation.cluster.plan import Fault, Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.disk import PowerLost
+from telegraft.harness.simulation.faults.file_damage import (
     DirectoryCopy,
     erase_log_end,
     flip_last_write,
     segments_of,
     snapshots_of,
 )
-from impl.node.disk.data_directory import open_directory
-from impl.node.integrity.log_guard import LogGuard
-from impl.node.tests.chatting import chatting
-from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
-from impl.storage.errors import LogDamaged
+from telegraft.impl.node.disk.data_directory import open_directory
+from telegraft.impl.node.integrity.log_guard import LogGuard
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.log_damage import alarms, assert_repaired, flip_text
+from telegraft.impl.storage.errors import LogDamaged
 
 SMALL_SEGMENTS = replace(SIMULATED_LIMITS, segment_bytes=1024)
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from harness.simulation.cluster.machines import DATA_DIR
-from impl.node.tests.scripted_cluster import ScriptedCluster
-from impl.storage.errors import LogDamaged
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster
+from telegraft.impl.storage.errors import LogDamaged
 
 pytestmark = pytest.mark.long
 

@@ -1,3 +1,3 @@
 """Shares the fixtures for tests of complete nodes."""
 
-from impl.node.tests.conftest import _check_refusal_reasons, everywhere  # noqa: F401
+from telegraft.impl.node.tests.conftest import _check_refusal_reasons, everywhere  # noqa: F401

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import trio
 
-from impl.node.tests.scripted_cluster import until
+from telegraft.impl.node.tests.scripted_cluster import until
 
 TEXT = "pay 1000"
 

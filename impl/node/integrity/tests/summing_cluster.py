@@ -8,16 +8,16 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from harness.simulation.cluster.machines import DATA_DIR
-from harness.simulation.runtime.scheduler import wait_out
-from impl.node.alarms import DIVERGED
-from impl.node.comparison.rounds import MAX_RUNNING_ROUNDS
-from impl.node.disk.data_directory import open_directory
-from impl.node.disk.state_marker import MARKER_FILE
-from impl.node.node import Node
-from impl.node.state_machine import Application, SnapshotAbandoned, StateDigest
-from impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, direct
-from impl.runtime.limits import Limits
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.harness.simulation.runtime.scheduler import wait_out
+from telegraft.impl.node.alarms import DIVERGED
+from telegraft.impl.node.comparison.rounds import MAX_RUNNING_ROUNDS
+from telegraft.impl.node.disk.data_directory import open_directory
+from telegraft.impl.node.disk.state_marker import MARKER_FILE
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.state_machine import Application, SnapshotAbandoned, StateDigest
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, direct
+from telegraft.impl.runtime.limits import Limits
 
 PERIOD_S = 3.0
 SNAPSHOT_ENTRIES = 6

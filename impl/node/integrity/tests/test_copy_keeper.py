@@ -11,17 +11,17 @@ from unittest.mock import patch
 import pytest
 import trio
 
-from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
-from harness.simulation.faults.file_damage import flip_last_write, snapshots_of
-from impl.chat.commands import CreateUser, RemoveFiles
-from impl.chat.node.tests.uploads import send_file
-from impl.node import alarms as alarm_kinds
-from impl.node.alarms import FOREIGN_PEER, AlarmKind
-from impl.node.comparison.rounds import COMPARISON_KIND
-from impl.node.service import ComparisonResult
-from impl.node.tests.chatting import chatting
-from impl.node.tests.log_damage import alarms, files_of, flip_text
-from impl.node.tests.scripted_cluster import direct, losing, until
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
+from telegraft.harness.simulation.faults.file_damage import flip_last_write, snapshots_of
+from telegraft.impl.chat.commands import CreateUser, RemoveFiles
+from telegraft.impl.chat.node.tests.uploads import send_file
+from telegraft.impl.node import alarms as alarm_kinds
+from telegraft.impl.node.alarms import FOREIGN_PEER, AlarmKind
+from telegraft.impl.node.comparison.rounds import COMPARISON_KIND
+from telegraft.impl.node.service import ComparisonResult
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.log_damage import alarms, files_of, flip_text
+from telegraft.impl.node.tests.scripted_cluster import direct, losing, until
 
 pytestmark = pytest.mark.long
 

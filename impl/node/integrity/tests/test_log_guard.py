@@ -7,16 +7,16 @@ from random import Random
 import pytest
 import trio
 
-from harness.simulation.cluster.machines import DATA_DIR
-from harness.simulation.faults.file_damage import DirectoryCopy, erase_log_end, segments_of
-from impl.node.alarms import FENCED
-from impl.node.integrity.log_guard import MARK_PERIOD_S
-from impl.node.tests.chatting import chatting
-from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
-from impl.node.tests.scripted_cluster import QUIET, until
-from impl.raft.messages import AppendEntries, Entry
-from impl.storage.integrity_file import INTEGRITY_FILE
-from impl.storage.log_replacement import damaged_log_folders
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.harness.simulation.faults.file_damage import DirectoryCopy, erase_log_end, segments_of
+from telegraft.impl.node.alarms import FENCED
+from telegraft.impl.node.integrity.log_guard import MARK_PERIOD_S
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.log_damage import alarms, assert_repaired, flip_text
+from telegraft.impl.node.tests.scripted_cluster import QUIET, until
+from telegraft.impl.raft.messages import AppendEntries, Entry
+from telegraft.impl.storage.integrity_file import INTEGRITY_FILE
+from telegraft.impl.storage.log_replacement import damaged_log_folders
 
 pytestmark = pytest.mark.long
 

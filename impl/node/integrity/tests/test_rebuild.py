@@ -7,13 +7,13 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from harness.simulation.cluster.machines import DATA_DIR
-from impl.node import reasons
-from impl.node.alarms import DISPUTED
-from impl.node.comparison.rounds import COMPARISON_KIND, MIN_PAUSE_S, MIN_PEER_TIMEOUT_S
-from impl.node.disk.state_marker import UNVERIFIED, create_marker
-from impl.node.integrity.rebuild import CHUNK_KIND, FETCH_KIND
-from impl.node.integrity.tests.summing_cluster import (
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.impl.node import reasons
+from telegraft.impl.node.alarms import DISPUTED
+from telegraft.impl.node.comparison.rounds import COMPARISON_KIND, MIN_PAUSE_S, MIN_PEER_TIMEOUT_S
+from telegraft.impl.node.disk.state_marker import UNVERIFIED, create_marker
+from telegraft.impl.node.integrity.rebuild import CHUNK_KIND, FETCH_KIND
+from telegraft.impl.node.integrity.tests.summing_cluster import (
     DELIVERY_S,
     PADDING,
     SLACK_S,
@@ -21,8 +21,8 @@ from impl.node.integrity.tests.summing_cluster import (
     Unreadable,
     summing,
 )
-from impl.node.tests.scripted_cluster import altering, delaying, direct, losing, until
-from impl.runtime.formats import FORMAT_6
+from telegraft.impl.node.tests.scripted_cluster import altering, delaying, direct, losing, until
+from telegraft.impl.runtime.formats import FORMAT_6
 
 pytestmark = pytest.mark.long
 

@@ -6,14 +6,14 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from harness.simulation.cluster.machines import DATA_DIR
-from harness.simulation.faults.file_damage import DirectoryCopy, segments_of, snapshots_of
-from impl.node.tests.chatting import chatting
-from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
-from impl.raft.events import Receive
-from impl.raft.messages import TimeoutNow
-from impl.storage.incarnation_file import IncarnationFile
-from impl.storage.integrity_file import IntegrityFile
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.harness.simulation.faults.file_damage import DirectoryCopy, segments_of, snapshots_of
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.log_damage import alarms, assert_repaired, flip_text
+from telegraft.impl.raft.events import Receive
+from telegraft.impl.raft.messages import TimeoutNow
+from telegraft.impl.storage.incarnation_file import IncarnationFile
+from telegraft.impl.storage.integrity_file import IntegrityFile
 
 pytestmark = pytest.mark.long
 

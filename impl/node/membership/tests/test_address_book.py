@@ -9,12 +9,12 @@ from hypothesis import strategies as st
 from msgspec import msgpack
 from trio.testing import MockClock
 
-from impl.node.membership.address_book import ANSWER_KIND, ASK_INTERVAL_S, QUESTION_KIND, AddressBook
-from impl.node.tests.directories import DATA_DIR, empty_disk, run_blocking
-from impl.raft.messages import Configuration, Member
-from impl.runtime.config import parse_address
-from impl.storage.peer_pins import Pins
-from impl.tests.budget import examples
+from telegraft.impl.node.membership.address_book import ANSWER_KIND, ASK_INTERVAL_S, QUESTION_KIND, AddressBook
+from telegraft.impl.node.tests.directories import DATA_DIR, empty_disk, run_blocking
+from telegraft.impl.raft.messages import Configuration, Member
+from telegraft.impl.runtime.config import parse_address
+from telegraft.impl.storage.peer_pins import Pins
+from telegraft.impl.tests.budget import examples
 
 MEMBERS = [Configuration((Member(1), Member(2), Member(3, 1, "logged:3"), Member(4), Member(5)), (1, 2, 3, 4, 5))]
 CONFIGURED = {2: "configured:2"}

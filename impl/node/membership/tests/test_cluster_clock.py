@@ -3,12 +3,12 @@
 import pytest
 import trio
 
-from impl.chat.commands import CreateUser
-from impl.node.alarms import CLOCK_SKEW
-from impl.node.membership.cluster_clock import ANSWER_TIMEOUT_MS, TIME_KIND
-from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting, open_chat
-from impl.node.tests.scripted_cluster import (
+from telegraft.impl.chat.commands import CreateUser
+from telegraft.impl.node.alarms import CLOCK_SKEW
+from telegraft.impl.node.membership.cluster_clock import ANSWER_TIMEOUT_MS, TIME_KIND
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import chatting, open_chat
+from telegraft.impl.node.tests.scripted_cluster import (
     QUIET,
     ScriptedCluster,
     ask,

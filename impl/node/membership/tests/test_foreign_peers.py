@@ -6,11 +6,11 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from harness.simulation.cluster.machines import DATA_DIR
-from impl.chat.commands import CreateUser
-from impl.node.node import Node
-from impl.node.tests.chatting import OFTEN, chatting, open_chat
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.impl.chat.commands import CreateUser
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.tests.chatting import OFTEN, chatting, open_chat
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
 
 MEET_S = 1.5
 """Every node dials each of its peers within this time."""

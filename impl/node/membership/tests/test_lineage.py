@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 from structlog.testing import capture_logs
 from trio.testing import MockClock
 
-from impl.node.tests.directories import INITIAL, LOG_ENTRIES, Cluster, acquaint, log_of, must_clash
-from impl.raft.messages import Base, Member
-from impl.tests.budget import examples
+from telegraft.impl.node.tests.directories import INITIAL, LOG_ENTRIES, Cluster, acquaint, log_of, must_clash
+from telegraft.impl.raft.messages import Base, Member
+from telegraft.impl.tests.budget import examples
 
 
 @pytest.fixture(params=[False, True], ids=["initial members", "one added"])

@@ -6,18 +6,18 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from impl.node.membership.member_health import REPORT_KIND, REPORT_REQUEST_KIND
-from impl.node.service import MemberHealth, NotDone, cluster_status
-from impl.node.tests.chatting import chatting
-from impl.node.tests.monitoring import assert_true_metrics, readiness
-from impl.node.tests.scripted_cluster import (
+from telegraft.impl.node.membership.member_health import REPORT_KIND, REPORT_REQUEST_KIND
+from telegraft.impl.node.service import MemberHealth, NotDone, cluster_status
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.monitoring import assert_true_metrics, readiness
+from telegraft.impl.node.tests.scripted_cluster import (
     QUIET,
     ScriptedMachine,
     losing,
     until,
 )
-from impl.runtime.log_events import PEER_REACHABLE, PEER_UNREACHABLE
-from impl.runtime.version import version
+from telegraft.impl.runtime.log_events import PEER_REACHABLE, PEER_UNREACHABLE
+from telegraft.impl.runtime.version import version
 
 
 async def members(node):

@@ -6,14 +6,14 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from impl.chat.commands import SCHEMA_VERSION
-from impl.node.membership.member_versions import LAST_UNRECORDED_SCHEMA, MemberVersions
-from impl.node.node import Node
-from impl.node.tests.scripted_cluster import (
+from telegraft.impl.chat.commands import SCHEMA_VERSION
+from telegraft.impl.node.membership.member_versions import LAST_UNRECORDED_SCHEMA, MemberVersions
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.tests.scripted_cluster import (
     QUIET,
     ScriptedCluster,
 )
-from impl.runtime.formats import FORMAT, FORMAT_6
+from telegraft.impl.runtime.formats import FORMAT, FORMAT_6
 
 
 @pytest.fixture

@@ -10,10 +10,10 @@ import structlog.testing
 import trio
 from msgspec import structs
 
-from harness.simulation.runtime.network import LinkConditions
-from impl.node import reasons
-from impl.node.membership.address_book import QUESTION_KIND
-from impl.node.membership.changes import (
+from telegraft.harness.simulation.runtime.network import LinkConditions
+from telegraft.impl.node import reasons
+from telegraft.impl.node.membership.address_book import QUESTION_KIND
+from telegraft.impl.node.membership.changes import (
     Change,
     MembershipStatistics,
     client_urls,
@@ -21,18 +21,18 @@ from impl.node.membership.changes import (
     membership_status,
     peer_addresses,
 )
-from impl.node.membership.member_health import MIN_WAIT_S, POLL_S
-from impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
-from impl.node.membership.peer_verification import MemberAt
-from impl.node.replication.futures import LeaderChanged
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import OFTEN, chatting
-from impl.raft import Core, Settings
-from impl.raft.messages import Base, Configuration, HardState, Member, TimeoutNow
-from impl.runtime.config import NodeConfig
-from impl.storage.identity import FIRST_INCARNATION
-from impl.transport import tcp
-from impl.transport.links import LINGER_S
+from telegraft.impl.node.membership.member_health import MIN_WAIT_S, POLL_S
+from telegraft.impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
+from telegraft.impl.node.membership.peer_verification import MemberAt
+from telegraft.impl.node.replication.futures import LeaderChanged
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import OFTEN, chatting
+from telegraft.impl.raft import Core, Settings
+from telegraft.impl.raft.messages import Base, Configuration, HardState, Member, TimeoutNow
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.storage.identity import FIRST_INCARNATION
+from telegraft.impl.transport import tcp
+from telegraft.impl.transport.links import LINGER_S
 
 
 async def until_removed(node):

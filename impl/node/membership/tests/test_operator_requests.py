@@ -5,13 +5,13 @@ from functools import partial
 import pytest
 import trio
 
-from impl.api.schemas.response_builders import cluster_health
-from impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
-from impl.node.reasons import NO_PLACE
-from impl.node.service import OutcomeUnknown
-from impl.node.tests.chatting import chatting
-from impl.node.tests.monitoring import assert_true_metrics, readiness
-from impl.node.tests.scripted_cluster import QUIET, capture_node_logs, until
+from telegraft.impl.api.schemas.response_builders import cluster_health
+from telegraft.impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
+from telegraft.impl.node.reasons import NO_PLACE
+from telegraft.impl.node.service import OutcomeUnknown
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.monitoring import assert_true_metrics, readiness
+from telegraft.impl.node.tests.scripted_cluster import QUIET, capture_node_logs, until
 
 pytestmark = pytest.mark.long
 

@@ -13,9 +13,9 @@ import trio
 import trio.testing
 from msgspec.structs import replace
 
-from harness.cluster.network.ports import free_ports
-from impl.node.membership import peer_verification as admission_module
-from impl.node.membership.peer_verification import (
+from telegraft.harness.cluster.network.ports import free_ports
+from telegraft.impl.node.membership import peer_verification as admission_module
+from telegraft.impl.node.membership.peer_verification import (
     REMOVE_ADVICE,
     REPLACE_ADVICE,
     STOP_ONE_ADVICE,
@@ -24,15 +24,15 @@ from impl.node.membership.peer_verification import (
     PeerVerifier,
     PeerVerifierStatistics,
 )
-from impl.node.tests.chatting import chatting
-from impl.node.tests.directories import DATA_DIR, empty_disk, run_blocking
-from impl.node.tests.scripted_cluster import ScriptedCluster
-from impl.raft.messages import AppendEntriesResponse, Configuration, Member
-from impl.storage.identity import Identity as Owner
-from impl.storage.peer_pins import Pin, Pins
-from impl.transport.framing import WIRE_VERSION, Hello, WireMessage
-from impl.transport.links import LINGER_S
-from impl.transport.tcp import Identity, NotAdmitted, TcpNetwork
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.directories import DATA_DIR, empty_disk, run_blocking
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster
+from telegraft.impl.raft.messages import AppendEntriesResponse, Configuration, Member
+from telegraft.impl.storage.identity import Identity as Owner
+from telegraft.impl.storage.peer_pins import Pin, Pins
+from telegraft.impl.transport.framing import WIRE_VERSION, Hello, WireMessage
+from telegraft.impl.transport.links import LINGER_S
+from telegraft.impl.transport.tcp import Identity, NotAdmitted, TcpNetwork
 
 OLD, PRESENT = 1, 7
 """Incarnations of node 3."""
@@ -171,7 +171,7 @@ async def test_a_restored_cluster_refuses_the_nodes_of_its_predecessor(tmp_path,
 @pytest.mark.long
 async def test_nodes_that_were_removed_while_they_were_cut_off_learn_it(tmp_path, virtual_clock, monkeypatch):
     """Their streams outlast it, so nobody dials anew: the leader, a follower, and a learner, which asks nobody."""
-    monkeypatch.setattr("impl.transport.tcp.KEEPALIVE_OPTIONS", ())
+    monkeypatch.setattr("telegraft.impl.transport.tcp.KEEPALIVE_OPTIONS", ())
     async with ScriptedCluster(tmp_path, 5, seed=1).running() as cluster:
         cluster.joiners_know_peers = True
         leader = (await cluster.leader()).config.node_id

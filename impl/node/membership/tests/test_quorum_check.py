@@ -6,10 +6,10 @@ import msgspec
 import pytest
 import trio
 
-from impl.node.membership.changes import Change, msgpack_codec
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import chatting
-from impl.raft.messages import Member
+from telegraft.impl.node.membership.changes import Change, msgpack_codec
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.raft.messages import Member
 
 pytestmark = pytest.mark.long
 

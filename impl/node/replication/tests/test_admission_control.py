@@ -7,13 +7,13 @@ from collections import Counter
 import pytest
 import trio
 
-from impl.chat.commands import Posted, Send
-from impl.chat.service import execute_each, execute_many, overload
-from impl.node.replication import admission_control
-from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
-from impl.node.tests.inline_workers import InlineRunner
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.chat.commands import Posted, Send
+from telegraft.impl.chat.service import execute_each, execute_many, overload
+from telegraft.impl.node.replication import admission_control
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.inline_workers import InlineRunner
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 
 @pytest.mark.parametrize(

@@ -11,16 +11,16 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.node.replication.applier import Applier
-from impl.node.replication.futures import DeadlineExceeded, Tokens
-from impl.node.service import NotDone
-from impl.node.tests.chatting import application
-from impl.node.tests.counting_machine import CountingMachine, EngineError, Query
-from impl.node.tests.steps import MS, outcome_of, play, settle, step, step_lists
-from impl.node.threads.disk_io import HANGS_AFTER_S, RETRY_S, DiskMonitor
-from impl.raft.messages import Base, Entry
-from impl.runtime.limits import Limits
-from impl.tests.budget import examples
+from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.futures import DeadlineExceeded, Tokens
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import application
+from telegraft.impl.node.tests.counting_machine import CountingMachine, EngineError, Query
+from telegraft.impl.node.tests.steps import MS, outcome_of, play, settle, step, step_lists
+from telegraft.impl.node.threads.disk_io import HANGS_AFTER_S, RETRY_S, DiskMonitor
+from telegraft.impl.raft.messages import Base, Entry
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.tests.budget import examples
 
 BOTH = (False, True)
 PATIENCE_S = (1.0, 0.5, 100 * MS, 0.0, MS, 4 * MS)

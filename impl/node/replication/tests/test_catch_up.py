@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from impl.node.replication.catch_up import CatchUp
-from impl.raft.log import RaftLog
-from impl.raft.messages import AppendEntries, Base, Entry, InstallSnapshot
+from telegraft.impl.node.replication.catch_up import CatchUp
+from telegraft.impl.raft.log import RaftLog
+from telegraft.impl.raft.messages import AppendEntries, Base, Entry, InstallSnapshot
 
 MAX_LAG = 5
 

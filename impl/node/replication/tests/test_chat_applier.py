@@ -15,7 +15,7 @@ import trio
 import trio.testing
 from trio.testing import wait_all_tasks_blocked
 
-from impl.chat.commands import (
+from telegraft.impl.chat.commands import (
     CatchUp,
     CreateUser,
     Cursor,
@@ -33,20 +33,20 @@ from impl.chat.commands import (
     Users,
     encode_command,
 )
-from impl.chat.node.data_directory import is_disk_full
-from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
-from impl.chat.rules.dispatch import is_short
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import cache
-from impl.node.replication.futures import Future
-from impl.node.service import NotDone
-from impl.node.tests.applier_task import ANN, FullDiskStateMachine, Task, in_memory, sqlite_error
-from impl.node.tests.chatting import chatting
-from impl.node.tests.inline_workers import InlineRunner
-from impl.node.tests.scripted_cluster import ask
-from impl.raft.events import DiskSpace
-from impl.raft.messages import NO_OP, NORMAL, Entry
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.chat.node.data_directory import is_disk_full
+from telegraft.impl.chat.out_of_process.tests.in_thread import InThread, opened, served
+from telegraft.impl.chat.rules.dispatch import is_short
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import cache
+from telegraft.impl.node.replication.futures import Future
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.applier_task import ANN, FullDiskStateMachine, Task, in_memory, sqlite_error
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.inline_workers import InlineRunner
+from telegraft.impl.node.tests.scripted_cluster import ask
+from telegraft.impl.raft.events import DiskSpace
+from telegraft.impl.raft.messages import NO_OP, NORMAL, Entry
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 
 @pytest.fixture(params=["in the node", "apart"])

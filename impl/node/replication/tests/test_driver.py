@@ -8,11 +8,11 @@ import trio
 import trio.testing
 from msgspec.structs import replace
 
-from impl.node.replication.driver import Driver
-from impl.node.tests.effect_handlers import handlers
-from impl.raft import Core, Settings
-from impl.raft.events import Effects, Persist, Persisted, Propose, Read, Receive, Tick, Unreachable
-from impl.raft.messages import (
+from telegraft.impl.node.replication.driver import Driver
+from telegraft.impl.node.tests.effect_handlers import handlers
+from telegraft.impl.raft import Core, Settings
+from telegraft.impl.raft.events import Effects, Persist, Persisted, Propose, Read, Receive, Tick, Unreachable
+from telegraft.impl.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
     Base,
@@ -22,8 +22,8 @@ from impl.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from impl.runtime.checksum import crc32c
-from impl.runtime.limits import Limits
+from telegraft.impl.runtime.checksum import crc32c
+from telegraft.impl.runtime.limits import Limits
 
 
 class Recorded(Core):

@@ -8,9 +8,9 @@ import pytest
 import trio
 import trio.testing
 
-from impl.node.replication.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
-from impl.runtime.limits import Limits
-from impl.runtime.tests.garbage import leaving_no_cycles
+from telegraft.impl.node.replication.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.runtime.tests.garbage import leaving_no_cycles
 
 
 async def ended(waiting):

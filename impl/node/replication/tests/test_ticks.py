@@ -6,11 +6,11 @@ from random import Random
 import pytest
 import trio
 
-from impl.node.replication.driver import MAX_CATCH_UP_TICKS, Driver, Ticks
-from impl.node.tests.chatting import chatting
-from impl.node.tests.effect_handlers import handlers
-from impl.raft import Core, Settings
-from impl.raft.events import Tick, Unreachable
+from telegraft.impl.node.replication.driver import MAX_CATCH_UP_TICKS, Driver, Ticks
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.effect_handlers import handlers
+from telegraft.impl.raft import Core, Settings
+from telegraft.impl.raft.events import Tick, Unreachable
 
 IDLE_S = 20
 

@@ -12,17 +12,17 @@ from typing import Any
 
 import pytest
 
-from harness.simulation.cluster.machines import CLUSTER_NAME
-from impl.chat.commands import CreateUser
-from impl.node.replication.tracing import DEFAULT_LIMIT_BYTES, Trace
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
-from impl.raft import Core, Settings
-from impl.raft.configuration import initial_configuration
-from impl.raft.events import Propose, Tick
-from impl.raft.messages import Base, HardState
-from impl.raft.step_record import DIGEST_BYTES, MAX_KNOWN_DIGESTS, RecordedEnd, digest
-from impl.runtime.config import NodeConfig
-from model_checks.conformance.traces.reader import TraceFile
+from telegraft.harness.simulation.cluster.machines import CLUSTER_NAME
+from telegraft.impl.chat.commands import CreateUser
+from telegraft.impl.node.replication.tracing import DEFAULT_LIMIT_BYTES, Trace
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.raft import Core, Settings
+from telegraft.impl.raft.configuration import initial_configuration
+from telegraft.impl.raft.events import Propose, Tick
+from telegraft.impl.raft.messages import Base, HardState
+from telegraft.impl.raft.step_record import DIGEST_BYTES, MAX_KNOWN_DIGESTS, RecordedEnd, digest
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.model_checks.conformance.traces.reader import TraceFile
 
 SECRET = b"meet me at the old bridge"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 import trio
 
-from impl.node.tests.chatting import chatting, readable
-from impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.node.tests.chatting import chatting, readable
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 
 HEARTBEAT = {"heartbeat_ticks": 50, "election_ticks": 150}
 """Two a second."""

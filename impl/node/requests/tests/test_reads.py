@@ -5,11 +5,11 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from impl.node.alarms import Action, AlarmKind, Alarms
-from impl.node.replication.futures import DeadlineExceeded, Tokens
-from impl.node.requests.reads import POLL_PAUSES_S, Reads, ReadsStatistics
-from impl.node.tests.steps import outcome_of, settle, summary
-from impl.raft.events import ReadReady, Refused
+from telegraft.impl.node.alarms import Action, AlarmKind, Alarms
+from telegraft.impl.node.replication.futures import DeadlineExceeded, Tokens
+from telegraft.impl.node.requests.reads import POLL_PAUSES_S, Reads, ReadsStatistics
+from telegraft.impl.node.tests.steps import outcome_of, settle, summary
+from telegraft.impl.raft.events import ReadReady, Refused
 
 BROKEN = AlarmKind("broken", Action.FIX, "Check it", stops_service=True)
 DEADLINE = 2.0

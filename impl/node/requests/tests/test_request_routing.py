@@ -7,21 +7,21 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from impl.chat.commands import Posted, Rejected
-from impl.chat.commands.replies import masks_stored_response
-from impl.node.replication.futures import LeaderChanged, Tokens
-from impl.node.requests.request_routing import (
+from telegraft.impl.chat.commands import Posted, Rejected
+from telegraft.impl.chat.commands.replies import masks_stored_response
+from telegraft.impl.node.replication.futures import LeaderChanged, Tokens
+from telegraft.impl.node.requests.request_routing import (
     JOIN_WAIT_S,
     LEADER_WAIT_S,
     RequestKind,
     RequestRouter,
     RequestRouterStatistics,
 )
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.steps import outcome_of, settle, summary
-from impl.raft.messages import NOBODY
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.transport.framing import Forward, ForwardReply
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.steps import outcome_of, settle, summary
+from telegraft.impl.raft.messages import NOBODY
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.transport.framing import Forward, ForwardReply
 
 FOLLOWER, LEADER, GROUP = 1, 2, 7
 RETRY_PAUSE_S = DEFAULT_LIMITS.retry_pause_s

@@ -10,20 +10,28 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.node.alarms import Action, AlarmKind, Alarms
-from impl.node.replication.driver import SAMPLE_INTERVAL_S, SAMPLE_LIFETIME_S, Driver, WriteLatencySampler
-from impl.node.replication.futures import LeaderChanged, Tokens
-from impl.node.requests.request_routing import RequestRouter
-from impl.node.requests.writes import Writes, WritesStatistics
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import application, chatting
-from impl.node.tests.effect_handlers import handlers
-from impl.node.tests.steps import MS, outcome_of, play, settle, step, step_lists, summary
-from impl.raft import Core, Settings
-from impl.raft.events import Persisted, Propose, Receive
-from impl.raft.messages import NO_OP, AppendEntries, AppendEntriesResponse, Base, Entry, RequestVoteResponse, TimeoutNow
-from impl.runtime.limits import Limits
-from impl.tests.budget import examples
+from telegraft.impl.node.alarms import Action, AlarmKind, Alarms
+from telegraft.impl.node.replication.driver import SAMPLE_INTERVAL_S, SAMPLE_LIFETIME_S, Driver, WriteLatencySampler
+from telegraft.impl.node.replication.futures import LeaderChanged, Tokens
+from telegraft.impl.node.requests.request_routing import RequestRouter
+from telegraft.impl.node.requests.writes import Writes, WritesStatistics
+from telegraft.impl.node.service import NotDone, OutcomeUnknown
+from telegraft.impl.node.tests.chatting import application, chatting
+from telegraft.impl.node.tests.effect_handlers import handlers
+from telegraft.impl.node.tests.steps import MS, outcome_of, play, settle, step, step_lists, summary
+from telegraft.impl.raft import Core, Settings
+from telegraft.impl.raft.events import Persisted, Propose, Receive
+from telegraft.impl.raft.messages import (
+    NO_OP,
+    AppendEntries,
+    AppendEntriesResponse,
+    Base,
+    Entry,
+    RequestVoteResponse,
+    TimeoutNow,
+)
+from telegraft.impl.runtime.limits import Limits
+from telegraft.impl.tests.budget import examples
 
 NODE, PEER = 1, 2
 BROKEN = AlarmKind("broken", Action.FIX, "Check it", stops_service=True)

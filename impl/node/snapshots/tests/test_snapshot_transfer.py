@@ -10,15 +10,15 @@ import pytest
 import trio
 import trio.testing
 
-from impl.node.snapshots.transfer import SnapshotTransfers, SnapshotTransferStatistics
-from impl.node.snapshots.transfer_progress import TransferProgress
-from impl.node.tests.inline_workers import InlineRunner
-from impl.raft import Settings
-from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
-from impl.raft.messages import Base, InstallSnapshot
-from impl.runtime.limits import DEFAULT_LIMITS
-from impl.storage.errors import DiskFull, SnapshotMissing
-from impl.storage.snapshots import ReceiveProgress
+from telegraft.impl.node.snapshots.transfer import SnapshotTransfers, SnapshotTransferStatistics
+from telegraft.impl.node.snapshots.transfer_progress import TransferProgress
+from telegraft.impl.node.tests.inline_workers import InlineRunner
+from telegraft.impl.raft import Settings
+from telegraft.impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
+from telegraft.impl.raft.messages import Base, InstallSnapshot
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS
+from telegraft.impl.storage.errors import DiskFull, SnapshotMissing
+from telegraft.impl.storage.snapshots import ReceiveProgress
 
 CONTENT = b"0123456789"
 HERE, GONE = Base(50, 3), Base(40, 3)

@@ -8,17 +8,17 @@ import pytest
 import trio
 from msgspec import structs
 
-from harness.simulation.cluster.machines import SIMULATED_LIMITS
-from impl.chat import recovery
-from impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
-from impl.node.node import Node
-from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import until
-from impl.node.tests.snapshotting import damage, download, files
-from impl.storage.errors import LogDamaged, StorageFailed
-from impl.storage.snapshots import SnapshotStore, SnapshotWriter
-from impl.storage.wal import Wal
+from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
+from telegraft.impl.chat import recovery
+from telegraft.impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
+from telegraft.impl.node.node import Node
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.tests.chatting import chatting
+from telegraft.impl.node.tests.scripted_cluster import until
+from telegraft.impl.node.tests.snapshotting import damage, download, files
+from telegraft.impl.storage.errors import LogDamaged, StorageFailed
+from telegraft.impl.storage.snapshots import SnapshotStore, SnapshotWriter
+from telegraft.impl.storage.wal import Wal
 
 pytestmark = pytest.mark.long
 
@@ -172,7 +172,7 @@ async def test_state_that_cannot_be_replayed_must_pass_the_check_and_an_import(
         if state == "fails the check":
             alter(chat.cluster, 1, "DELETE FROM open_chats")
         else:
-            monkeypatch.setattr("impl.chat.store.snapshots._has_expired_rows", lambda *_: True)
+            monkeypatch.setattr("telegraft.impl.chat.store.snapshots._has_expired_rows", lambda *_: True)
         with pytest.raises(NotDone):
             await download(node)
         assert (files(chat.cluster, node), node.statistics().raft.first_index) == before

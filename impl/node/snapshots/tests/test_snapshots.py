@@ -19,24 +19,24 @@ import trio.testing
 from hypothesis import example, given, settings
 from msgspec.structs import replace
 
-from harness.simulation.cluster.run import scratch_folder
-from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
-from impl.chat.commands import UseSession
-from impl.chat.store.logical_state import NEVER_AN_ID
-from impl.chat.store.snapshots import decode_header, read_blocks
-from impl.node.service import NotDone
-from impl.node.snapshots.taker import SnapshotStatistics
-from impl.node.tests.chatting import OFTEN, chatting
-from impl.node.tests.inline_workers import InlineRunner
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
-from impl.node.tests.snapshotting import SELDOM, damage, download, fails_cleanly, files
-from impl.raft.events import StoreChunk
-from impl.raft.log import ENTRY_OVERHEAD_BYTES
-from impl.raft.messages import Base
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.errors import DiskFull
-from impl.storage.snapshots import SnapshotStore, SnapshotWriter
-from impl.tests.budget import examples
+from telegraft.harness.simulation.cluster.run import scratch_folder
+from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from telegraft.impl.chat.commands import UseSession
+from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
+from telegraft.impl.chat.store.snapshots import decode_header, read_blocks
+from telegraft.impl.node.service import NotDone
+from telegraft.impl.node.snapshots.taker import SnapshotStatistics
+from telegraft.impl.node.tests.chatting import OFTEN, chatting
+from telegraft.impl.node.tests.inline_workers import InlineRunner
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.node.tests.snapshotting import SELDOM, damage, download, fails_cleanly, files
+from telegraft.impl.raft.events import StoreChunk
+from telegraft.impl.raft.log import ENTRY_OVERHEAD_BYTES
+from telegraft.impl.raft.messages import Base
+from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.storage.errors import DiskFull
+from telegraft.impl.storage.snapshots import SnapshotStore, SnapshotWriter
+from telegraft.impl.tests.budget import examples
 
 CHUNK_BYTES = 700
 """Of a snapshot that is sent: few enough for a small one to travel in many."""
@@ -390,7 +390,7 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
 ):
     """The request that waited for the older snapshot gets the newer one. An isolated node takes a snapshot only
     while a member runs an earlier release."""
-    monkeypatch.setattr("impl.node.comparison.rounds.Comparisons.is_possible", False)
+    monkeypatch.setattr("telegraft.impl.node.comparison.rounds.Comparisons.is_possible", False)
     async with chatting(tmp_path, **SELDOM) as chat:
         cluster = chat.cluster
         away, _ = await stop_one_behind_a_snapshot(chat)

@@ -11,9 +11,9 @@ import trio.testing
 from structlog.testing import capture_logs
 from trio._core._thread_cache import THREAD_CACHE
 
-from impl.node.threads import low_priority_thread, thread_start
-from impl.node.threads.disk_io import ThreadPool, run_detached
-from impl.node.threads.worker_thread import WorkerThread
+from telegraft.impl.node.threads import low_priority_thread, thread_start
+from telegraft.impl.node.threads.disk_io import ThreadPool, run_detached
+from telegraft.impl.node.threads.worker_thread import WorkerThread
 
 
 async def test_a_worker_thread_passes_on_results_and_errors_and_ends_when_closed():
@@ -62,8 +62,8 @@ async def test_worker_that_lacks_pipes_and_threads_at_first_warns_once_and_leaks
     system.close.side_effect = lambda _: closers.append(threading.current_thread()) or DEFAULT
     threads = Mock(wraps=threading)
     threads.Thread.side_effect = [Mock(start=Mock(side_effect=RuntimeError)), DEFAULT]
-    monkeypatch.setattr("impl.node.threads.worker_thread.os", system)
-    monkeypatch.setattr("impl.node.threads.worker_thread.threading", threads)
+    monkeypatch.setattr("telegraft.impl.node.threads.worker_thread.os", system)
+    monkeypatch.setattr("telegraft.impl.node.threads.worker_thread.threading", threads)
     monkeypatch.setattr(thread_start, "RETRY_S", 0)
 
     worker = WorkerThread("scarce")
@@ -127,7 +127,9 @@ async def test_canceled_wait_for_a_thread_outlasts_the_call_that_has_started_it(
 
 
 async def test_worker_that_cannot_report_a_result_fails_this_call_and_later_ones(monkeypatch):
-    monkeypatch.setattr("impl.node.threads.worker_thread.os", Mock(wraps=os, write=Mock(side_effect=MemoryError)))
+    monkeypatch.setattr(
+        "telegraft.impl.node.threads.worker_thread.os", Mock(wraps=os, write=Mock(side_effect=MemoryError))
+    )
     worker = WorkerThread("test", cancel_timeout_s=0)
     for _ in range(2):
         with trio.fail_after(10), pytest.raises(RuntimeError, match="'test' has failed") as raised:

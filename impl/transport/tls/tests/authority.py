@@ -5,8 +5,8 @@ from functools import cache
 
 import trustme
 
-from impl.transport.peer_tls import node_name
-from impl.transport.tls.certificates import CertificateFiles
+from telegraft.impl.transport.peer_tls import node_name
+from telegraft.impl.transport.tls.certificates import CertificateFiles
 
 CLUSTER = "tea"
 YESTERDAY = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=1)

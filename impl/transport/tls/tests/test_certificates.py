@@ -4,14 +4,14 @@ import datetime
 
 import pytest
 
-from impl.transport.tls.certificates import (
+from telegraft.impl.transport.tls.certificates import (
     CertificateFiles,
     CertificateUnusable,
     for_clients,
     for_peers,
 )
-from impl.transport.tls.chain import read_chain
-from impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
+from telegraft.impl.transport.tls.chain import read_chain
+from telegraft.impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
 
 NAME = f"node-1.{CLUSTER}.telegraft"
 

@@ -10,10 +10,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from structlog.testing import capture_logs
 
-from impl.transport.tls import certificates
-from impl.transport.tls.certificates import CertificateFiles, Certificates, for_clients
-from impl.transport.tls.chain import read_chain
-from impl.transport.tls.expiry import Expiry
+from telegraft.impl.transport.tls import certificates
+from telegraft.impl.transport.tls.certificates import CertificateFiles, Certificates, for_clients
+from telegraft.impl.transport.tls.chain import read_chain
+from telegraft.impl.transport.tls.expiry import Expiry
 
 
 def in_days(days):

@@ -8,10 +8,10 @@ import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from trio.testing import memory_stream_pair
 
-from impl.transport.stream import DirectStream
-from impl.transport.tls.certificates import describe_ssl_error, for_clients
-from impl.transport.tls.session import RECORD_BYTES, Session
-from impl.transport.tls.tests.authority import files
+from telegraft.impl.transport.stream import DirectStream
+from telegraft.impl.transport.tls.certificates import describe_ssl_error, for_clients
+from telegraft.impl.transport.tls.session import RECORD_BYTES, Session
+from telegraft.impl.transport.tls.tests.authority import files
 
 HANDSHAKE = b"\x16\x03\x03"
 APPLICATION_DATA = b"\x17\x03\x03"

@@ -10,10 +10,10 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from impl.http.https import Https
-from impl.transport.peer_tls import PeerSecurity
-from impl.transport.tls.certificates import POLL_INTERVAL_S, PeerContexts
-from impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files_of_node
+from telegraft.impl.http.https import Https
+from telegraft.impl.transport.peer_tls import PeerSecurity
+from telegraft.impl.transport.tls.certificates import POLL_INTERVAL_S, PeerContexts
+from telegraft.impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files_of_node
 
 
 class Watched:

@@ -4,12 +4,12 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from impl.chat import commands
-from impl.client.client import Client
-from impl.client.tests.nodes import serving
-from impl.ui.terminal.controller import Controller
-from impl.ui.terminal.screen import Screen
-from impl.ui.terminal.tty import handle_key
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.tests.nodes import serving
+from telegraft.impl.ui.terminal.controller import Controller
+from telegraft.impl.ui.terminal.screen import Screen
+from telegraft.impl.ui.terminal.tty import handle_key
 
 
 class Person:

@@ -5,12 +5,12 @@ import re
 import pytest
 import trio
 
-from impl.chat import commands
-from impl.client.client import CALL_TIMEOUT_S, Client
-from impl.client.tests.addresses import refusing_address
-from impl.client.tests.nodes import serving
-from impl.ui.terminal.tests.people import Person
-from impl.ui.terminal.tty import handle_key
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import CALL_TIMEOUT_S, Client
+from telegraft.impl.client.tests.addresses import refusing_address
+from telegraft.impl.client.tests.nodes import serving
+from telegraft.impl.ui.terminal.tests.people import Person
+from telegraft.impl.ui.terminal.tty import handle_key
 
 TIME = re.compile(r"\d\d:\d\d")
 

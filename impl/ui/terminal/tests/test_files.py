@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from impl.api.app import create_app
-from impl.client.client import Client
-from impl.ui.terminal.tests.people import bob_in_two_chats
-from impl.ui.terminal.transfers import parse_path
-from impl.ui.terminal.tty import handle_key
+from telegraft.impl.api.app import create_app
+from telegraft.impl.client.client import Client
+from telegraft.impl.ui.terminal.tests.people import bob_in_two_chats
+from telegraft.impl.ui.terminal.transfers import parse_path
+from telegraft.impl.ui.terminal.tty import handle_key
 
 pytestmark = pytest.mark.long
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.ui.terminal.line_editor import MAX_PASTE_CHARACTERS, KeyDecoder, LineEditor
+from telegraft.impl.ui.terminal.line_editor import MAX_PASTE_CHARACTERS, KeyDecoder, LineEditor
 
 
 def typed(data, line=None):

@@ -3,11 +3,11 @@
 import httpx2
 import pytest
 
-from impl.api.app import create_app
-from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat import commands
-from impl.client.client import Client
-from impl.ui.terminal.login import ChatStartError, log_in
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.in_memory_service import InMemoryService
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client
+from telegraft.impl.ui.terminal.login import ChatStartError, log_in
 
 GOOD, OTHER = "a good long one", "another long one"
 

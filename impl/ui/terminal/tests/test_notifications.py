@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
+from telegraft.impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
 
 pytestmark = pytest.mark.long
 

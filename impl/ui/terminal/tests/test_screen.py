@@ -7,9 +7,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.cells import cell_len
 
-from impl.node.tests.counting import counted_calls
-from impl.ui.terminal.screen import Screen, Tab, View
-from impl.ui.terminal.scroll_position import Row, ScrollPosition
+from telegraft.impl.node.tests.counting import counted_calls
+from telegraft.impl.ui.terminal.screen import Screen, Tab, View
+from telegraft.impl.ui.terminal.scroll_position import Row, ScrollPosition
 
 NOON = datetime(2026, 5, 1, 12, 0)
 VIEW = View(

@@ -4,12 +4,12 @@ import re
 
 import pytest
 
-from impl.chat import commands
-from impl.client.client import Client
-from impl.ui.terminal import chat_state, controller
-from impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
-from impl.ui.terminal.timeline_window import SPARE_ROWS
-from impl.ui.terminal.tty import handle_key
+from telegraft.impl.chat import commands
+from telegraft.impl.client.client import Client
+from telegraft.impl.ui.terminal import chat_state, controller
+from telegraft.impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
+from telegraft.impl.ui.terminal.timeline_window import SPARE_ROWS
+from telegraft.impl.ui.terminal.tty import handle_key
 
 pytestmark = pytest.mark.long
 

@@ -3,10 +3,10 @@
 import pytest
 import trio
 
-from impl.chat import commands
-from impl.ui.terminal import chat_state
-from impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
-from impl.ui.terminal.tty import handle_key
+from telegraft.impl.chat import commands
+from telegraft.impl.ui.terminal import chat_state
+from telegraft.impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
+from telegraft.impl.ui.terminal.tty import handle_key
 
 
 @pytest.fixture(autouse=True)

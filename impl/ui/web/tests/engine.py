@@ -9,7 +9,7 @@ from pathlib import Path
 
 import quickjs
 
-from impl.ui.web import scripts, static_files
+from telegraft.impl.ui.web import scripts, static_files
 
 HOST = "".join(Path(__file__).with_name(name).read_text() for name in ("host.js", "document.js"))
 

@@ -2,12 +2,12 @@
 
 from types import SimpleNamespace
 
-from impl.ui.web.tests.fake_node import OPEN, FakeNode, page_of
-from spec import chat
-from spec.chat import notifications, timeline, user_views
-from spec.chat.mentions import names_in
-from spec.chat.types import User
-from spec.chat.unread import unread_messages
+from telegraft.impl.ui.web.tests.fake_node import OPEN, FakeNode, page_of
+from telegraft.spec import chat
+from telegraft.spec.chat import notifications, timeline, user_views
+from telegraft.spec.chat.mentions import names_in
+from telegraft.spec.chat.types import User
+from telegraft.spec.chat.unread import unread_messages
 
 ANN, BOB, CY = 7, 8, 9
 CHAT = "all.chats.get('5')"

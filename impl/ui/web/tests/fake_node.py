@@ -3,8 +3,8 @@
 import json
 from urllib.parse import parse_qsl, urlsplit
 
-from impl.api.endpoints import markdown
-from impl.ui.web.tests.engine import Engine
+from telegraft.impl.api.endpoints import markdown
+from telegraft.impl.ui.web.tests.engine import Engine
 
 USERS = [
     {"user_id": "7", "username": "ann", "name": ""},

@@ -2,8 +2,8 @@
 
 import pytest
 
-from impl.ui.web.tests.chat_data import OPEN, RECEIVE, SHOW, entry, listed
-from impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.chat_data import OPEN, RECEIVE, SHOW, entry, listed
+from telegraft.impl.ui.web.tests.engine import Engine
 
 COUNTS = "() => [tea.marker.unread, tea.marker.mentions]"
 

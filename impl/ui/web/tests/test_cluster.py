@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.engine import Engine
 
 PEERS = {1: "http://127.0.0.1:8101", 2: "https://Node_2:443", 3: "http://[::1]:8103"}
 LOG_IN = """(origin, peers) => {

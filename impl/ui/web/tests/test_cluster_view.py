@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.engine import Engine
 
 OPEN = "() => { globalThis.shown = new cluster_view.ClusterView(new cluster.Cluster('http://n1')); }"
 ROWS = "() => shown.rows.children.map((row) => row.children.slice(0, 2).map((cell) => cell.textContent))"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from impl.ui.web.tests.chat_data import listed
-from impl.ui.web.tests.fake_node import OPEN, FakeNode
+from telegraft.impl.ui.web.tests.chat_data import listed
+from telegraft.impl.ui.web.tests.fake_node import OPEN, FakeNode
 
 TEA = "all.chats.get('5').composer"
 KEY = "telegraft.draft.7.5"

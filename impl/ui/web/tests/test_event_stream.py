@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.engine import Engine
 
 MESSAGES = 12
 OPEN = """() => {

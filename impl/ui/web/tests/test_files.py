@@ -4,9 +4,9 @@ import struct
 
 import pytest
 
-from impl.ui.web.tests.chat_data import listed
-from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.fake_node import FakeNode
+from telegraft.impl.ui.web.tests.chat_data import listed
+from telegraft.impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.fake_node import FakeNode
 
 FETCH = """() => {
   const nodes = new cluster.Cluster("http://a");

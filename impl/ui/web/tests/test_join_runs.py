@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.ui.web.tests.fake_chat import ANN, BOB, CHAT, CY, TIMELINE, FakeChat
+from telegraft.impl.ui.web.tests.fake_chat import ANN, BOB, CHAT, CY, TIMELINE, FakeChat
 
 pytestmark = pytest.mark.long
 

@@ -7,14 +7,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.chat import markdown
-from impl.chat.tests.formatting import AS_TYPED, PIECES, TEXTS, lost_and_added
-from impl.chat.tests.texts import SEEDED
-from impl.http import limits
-from impl.ui.web.static_files import assets
-from impl.ui.web.tests.chat_data import OPEN, RECEIVE, SHOW, entry, listed
-from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.fake_node import parsed
+from telegraft.impl.chat import markdown
+from telegraft.impl.chat.tests.formatting import AS_TYPED, PIECES, TEXTS, lost_and_added
+from telegraft.impl.chat.tests.texts import SEEDED
+from telegraft.impl.http import limits
+from telegraft.impl.ui.web.static_files import assets
+from telegraft.impl.ui.web.tests.chat_data import OPEN, RECEIVE, SHOW, entry, listed
+from telegraft.impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.fake_node import parsed
 
 CONNECT = "() => { chats.cluster = tea.markdown.cluster = new cluster.Cluster('http://a'); }"
 FIND = """(tag) => tea.messages.querySelectorAll(tag).map(

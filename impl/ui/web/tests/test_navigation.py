@@ -4,10 +4,10 @@ import re
 
 import pytest
 
-from impl.ui.web.static_files import assets
-from impl.ui.web.tests.chat_data import entry, listed
-from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.fake_node import OPEN, FakeNode, page_of
+from telegraft.impl.ui.web.static_files import assets
+from telegraft.impl.ui.web.tests.chat_data import entry, listed
+from telegraft.impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.fake_node import OPEN, FakeNode, page_of
 
 pytestmark = pytest.mark.long
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from impl.ui.web.tests.fake_chat import ANN, CHAT, FakeChat
-from impl.ui.web.tests.fake_node import page_of
+from telegraft.impl.ui.web.tests.fake_chat import ANN, CHAT, FakeChat
+from telegraft.impl.ui.web.tests.fake_node import page_of
 
 pytestmark = pytest.mark.long
 

@@ -4,10 +4,10 @@ import struct
 
 import pytest
 
-from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.test_files import headers_of
-from impl.ui.web.tests.test_outbox import OPEN
-from impl.ui.web.tests.test_uploads import PROBLEM, SEND, Service
+from telegraft.impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.test_files import headers_of
+from telegraft.impl.ui.web.tests.test_outbox import OPEN
+from telegraft.impl.ui.web.tests.test_uploads import PROBLEM, SEND, Service
 
 INSPECT = """async (bytes, name, size) => {
   globalThis.found = "failed";

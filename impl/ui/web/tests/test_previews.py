@@ -2,10 +2,10 @@
 
 import pytest
 
-from impl.ui.web.tests.chat_data import entry, listed
-from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.fake_node import FakeNode, page_of
-from impl.ui.web.tests.test_files import headers_of
+from telegraft.impl.ui.web.tests.chat_data import entry, listed
+from telegraft.impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.fake_node import FakeNode, page_of
+from telegraft.impl.ui.web.tests.test_files import headers_of
 
 pytestmark = pytest.mark.long
 

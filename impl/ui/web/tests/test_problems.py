@@ -4,10 +4,10 @@ import re
 
 import pytest
 
-from impl.api.error_mapping import REJECTIONS
-from impl.http import problems
-from impl.ui.web.static_files import assets
-from impl.ui.web.tests.engine import Engine
+from telegraft.impl.api.error_mapping import REJECTIONS
+from telegraft.impl.http import problems
+from telegraft.impl.ui.web.static_files import assets
+from telegraft.impl.ui.web.tests.engine import Engine
 
 API_TEXT = re.compile(r"/v1|\b(GET|PUT|POST|DELETE|JSON|API|header|id)\b")
 NOT_CAUSED_BY_USERS = {"no-state-machine", "session-needed", "session-ended"}

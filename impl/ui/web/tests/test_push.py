@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.engine import Engine
 
 BROWSER = """() => {
   const subscription = () => {

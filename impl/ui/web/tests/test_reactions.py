@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.ui.web.tests.fake_chat import ANN, BOB, CHAT, FakeChat
+from telegraft.impl.ui.web.tests.fake_chat import ANN, BOB, CHAT, FakeChat
 
 SHOWN = f"""{CHAT}.messages.all.filter((one) => one.getAttribute("className") === "reactions").flatMap(
   (one) => one.children.map((button) => button.textContent)

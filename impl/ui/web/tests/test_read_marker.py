@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.ui.web.tests.fake_chat import ANN, CHAT, MARKER, TIMELINE, FakeChat
+from telegraft.impl.ui.web.tests.fake_chat import ANN, CHAT, MARKER, TIMELINE, FakeChat
 
 ABOVE = ["↑ Unread", "Mark all read"]
 

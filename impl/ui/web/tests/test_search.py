@@ -2,9 +2,9 @@
 
 import pytest
 
-from impl.ui.web.tests.chat_data import entry, listed
-from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.fake_node import FakeNode
+from telegraft.impl.ui.web.tests.chat_data import entry, listed
+from telegraft.impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.fake_node import FakeNode
 
 SEARCH = """() => {
   const session = { user_id: "7", username: "ann" };

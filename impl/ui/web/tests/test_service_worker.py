@@ -2,8 +2,8 @@
 
 import pytest
 
-from impl.ui.web.static_files import SERVICE_WORKER, served
-from impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.static_files import SERVICE_WORKER, served
+from telegraft.impl.ui.web.tests.engine import Engine
 
 CLICK = """(script, paths, data) => {
   const listeners = {};

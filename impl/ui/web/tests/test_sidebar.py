@@ -2,8 +2,8 @@
 
 import pytest
 
-from impl.ui.web.tests.chat_data import entry, listed
-from impl.ui.web.tests.fake_node import FakeNode
+from telegraft.impl.ui.web.tests.chat_data import entry, listed
+from telegraft.impl.ui.web.tests.fake_node import FakeNode
 
 pytestmark = pytest.mark.long
 

@@ -10,13 +10,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from impl.api.app import create_app
-from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import STATUS, FakeService
-from impl.http.limits import PASSWORD_MIN_CHARACTERS
-from impl.ui.web import scripts
-from impl.ui.web.static_files import IMMUTABLE, MEDIA_TYPES, SERVICE_WORKER, assets, modules, served
-from impl.ui.web.tests.engine import Engine
+from telegraft.impl.api.app import create_app
+from telegraft.impl.api.tests.asgi import call
+from telegraft.impl.api.tests.fake_service import STATUS, FakeService
+from telegraft.impl.http.limits import PASSWORD_MIN_CHARACTERS
+from telegraft.impl.ui.web import scripts
+from telegraft.impl.ui.web.static_files import IMMUTABLE, MEDIA_TYPES, SERVICE_WORKER, assets, modules, served
+from telegraft.impl.ui.web.tests.engine import Engine
 
 TEXTS = {name: asset.content.decode() for name, asset in assets().items() if not name.endswith(".png")}
 
@@ -96,7 +96,7 @@ async def test_the_script_is_compressed_for_clients_that_accept_it():
 
 
 def test_asset_names_are_unique_across_folders():
-    files = (Path(__file__).parents[1] / "assets").rglob("*")
+    files = (Path(__file__).resolve().parents[1] / "assets").rglob("*")
     names = Counter(file.name for file in files if file.suffix in MEDIA_TYPES)
     names.update(["emoji_table.js", "versions.js"])  # generated
     assert names == dict.fromkeys(assets().keys() | modules().keys(), 1)

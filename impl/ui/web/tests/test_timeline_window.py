@@ -2,10 +2,10 @@
 
 import pytest
 
-from impl.ui.web.tests.chat_data import listed
-from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.fake_chat import CHAT, CY, TIMELINE, FakeChat
-from impl.ui.web.tests.fake_node import OPEN, page_of
+from telegraft.impl.ui.web.tests.chat_data import listed
+from telegraft.impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.fake_chat import CHAT, CY, TIMELINE, FakeChat
+from telegraft.impl.ui.web.tests.fake_node import OPEN, page_of
 
 pytestmark = pytest.mark.long
 

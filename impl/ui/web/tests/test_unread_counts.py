@@ -2,8 +2,8 @@
 
 import pytest
 
-from impl.ui.web.tests.chat_data import entry, listed
-from impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.chat_data import entry, listed
+from telegraft.impl.ui.web.tests.engine import Engine
 
 OPEN = """(items) => {
   globalThis.all = new chat_list.ChatList(new cluster.Cluster("http://a"), { user_id: "7", username: "ann" }, {});

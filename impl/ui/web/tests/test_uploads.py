@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.tests.budget import examples
-from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.test_outbox import OPEN, OUTCOMES
+from telegraft.impl.tests.budget import examples
+from telegraft.impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.test_outbox import OPEN, OUTCOMES
 
 CONTENT = list(range(18))
 SENT = [("look", [CONTENT, []])]

@@ -2,9 +2,9 @@
 
 import pytest
 
-from impl.ui.web.tests.chat_data import OPEN, SHOW, entry, listed
-from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.fake_node import FakeNode, page_of
+from telegraft.impl.ui.web.tests.chat_data import OPEN, SHOW, entry, listed
+from telegraft.impl.ui.web.tests.engine import Engine
+from telegraft.impl.ui.web.tests.fake_node import FakeNode, page_of
 
 pytestmark = pytest.mark.long
 

@@ -8,17 +8,6 @@ from typing import NamedTuple
 
 import pytest
 
-from harness.bench.histories import outages
-from harness.bench.histories.concurrent_clients import Shape, history
-from harness.bench.histories.own_models import (
-    MODELS,
-    Server,
-    Stream,
-    StreamWithVersions,
-    with_stale_read,
-    with_wrong_contents,
-)
-from harness.run.checker_process import check_in_subprocess
 from linearizability import UNKNOWN, History, Model, Operation, Outcome, check
 from linearizability.command.summary import json_summary, text_summary
 from linearizability.contracts.subclass_overrides import version_hooks
@@ -33,6 +22,17 @@ from linearizability.recording import Recording as RecordedCalls
 from linearizability.report.minimal_history import reproduction
 from linearizability.report.page import render
 from linearizability.tests.test_documentation import code_with
+from telegraft.harness.bench.histories import outages
+from telegraft.harness.bench.histories.concurrent_clients import Shape, history
+from telegraft.harness.bench.histories.own_models import (
+    MODELS,
+    Server,
+    Stream,
+    StreamWithVersions,
+    with_stale_read,
+    with_wrong_contents,
+)
+from telegraft.harness.run.checker_process import check_in_subprocess
 
 LIMIT = 30_000
 DIGESTS = 2**61 - 1
@@ -197,7 +197,7 @@ def test_a_lost_delete_that_needs_unknown_contents_refutes_nothing():
 async def test_the_checker_of_a_fault_run_uses_versions(tmp_path):
     path = tmp_path / "history.jsonl"
     path.write_text("".join(lines_of(with_stale_read(lossy(Stream()))[0])))
-    checked = await check_in_subprocess(path, 60, "harness.bench.histories.own_models:StreamWithVersions")
+    checked = await check_in_subprocess(path, 60, "telegraft.harness.bench.histories.own_models:StreamWithVersions")
     assert checked.verdict == "invalid"
     assert PROMISED in checked.reason
 

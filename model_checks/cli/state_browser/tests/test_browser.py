@@ -10,16 +10,16 @@ import httpx2
 import pytest
 import trio
 
-from model_checks.cli.state_browser import app as app_module
-from model_checks.cli.state_browser import page as page_module
-from model_checks.cli.state_browser.app import PortInUse, create_app, serve_browser
-from model_checks.cli.state_browser.page import url_for
-from model_checks.cli.state_browser.path_replay import StateBrowser, format_choices
-from model_checks.counterexamples.path_file import loads
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.counterexamples.tests import hostile, lock, paths
-from model_checks.counterexamples.tests.html_parser import Document, check_harmless
-from model_checks.counterexamples.tests.lock import Constants
+from telegraft.model_checks.cli.state_browser import app as app_module
+from telegraft.model_checks.cli.state_browser import page as page_module
+from telegraft.model_checks.cli.state_browser.app import PortInUse, create_app, serve_browser
+from telegraft.model_checks.cli.state_browser.page import url_for
+from telegraft.model_checks.cli.state_browser.path_replay import StateBrowser, format_choices
+from telegraft.model_checks.counterexamples.path_file import loads
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.counterexamples.tests import hostile, lock, paths
+from telegraft.model_checks.counterexamples.tests.html_parser import Document, check_harmless
+from telegraft.model_checks.counterexamples.tests.lock import Constants
 
 BUGGY = ModelInstance("lock", lock, paths.BUGGY)
 LOSSY = ModelInstance("lock", lock, paths.LOSSY)

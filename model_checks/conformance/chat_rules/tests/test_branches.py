@@ -4,7 +4,7 @@ import importlib.util
 
 import pytest
 
-from model_checks.conformance.chat_rules.branches import BranchCoverage
+from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ from functools import partial
 import pytest
 from typer.testing import CliRunner
 
-from impl.chat import commands, text
-from impl.chat.rules import (
+from telegraft.impl.chat import commands, text
+from telegraft.impl.chat.rules import (
     accounts,
     admission,
     chats,
@@ -25,14 +25,14 @@ from impl.chat.rules import (
     steps,
     user_views,
 )
-from impl.chat.rules import join_links as link_rules
-from impl.chat.rules import push as push_rules
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import bots, change_runs, mentions, message_details, snapshots
-from impl.chat.store.cache import TableCache
-from impl.chat.store.timeline_cache import TimelineCache
-from model_checks.cli import model_app
-from model_checks.conformance.chat_rules import (
+from telegraft.impl.chat.rules import join_links as link_rules
+from telegraft.impl.chat.rules import push as push_rules
+from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.store import bots, change_runs, mentions, message_details, snapshots
+from telegraft.impl.chat.store.cache import TableCache
+from telegraft.impl.chat.store.timeline_cache import TimelineCache
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.conformance.chat_rules import (
     boundaries,
     counterexample,
     files,
@@ -46,10 +46,10 @@ from model_checks.conformance.chat_rules import (
     texts,
     walks,
 )
-from model_checks.conformance.chat_rules.branches import BranchCoverage
-from model_checks.conformance.chat_rules.check import SIZES, check, first_failure, parts_of
-from model_checks.mutants.demo_bug_names import IN_FILES
-from spec import chat
+from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
+from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, first_failure, parts_of
+from telegraft.model_checks.mutants.demo_bug_names import IN_FILES
+from telegraft.spec import chat
 
 
 def failure_of(*scenarios):

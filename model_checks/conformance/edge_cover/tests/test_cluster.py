@@ -6,11 +6,11 @@ import copy
 
 import pytest
 
-from impl.raft.core import Core
-from impl.raft.events import Persisted, Propose, Tick
-from model_checks.conformance.edge_cover.cluster import copy_core
-from model_checks.conformance.edge_cover.driver import cover
-from model_checks.conformance.edge_cover.models import MODELS, build_graph
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Persisted, Propose, Tick
+from telegraft.model_checks.conformance.edge_cover.cluster import copy_core
+from telegraft.model_checks.conformance.edge_cover.driver import cover
+from telegraft.model_checks.conformance.edge_cover.models import MODELS, build_graph
 
 
 def leader() -> Core:

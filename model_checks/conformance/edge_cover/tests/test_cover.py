@@ -13,17 +13,24 @@ from functools import cache
 import pytest
 from typer.testing import CliRunner
 
-from impl.raft.events import Event
-from impl.raft.follower import Follower
-from impl.raft.leader import Leader
-from model_checks.cli import model_app
-from model_checks.conformance.edge_cover import report as report_module
-from model_checks.conformance.edge_cover.cluster import Trial
-from model_checks.conformance.edge_cover.models import CI, DEEP, MODELS, Model
-from model_checks.conformance.edge_cover.report import Report, cover_model, never_taken, report_lines, to_json, verdict
-from model_checks.mutants import Bug, Replacement, core, injected
-from spec.raft.server_actions import RULES
-from spec.raft.state import Action
+from telegraft.impl.raft.events import Event
+from telegraft.impl.raft.follower import Follower
+from telegraft.impl.raft.leader import Leader
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.conformance.edge_cover import report as report_module
+from telegraft.model_checks.conformance.edge_cover.cluster import Trial
+from telegraft.model_checks.conformance.edge_cover.models import CI, DEEP, MODELS, Model
+from telegraft.model_checks.conformance.edge_cover.report import (
+    Report,
+    cover_model,
+    never_taken,
+    report_lines,
+    to_json,
+    verdict,
+)
+from telegraft.model_checks.mutants import Bug, Replacement, core, injected
+from telegraft.spec.raft.server_actions import RULES
+from telegraft.spec.raft.state import Action
 
 BUGS = {**core.BUGS, **core.RESPONSE_BUGS}
 
@@ -249,7 +256,7 @@ def test_coverage_is_the_same_in_any_process() -> None:
                 sys.executable,
                 "-P",
                 "-c",
-                "from model_checks.cli import model_app; model_app()",
+                "from telegraft.model_checks.cli import model_app; model_app()",
                 "cover",
                 "--model",
                 "elections-of-3",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.conformance.edge_cover.models import MODELS, TooLarge, build_graph, payloads
-from spec import raft
-from spec.raft.state import Action, State
+from telegraft.model_checks.conformance.edge_cover.models import MODELS, TooLarge, build_graph, payloads
+from telegraft.spec import raft
+from telegraft.spec.raft.state import Action, State
 
 
 @pytest.mark.long

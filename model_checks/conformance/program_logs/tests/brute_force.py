@@ -1,14 +1,14 @@
 """Small models whose safety properties each forbid one thing, and the verdict on a log by trying every behavior.
 
 The brute force shares no code with the check. It lists what each kind of property is asked about a step, as
-``spec.language`` defines that, and looks for the forbidden answer in the list.
+``telegraft.spec.language`` defines that, and looks for the forbidden answer in the list.
 """
 
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from model_checks.explorer.tests.toys import Edge
-from spec.language import (
+from telegraft.model_checks.explorer.tests.toys import Edge
+from telegraft.spec.language import (
     Always,
     EachPair,
     EachServer,

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from model_checks.conformance.program_logs import model as log_model
-from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.saved_runs import save_runs
-from model_checks.conformance.program_logs.validation import validate
-from model_checks.explorer.result import Path as Run
-from model_checks.model_source import load_model
+from telegraft.model_checks.conformance.program_logs import model as log_model
+from telegraft.model_checks.conformance.program_logs.model import LogModel
+from telegraft.model_checks.conformance.program_logs.saved_runs import save_runs
+from telegraft.model_checks.conformance.program_logs.validation import validate
+from telegraft.model_checks.explorer.result import Path as Run
+from telegraft.model_checks.model_source import load_model
 
 CLASSES = """
 from collections import namedtuple

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from model_checks.conformance.program_logs import runs, validation
-from model_checks.conformance.program_logs.tests.test_validation import validated
+from telegraft.model_checks.conformance.program_logs import runs, validation
+from telegraft.model_checks.conformance.program_logs.tests.test_validation import validated
 
 
 class Pay(msgspec.Struct, frozen=True):

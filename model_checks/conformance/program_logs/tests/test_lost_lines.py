@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 import pytest
 
-from model_checks.conformance.program_logs.lost_lines import Kill, Losses, LostLines, TooMuchWork
-from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.validation import validate
-from model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.conformance.program_logs.lost_lines import Kill, Losses, LostLines, TooMuchWork
+from telegraft.model_checks.conformance.program_logs.model import LogModel
+from telegraft.model_checks.conformance.program_logs.validation import validate
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 
 
 class Action(NamedTuple):

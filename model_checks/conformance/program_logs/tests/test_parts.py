@@ -6,10 +6,10 @@ from collections import Counter
 
 import pytest
 
-from model_checks.conformance.program_logs import lost_lines
-from model_checks.conformance.program_logs.lost_lines import Kill, LostLines
-from model_checks.conformance.program_logs.tests.test_lost_lines import check
-from spec.language import Always
+from telegraft.model_checks.conformance.program_logs import lost_lines
+from telegraft.model_checks.conformance.program_logs.lost_lines import Kill, LostLines
+from telegraft.model_checks.conformance.program_logs.tests.test_lost_lines import check
+from telegraft.spec.language import Always
 
 NEXT = {
     "new": {"Begin": "open", "Restart": "new"},

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from model_checks.conformance.program_logs.logged_step import LoggedStep
+from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 
 
 class Action(NamedTuple):

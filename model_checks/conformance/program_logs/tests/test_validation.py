@@ -9,11 +9,11 @@ from typing import get_args
 
 import pytest
 
-from model_checks.conformance.program_logs import log_audit
-from model_checks.conformance.program_logs.log_audit import LogAudit
-from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.search import SHOWN_STEPS
-from model_checks.conformance.program_logs.tests.brute_force import (
+from telegraft.model_checks.conformance.program_logs import log_audit
+from telegraft.model_checks.conformance.program_logs.log_audit import LogAudit
+from telegraft.model_checks.conformance.program_logs.model import LogModel
+from telegraft.model_checks.conformance.program_logs.search import SHOWN_STEPS
+from telegraft.model_checks.conformance.program_logs.tests.brute_force import (
     CONSTANTS,
     SAFETY_KINDS,
     UNMET_GOALS,
@@ -27,11 +27,11 @@ from model_checks.conformance.program_logs.tests.brute_force import (
     first_violation,
     questions,
 )
-from model_checks.conformance.program_logs.validation import validate
-from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.explorer.model_audit import Audit
-from model_checks.explorer.tests.toys import Edge, Walk
-from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property, Terminal
+from telegraft.model_checks.conformance.program_logs.validation import validate
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.explorer.model_audit import Audit
+from telegraft.model_checks.explorer.tests.toys import Edge, Walk
+from telegraft.spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property, Terminal
 
 NODES = 7
 SERVERS = 3

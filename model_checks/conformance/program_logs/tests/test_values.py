@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import pytest
 
-from model_checks.conformance.program_logs.values import converted, matches
+from telegraft.model_checks.conformance.program_logs.values import converted, matches
 
 
 class Role(Enum):

@@ -8,7 +8,7 @@ from copy import deepcopy
 from pathlib import Path
 from typing import Any, TypeAlias
 
-from model_checks.conformance.traces.validation import Result, validate
+from telegraft.model_checks.conformance.traces.validation import Result, validate
 
 Record: TypeAlias = dict[str, Any]
 Recorded: TypeAlias = dict[int, list[Record]]

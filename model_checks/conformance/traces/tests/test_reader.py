@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from model_checks.cli import model_app
-from model_checks.conformance.traces.reader import InvalidTraceFile, TraceFile, find_trace_files
-from model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful
-from model_checks.conformance.traces.validation import validate
+from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.conformance.traces.reader import InvalidTraceFile, TraceFile, find_trace_files
+from telegraft.model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful
+from telegraft.model_checks.conformance.traces.validation import validate
 
 
 @pytest.fixture(scope="module")

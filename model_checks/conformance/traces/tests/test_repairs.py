@@ -7,21 +7,21 @@ from random import Random
 import pytest
 import trio
 
-from harness.campaign.raft_core.lockstep import LockstepWorld
-from harness.simulation.cluster.machines import DATA_DIR
-from harness.simulation.core.invariants import Violation
-from harness.simulation.faults.file_damage import DirectoryCopy
-from impl.node.integrity.log_guard import MARK_PERIOD_S
-from impl.node.tests.chatting import open_chat
-from impl.node.tests.log_damage import assert_repaired, flip_text
-from impl.node.tests.scripted_cluster import ScriptedCluster
-from impl.raft.core import Core
-from impl.raft.events import Forgot, Receive
-from impl.raft.messages import HardState
-from impl.storage.initialization import SNAPSHOTS_FOLDER
-from model_checks.conformance.traces.tests.corruption import judged, loaded
-from model_checks.conformance.traces.tests.recorded_world import RecordedWorld
-from model_checks.conformance.traces.validation import validate
+from telegraft.harness.campaign.raft_core.lockstep import LockstepWorld
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
+from telegraft.harness.simulation.core.invariants import Violation
+from telegraft.harness.simulation.faults.file_damage import DirectoryCopy
+from telegraft.impl.node.integrity.log_guard import MARK_PERIOD_S
+from telegraft.impl.node.tests.chatting import open_chat
+from telegraft.impl.node.tests.log_damage import assert_repaired, flip_text
+from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster
+from telegraft.impl.raft.core import Core
+from telegraft.impl.raft.events import Forgot, Receive
+from telegraft.impl.raft.messages import HardState
+from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
+from telegraft.model_checks.conformance.traces.tests.corruption import judged, loaded
+from telegraft.model_checks.conformance.traces.tests.recorded_world import RecordedWorld
+from telegraft.model_checks.conformance.traces.validation import validate
 
 pytestmark = pytest.mark.long
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from model_checks.conformance.traces.tests.corruption import Recorded, find, judged, loaded
-from model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful
+from telegraft.model_checks.conformance.traces.tests.corruption import Recorded, find, judged, loaded
+from telegraft.model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful
 
 NODES = (1, 2, 3)
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from harness.simulation.core.seed_search import first_found, seeds_from
-from model_checks.conformance.traces.tests.corruption import (
+from telegraft.harness.simulation.core.seed_search import first_found, seeds_from
+from telegraft.model_checks.conformance.traces.tests.corruption import (
     Record,
     Recorded,
     changes,
@@ -19,10 +19,10 @@ from model_checks.conformance.traces.tests.corruption import (
     loaded,
     written,
 )
-from model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful, recorded
-from model_checks.conformance.traces.validation import Result, StopKind, validate
-from model_checks.mutants import injected
-from model_checks.mutants.core import BUGS, OBLIGATION_BUGS
+from telegraft.model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful, recorded
+from telegraft.model_checks.conformance.traces.validation import Result, StopKind, validate
+from telegraft.model_checks.mutants import injected
+from telegraft.model_checks.mutants.core import BUGS, OBLIGATION_BUGS
 
 pytestmark = pytest.mark.long
 
@@ -519,7 +519,7 @@ def test_a_trace_without_clocks_is_valid(tmp_path: Path) -> None:
 
 def test_a_log_reset_to_a_snapshot_is_valid(tmp_path: Path) -> None:
     """A node has received a snapshot whole, and is killed before its log begins there: the driver makes up for that
-    before it starts the core (``impl.node.disk.data_directory``)."""
+    before it starts the core (``telegraft.impl.node.disk.data_directory``)."""
     world = RecordedWorld(3)
     world.elect(1)
     world.isolate(3)

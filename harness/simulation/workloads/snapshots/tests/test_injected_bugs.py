@@ -3,14 +3,14 @@
 import pytest
 from msgspec.structs import replace
 
-from harness.simulation.cluster.draw import draw_plan
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.run import run_plan
-from impl.node.snapshots.transfer import SnapshotTransfers
-from impl.node.state_machine import Application
-from impl.raft import Core
-from impl.transport import tcp
-from impl.transport.framing import Hello, PingHello
+from telegraft.harness.simulation.cluster.draw import draw_plan
+from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.impl.node.snapshots.transfer import SnapshotTransfers
+from telegraft.impl.node.state_machine import Application
+from telegraft.impl.raft import Core
+from telegraft.impl.transport import tcp
+from telegraft.impl.transport.framing import Hello, PingHello
 
 pytestmark = pytest.mark.long
 
@@ -29,7 +29,7 @@ def test_snapshot_with_a_later_term_fails(monkeypatch):
 
 def test_snapshot_of_a_later_state_fails(monkeypatch):
     """The node runs without its replay, which would correct the snapshot."""
-    monkeypatch.setattr("impl.chat.node.node.Application", lambda replay, **options: Application(**options))
+    monkeypatch.setattr("telegraft.impl.chat.node.node.Application", lambda replay, **options: Application(**options))
     change_result(monkeypatch, Core, "base_at", lambda base: replace(base, index=base.index - 1))
     plan = replace(SOLE_VOTER, workloads={"snapshot-contents": 5})
     assert run_plan(plan).failure.property == "snapshot-content"

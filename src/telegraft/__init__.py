@@ -11,14 +11,10 @@
 ``assert_valid_under_faults`` runs the fault-injection harness on any system from a test.
 """
 
-from telegraft import compat
-
-compat.install()  # telegraft.pth does this too, but Python does not read it after `pip install --target`
-
-TYPE_CHECKING = False  # importing typing would slow down every start of the interpreter, see compat.py
+TYPE_CHECKING = False  # every command imports this package, and not every command needs typing
 if TYPE_CHECKING:
-    from harness.campaign.testing import assert_valid_under_faults
-    from impl.chat.commands import (
+    from telegraft.harness.campaign.testing import assert_valid_under_faults
+    from telegraft.impl.chat.commands import (
         Activity,
         ChatCreated,
         ChatFound,
@@ -54,11 +50,11 @@ if TYPE_CHECKING:
         UserCreated,
         Users,
     )
-    from impl.chat.markdown import MarkdownNode
-    from impl.chat.subscriptions.subscriber import ChatPresence
-    from impl.client.client import Client
-    from impl.client.credentials import ResetCode, Session, Webhook
-    from impl.client.errors import (
+    from telegraft.impl.chat.markdown import MarkdownNode
+    from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+    from telegraft.impl.client.client import Client
+    from telegraft.impl.client.credentials import ResetCode, Session, Webhook
+    from telegraft.impl.client.errors import (
         ClientClosed,
         NotDone,
         OutcomeUnknown,
@@ -67,14 +63,14 @@ if TYPE_CHECKING:
         TelegraftError,
         Unsendable,
     )
-    from impl.client.file_sources import FileSource
-    from impl.client.join_links import JoinLink, JoinOffer, NewJoinLink
-    from impl.client.options import ClientOptions, NotificationLevel, Role, Scope
-    from impl.client.requests import FileUsage
-    from impl.client.retry_loop import Answer, ClientStatistics, SendOutcome
-    from impl.client.subscriptions import Events, Link
-    from impl.client.sync import SyncClient, SyncEvents
-    from impl.node.service import Consistency, LastComparison, NodeStatus, SafetyCopy
+    from telegraft.impl.client.file_sources import FileSource
+    from telegraft.impl.client.join_links import JoinLink, JoinOffer, NewJoinLink
+    from telegraft.impl.client.options import ClientOptions, NotificationLevel, Role, Scope
+    from telegraft.impl.client.requests import FileUsage
+    from telegraft.impl.client.retry_loop import Answer, ClientStatistics, SendOutcome
+    from telegraft.impl.client.subscriptions import Events, Link
+    from telegraft.impl.client.sync import SyncClient, SyncEvents
+    from telegraft.impl.node.service import Consistency, LastComparison, NodeStatus, SafetyCopy
 
 __all__ = [
     "Activity",
@@ -148,12 +144,12 @@ __all__ = [
 ]
 
 _NAMES_BY_MODULE = {
-    "harness.campaign.testing": ("assert_valid_under_faults",),
-    "impl.chat.markdown": ("MarkdownNode",),
-    "impl.chat.subscriptions.subscriber": ("ChatPresence",),
-    "impl.client.client": ("Client",),
-    "impl.client.credentials": ("ResetCode", "Session", "Webhook"),
-    "impl.client.errors": (
+    "telegraft.harness.campaign.testing": ("assert_valid_under_faults",),
+    "telegraft.impl.chat.markdown": ("MarkdownNode",),
+    "telegraft.impl.chat.subscriptions.subscriber": ("ChatPresence",),
+    "telegraft.impl.client.client": ("Client",),
+    "telegraft.impl.client.credentials": ("ResetCode", "Session", "Webhook"),
+    "telegraft.impl.client.errors": (
         "ClientClosed",
         "NotDone",
         "OutcomeUnknown",
@@ -162,14 +158,14 @@ _NAMES_BY_MODULE = {
         "TelegraftError",
         "Unsendable",
     ),
-    "impl.client.file_sources": ("FileSource",),
-    "impl.client.join_links": ("JoinLink", "JoinOffer", "NewJoinLink"),
-    "impl.client.options": ("ClientOptions", "NotificationLevel", "Role", "Scope"),
-    "impl.client.requests": ("FileUsage",),
-    "impl.client.retry_loop": ("Answer", "ClientStatistics", "SendOutcome"),
-    "impl.client.subscriptions": ("Events", "Link"),
-    "impl.client.sync": ("SyncClient", "SyncEvents"),
-    "impl.node.service": ("Consistency", "LastComparison", "NodeStatus", "SafetyCopy"),
+    "telegraft.impl.client.file_sources": ("FileSource",),
+    "telegraft.impl.client.join_links": ("JoinLink", "JoinOffer", "NewJoinLink"),
+    "telegraft.impl.client.options": ("ClientOptions", "NotificationLevel", "Role", "Scope"),
+    "telegraft.impl.client.requests": ("FileUsage",),
+    "telegraft.impl.client.retry_loop": ("Answer", "ClientStatistics", "SendOutcome"),
+    "telegraft.impl.client.subscriptions": ("Events", "Link"),
+    "telegraft.impl.client.sync": ("SyncClient", "SyncEvents"),
+    "telegraft.impl.node.service": ("Consistency", "LastComparison", "NodeStatus", "SafetyCopy"),
 }
 """Where names are imported from at their first use. All others are replies of the chat."""
 
@@ -181,7 +177,9 @@ if not TYPE_CHECKING:  # a type checker that sees this function accepts every na
 
         if name not in __all__:
             raise AttributeError(f"module 'telegraft' has no attribute {name!r}")
-        module = next((module for module, names in _NAMES_BY_MODULE.items() if name in names), "impl.chat.commands")
+        module = next(
+            (module for module, names in _NAMES_BY_MODULE.items() if name in names), "telegraft.impl.chat.commands"
+        )
         return getattr(import_module(module), name)
 
 

@@ -1,6 +1,6 @@
 """Runs a Raft node inside your own trio or asyncio program, to replicate your own state machine.
 
-See ``telegraft manual embedding/library``. The implementation is in ``impl.embedded``.
+See ``telegraft manual embedding/library``. The implementation is in ``telegraft.impl.embedded``.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from typing import Unpack
 
 import trio
 
-from impl.embedded.backup import backup_directory, recover, restore
-from impl.embedded.config import Options, configure
-from impl.embedded.lifecycle import run_node
-from impl.embedded.machine import (
+from telegraft.impl.embedded.backup import backup_directory, recover, restore
+from telegraft.impl.embedded.config import Options, configure
+from telegraft.impl.embedded.lifecycle import run_node
+from telegraft.impl.embedded.machine import (
     Context,
     ReplayMismatch,
     ResultError,
@@ -24,19 +24,19 @@ from impl.embedded.machine import (
     StateMachineWithContext,
     check_machine,
 )
-from impl.embedded.member import HAND_OVER_ELECTION_TIMEOUTS as HAND_OVER_ELECTION_TIMEOUTS
-from impl.embedded.node import MAX_REQUEST_ID_BYTES, Node
-from impl.embedded.values import MAX_VALUE_BYTES
-from impl.node.backups.offline_backup import Recovered
-from impl.node.backups.restore import CannotRestore
-from impl.node.environment import Environment
-from impl.node.service import BackupView, ClusterView, MemberView, NotDone, OutcomeUnknown
-from impl.node.service import Consistency as Consistency
-from impl.node.service import NodeStatus as NodeStatus
-from impl.runtime.config import ConfigError
-from impl.runtime.log_config import queue_default_log
-from impl.storage.errors import StorageError
-from impl.storage.safety_copies import SET_ASIDE_FILE
+from telegraft.impl.embedded.member import HAND_OVER_ELECTION_TIMEOUTS as HAND_OVER_ELECTION_TIMEOUTS
+from telegraft.impl.embedded.node import MAX_REQUEST_ID_BYTES, Node
+from telegraft.impl.embedded.values import MAX_VALUE_BYTES
+from telegraft.impl.node.backups.offline_backup import Recovered
+from telegraft.impl.node.backups.restore import CannotRestore
+from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.service import BackupView, ClusterView, MemberView, NotDone, OutcomeUnknown
+from telegraft.impl.node.service import Consistency as Consistency
+from telegraft.impl.node.service import NodeStatus as NodeStatus
+from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.runtime.log_config import queue_default_log
+from telegraft.impl.storage.errors import StorageError
+from telegraft.impl.storage.safety_copies import SET_ASIDE_FILE
 from telegraft.state_machine import Refused
 
 __all__ = [
@@ -95,7 +95,7 @@ async def open_node(
 
     opening = run_node(machine, config, Environment(), bootstrap=bootstrap, join=join)
     if not trio.lowlevel.in_trio_task():
-        from impl.embedded.asyncio_bridge import in_asyncio  # a trio program need not load asyncio
+        from telegraft.impl.embedded.asyncio_bridge import in_asyncio  # a trio program need not load asyncio
 
         opening = in_asyncio(opening)
     async with opening as node:
