@@ -107,11 +107,10 @@ verify: $(READY)
 nightly: $(READY)
 	$(BIN)/python -m telegraft.harness.verify.nightly --minutes $(MINUTES) $(if $(value SEED),--seed "$$SEED")
 
-# The first three refuse to change anything that is released.
+# The first two refuse to change anything that is released.
 generate: $(READY)
 	$(BIN)/python -m telegraft.harness.tools.released_commands
 	$(BIN)/python -m telegraft.harness.tools.stored_formats
-	$(BIN)/python -m telegraft.harness.tools.public_surface
 	$(BIN)/python -m telegraft.harness.tools.api_reference
 	$(BIN)/python -m telegraft.impl.api.tests.test_recorded_responses
 

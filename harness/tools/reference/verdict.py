@@ -9,8 +9,8 @@ from telegraft.harness.report import result_keys as keys
 from telegraft.harness.report.remarks import KINDS, Doubt, Hint, Remark, Suspicion
 from telegraft.harness.report.result import Result
 from telegraft.harness.report.violations import Violation
-from telegraft.harness.tools.public_surface.json_keys import keys_of_type
 from telegraft.harness.tools.reference.declarations import attributes, docstring
+from telegraft.harness.tools.reference.json_types import json_type
 from telegraft.harness.tools.reference.markdown import from_docstring, table
 
 HEADINGS: dict[type, str] = {
@@ -21,64 +21,49 @@ HEADINGS: dict[type, str] = {
     keys.ReportKeys: "The report",
 }
 
-REMARKS = (
-    ("Violations", Violation, "coded_violations"),
-    ("Doubts", Doubt, "coded_doubts"),
-    ("Warnings", Suspicion, "coded_warnings"),
-    ("Hints", Hint, "coded_hints"),
-)
+REMARKS = {"Violations": Violation, "Doubts": Doubt, "Warnings": Suspicion, "Hints": Hint}
 
 
 def blocks() -> Iterator[str]:
-    types = {item.split()[-1]: json_types for item, json_types in keys_of_type("", Result)}
-    for heading, base, key in REMARKS:
+    for heading, base in REMARKS.items():
         kinds = [kind for kind in KINDS.values() if issubclass(kind, base)]
         yield f"## {heading}"
         if base.model_fields:
             yield from_docstring(docstring(base))
-            yield table(("field", "type", "meaning"), _common_rows(base, f".{key}[]<{kinds[0].code}>", types))
-        yield table(("code", "fields", "meaning"), (_remark_row(kind, base, f".{key}[]", types) for kind in kinds))
+            yield table(("field", "type", "meaning"), _common_rows(base))
+        yield table(("code", "fields", "meaning"), (_remark_row(kind, base) for kind in kinds))
 
     for group in reversed(Result.__bases__):
         yield f"## {HEADINGS[group]}"
         yield from_docstring(docstring(group))
-        rows = [(f"`{path[1:]}`", _type(path, types), meaning) for path, meaning in _keys(group, "")]
-        yield table(("key", "type", "meaning"), rows)
+        yield table(("key", "type", "meaning"), _key_rows(group, ""))
 
 
-def _stored_fields(kind: type[Remark]) -> list[str]:
-    return [name for name, field in kind.model_fields.items() if not field.exclude]
+def _stored_types(kind: type[Remark]) -> dict[str, str]:
+    return {name: json_type(field.annotation) for name, field in kind.model_fields.items() if not field.exclude}
 
 
-def _common_rows(base: type[Remark], path: str, types: dict[str, list[str]]) -> Iterator[tuple[str, str, str]]:
+def _common_rows(base: type[Remark]) -> Iterator[tuple[str, str, str]]:
     meanings = {attribute.name: attribute.description for attribute in attributes(base)}
-    for name in _stored_fields(base):
-        yield f"`{name}`", _type(f"{path}.{name}", types), from_docstring(meanings[name])
+    for name, type_text in _stored_types(base).items():
+        yield f"`{name}`", type_text, from_docstring(meanings[name])
 
 
-def _remark_row(kind: type[Remark], base: type[Remark], path: str, types: dict[str, list[str]]) -> tuple[str, str, str]:
-    own = [name for name in _stored_fields(kind) if name not in base.model_fields]
-    fields = [f"`{name}` ({_type(f'{path}<{kind.code}>.{name}', types)})" for name in own]
-    return f"`{kind.code}`", ", ".join(fields), from_docstring(docstring(kind))
+def _remark_row(kind: type[Remark], base: type[Remark]) -> tuple[str, str, str]:
+    own = [f"`{name}` ({text})" for name, text in _stored_types(kind).items() if name not in base.model_fields]
+    return f"`{kind.code}`", ", ".join(own), from_docstring(docstring(kind))
 
 
-def _keys(annotation: Any, path: str) -> Iterator[tuple[str, str]]:
-    """Yield the path and the meaning of each key inside a value of this type."""
+def _key_rows(annotation: Any, path: str) -> Iterator[tuple[str, str, str]]:
+    """Yield the path, the type and the meaning of each key inside a value of this type."""
     if isinstance(annotation, type) and issubclass(annotation, keys.Keys):
         meanings = {attribute.name: attribute.description for attribute in attributes(annotation)}
         for name, field in annotation.model_fields.items():
             inner = f"{path}.{field.serialization_alias or name}"
-            yield inner, from_docstring(meanings[name])
-            yield from _keys(field.annotation, inner)
+            yield f"`{inner[1:]}`", json_type(field.annotation), from_docstring(meanings[name])
+            yield from _key_rows(field.annotation, inner)
         return
 
     steps: dict[Any, str] = {list: "[]", dict: ".*"}
     for argument in get_args(annotation):
-        yield from _keys(argument, path + steps.get(get_origin(annotation), ""))
-
-
-def _type(path: str, types: dict[str, list[str]]) -> str:
-    """Return a type such as ``array of string``. Null and absence are left to the descriptions."""
-    text = " or ".join(name for name in types[path] if name not in ("null", "absent"))
-    inner = next((path + step for step in ("[]", ".*") if path + step in types), None)
-    return text if inner is None else f"{text} of {_type(inner, types)}"
+        yield from _key_rows(argument, path + steps.get(get_origin(annotation), ""))
