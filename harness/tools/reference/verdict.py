@@ -21,7 +21,7 @@ HEADINGS: dict[type, str] = {
     keys.ReportKeys: "The report",
 }
 
-REMARKS = {"Violations": Violation, "Doubts": Doubt, "Warnings": Suspicion, "Hints": Hint}
+REMARKS: dict[str, type[Remark]] = {"Violations": Violation, "Doubts": Doubt, "Warnings": Suspicion, "Hints": Hint}
 
 
 def blocks() -> Iterator[str]:
