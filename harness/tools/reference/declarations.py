@@ -8,17 +8,25 @@ from __future__ import annotations
 import ast
 import inspect
 import re
-import sys
+import textwrap
 from collections.abc import Iterator
 from functools import cache
+from importlib import import_module
 from itertools import pairwise
 from typing import Any, NamedTuple
+
+import telegraft
 
 FunctionNode = ast.FunctionDef | ast.AsyncFunctionDef
 
 MAX_SIGNATURE_COLUMNS = 100
 
 PUBLIC_SPECIAL_METHODS = ("__init__", "__call__")
+
+PACKAGES = ("linearizability", "telegraft")
+
+PUBLIC_ALIASES = (*telegraft.__all__, "ChatChange")
+"""Signatures keep these names. Any other type alias is replaced by its meaning."""
 
 
 class Attribute(NamedTuple):
@@ -70,19 +78,22 @@ def attributes(cls: type) -> list[Attribute]:
 
 
 def _own_bases(cls: type) -> list[type]:
-    packages = ("linearizability", "telegraft")
-    return [base for base in reversed(cls.__mro__) if base.__module__.partition(".")[0] in packages]
+    return [base for base in reversed(cls.__mro__) if base.__module__.partition(".")[0] in PACKAGES]
 
 
 @cache
 def _lines(module: str) -> list[str]:
-    return inspect.getsource(sys.modules[module]).split("\n")
+    return inspect.getsource(import_module(module)).split("\n")
+
+
+@cache
+def _tree(module: str) -> ast.Module:
+    return ast.parse("\n".join(_lines(module)))
 
 
 @cache
 def _definitions(module: str) -> dict[str, ast.AST]:
-    statements = ast.parse("\n".join(_lines(module))).body
-    return {node.name: node for node in statements if isinstance(node, ast.ClassDef | FunctionNode)}
+    return {node.name: node for node in _tree(module).body if isinstance(node, ast.ClassDef | FunctionNode)}
 
 
 def _definition(value: Any) -> Any:
@@ -98,15 +109,16 @@ def _attributes(body: list[ast.stmt], module: str, prefix: str) -> Iterator[Attr
     for node, following in pairwise([*body, ast.Pass()]):
         match node:
             case ast.FunctionDef(name="__init__"):
-                types = {each.arg: _type(each.annotation) for each in (*node.args.args, *node.args.kwonlyargs)}
+                parameters = (*node.args.args, *node.args.kwonlyargs)
+                types = {each.arg: _type(each.annotation, module) for each in parameters}
                 for attribute in _attributes(node.body, module, prefix="self."):
                     # In ``self.x = parameter``, the value is no default, but gives the attribute its type.
                     yield attribute._replace(type=attribute.type or types.get(attribute.default, ""), default="")
             case ast.FunctionDef() if _is_property(node):
-                yield Attribute(node.name, _type(node.returns), "", ast.get_docstring(node) or "")
+                yield Attribute(node.name, _type(node.returns, module), "", ast.get_docstring(node) or "")
             case ast.AnnAssign(target=target) | ast.Assign(targets=[target]):
                 description = _attribute_description(node, following, module)
-                annotation = _type(getattr(node, "annotation", None))
+                annotation = _type(getattr(node, "annotation", None), module)
                 for name in map(ast.unparse, getattr(target, "elts", [target])):
                     if name.startswith(prefix):
                         yield Attribute(name.removeprefix(prefix), annotation, _value(node.value, module), description)
@@ -128,12 +140,28 @@ def _attribute_description(node: ast.stmt, following: ast.stmt, module: str) -> 
     return f"{comment[0].upper()}{comment[1:]}."
 
 
-def _type(annotation: ast.expr | None) -> str:
-    """Return an annotation without the wrappers and module names that mean nothing to a caller."""
+def _type(annotation: ast.expr | None, module: str) -> str:
+    """Return an annotation without the wrappers, module names and aliases that mean nothing to a caller."""
     if annotation is None:
         return ""
     text = re.sub(r"^(?:ClassVar|Final)\[(.*)\]$", r"\1", ast.unparse(annotation))
-    return re.sub(r"\b(commands|credentials|requests|subscriptions)\.", "", text)
+    text = re.sub(r"\b(commands|credentials|requests|subscriptions)\.", "", text)
+    return re.sub(r"(?<![.'])\b[A-Z]\w+", lambda name: _meaning(name[0], module), text)
+
+
+@cache
+def _meaning(name: str, module: str) -> str:
+    """Return the type for which ``name`` stands in ``module`` if it is an internal alias, and otherwise the name."""
+    if name in PUBLIC_ALIASES:
+        return name
+    for node in ast.walk(_tree(module)):
+        match node:
+            case ast.AnnAssign(target=ast.Name(id=alias), annotation=ast.Name(id="TypeAlias")) if alias == name:
+                return _type(node.value, module)
+            case ast.ImportFrom(module=str(source), names=names) if source.startswith(PACKAGES):
+                if name in (each.name for each in names):
+                    return _meaning(name, source)
+    return name
 
 
 def _value(node: ast.expr | None, module: str) -> str:
@@ -142,7 +170,7 @@ def _value(node: ast.expr | None, module: str) -> str:
         case None:
             return ""
         case ast.Name(id=name):
-            value = getattr(sys.modules[module], name, None)
+            value = getattr(import_module(module), name, None)
             if type(value) in (int, float, str, tuple):
                 return repr(value)
         case ast.Call(func=ast.Name(id="field") | ast.Attribute(attr="field"), keywords=keywords):
@@ -161,20 +189,24 @@ def _function(node: FunctionNode, module: str, owner: str) -> Function:
     else:
         keyword = "async def" if isinstance(node, ast.AsyncFunctionDef) else "def"
         start = f"{keyword} {node.name}("
-        end = f") -> {_type(node.returns)}"
+        end = f") -> {_type(node.returns, module)}"
 
     signature = start + ", ".join(parameters) + end
     if len(signature) > MAX_SIGNATURE_COLUMNS:
-        signature = "\n".join([start, *(f"    {parameter}," for parameter in parameters), end])
+        signature = "\n".join([start, *map(_own_lines, parameters), end])
 
     shown = [f"@{name}" for name in decorators if name.endswith(("contextmanager", "classmethod", "staticmethod"))]
     description = ast.get_docstring(node) or ""
     return Function(node.name, "\n".join([*shown, signature]), description, "abstractmethod" in decorators)
 
 
+def _own_lines(parameter: str) -> str:
+    return textwrap.fill(f"    {parameter},", MAX_SIGNATURE_COLUMNS, subsequent_indent=" " * 8, break_on_hyphens=False)
+
+
 def _parameters(arguments: ast.arguments, module: str) -> Iterator[str]:
     def parameter(argument: ast.arg, default: ast.expr | None = None) -> str:
-        text = f"{argument.arg}: {_type(argument.annotation)}" if argument.annotation else argument.arg
+        text = f"{argument.arg}: {_type(argument.annotation, module)}" if argument.annotation else argument.arg
         return text if default is None else f"{text} = {_value(default, module)}"
 
     positional = [*arguments.posonlyargs, *arguments.args]

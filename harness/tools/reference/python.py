@@ -1,4 +1,7 @@
-"""The references of the Python API, from the declarations of the public names."""
+"""The references of the Python API, from the declarations of the public names.
+
+Whatever these pages show is public, so they have only what a user must name, call, implement or read.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum
 from importlib import import_module
 from itertools import compress
+from pkgutil import resolve_name
 from typing import Any
 
 import telegraft
@@ -33,8 +37,31 @@ EMBEDDED = {
 
 CLIENTS = ("Client", "SyncClient", "ClientOptions", "Events", "SyncEvents")
 
-CONSTRUCTED_BY_USERS = ("Client", "SyncClient", "Recording")
+INTERNAL_CLASSES = ("Answer", "Capabilities")
+"""The classes in an ``__all__`` that only this project uses."""
+
+INTERNAL_MEMBERS = {
+    "linearizability.Model": """
+        guarantee decide needs_order order_advice orders_all_keys names_failed_writes check_recording logs
+        fast_whole fast_check new_monitor online is_monitored_as_recorded projections about
+    """,
+    "linearizability.Result": "evidence coverage suggested_initial labels",
+    "linearizability.recording.Recording": "operation_of call",
+    "telegraft.Client": "execute call",
+    "telegraft.Message": "remark",
+    "telegraft.harness.systems.Client": "pool",
+    "telegraft.harness.systems.Request": "from_record",
+    "telegraft.harness.systems.Shape": "model_config round_trip_ms bandwidth_mbit parts rate_factor mean_rate_factor",
+    "telegraft.harness.systems.Site": "peer_proxies trace disk_control",
+    "telegraft.harness.systems.System": "capabilities supervised_node",
+}
+"""The members that only this project uses, or that cannot be used without an internal name."""
+
+WITH_CONSTRUCTOR = ("Client", "SyncClient", "Recording")
 """The classes whose ``__init__`` is shown."""
+
+WITH_DEFAULTS = ("AdapterFault", "Model", "Operation", "Request", "Service", "System", "Workload")
+"""The classes whose attributes users set. They only read those of the others, so a default would tell them nothing."""
 
 MIN_METHODS_FOR_INDEX = 10
 
@@ -63,12 +90,22 @@ def client_blocks() -> Iterator[str]:
             yield from _entry(cls, "###")
 
 
+def classes() -> list[type]:
+    """Return the classes on all pages."""
+    modules = [("telegraft", "*"), *HARNESS.items(), *CHECKER.items(), *EMBEDDED.items()]
+    return [value for module, names in modules for value in _exports(module, names.split()) if inspect.isclass(value)]
+
+
 def _exports(module_name: str, names: Sequence[str]) -> list[Any]:
     module = import_module(module_name)
     if names[-1] == "*":
         names = [*names[:-1], *module.__all__]
-    values = [getattr(module, name) for name in dict.fromkeys(names)]
+    values = [getattr(module, name) for name in dict.fromkeys(names) if name not in INTERNAL_CLASSES]
     return list(filter(callable, values))
+
+
+def is_public(cls: type, member: str) -> bool:
+    return not any(member in names.split() and resolve_name(path) is cls for path, names in INTERNAL_MEMBERS.items())
 
 
 def _index(values: Sequence[Any]) -> str:
@@ -84,12 +121,12 @@ def _entry(value: Any, level: str) -> Iterator[str]:
         return
 
     yield from_docstring(declarations.docstring(value))
-    methods = {method.name: method for method in declarations.methods(value)}
+    methods = {method.name: method for method in declarations.methods(value) if is_public(value, method.name)}
     constructor = methods.pop("__init__", None)
     if issubclass(value, Exception):
         if bases := _error_bases(value):
             yield "A subclass of " + " and ".join(f"`{base.__name__}`" for base in bases) + "."
-    elif constructor and name in CONSTRUCTED_BY_USERS:
+    elif constructor and name in WITH_CONSTRUCTOR:
         yield from _function(constructor)
     yield _attribute_table(value)
 
@@ -115,10 +152,11 @@ def _function(function: declarations.Function) -> Iterator[str]:
 def _attribute_table(cls: type) -> str:
     """Return the table of a class's attributes, without empty columns, and without methods that are assigned."""
     shown_with_base = {attribute.name for base in _error_bases(cls) for attribute in declarations.attributes(base)}
+    has_defaults = cls.__name__ in WITH_DEFAULTS or issubclass(cls, Enum)
     rows = [
-        (_code(name), _code(annotation), _code(default), from_docstring(description))
+        (_code(name), _code(annotation), _code(default) if has_defaults else "", from_docstring(description))
         for name, annotation, default, description in declarations.attributes(cls)
-        if name not in shown_with_base and not inspect.isfunction(getattr(cls, name, None))
+        if is_public(cls, name) and name not in shown_with_base and not inspect.isfunction(getattr(cls, name, None))
     ]
     if not rows:
         return ""

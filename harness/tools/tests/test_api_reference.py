@@ -1,6 +1,7 @@
 """The generated pages in ``docs/reference``."""
 
 import re
+from pkgutil import resolve_name
 from typing import Any, get_args
 
 import pytest
@@ -11,13 +12,20 @@ from telegraft.harness.systems.service import variables
 from telegraft.harness.systems.service.description import MAX_TIER_NODES, REQUESTS, Description
 from telegraft.harness.systems.service.http_request import REFUSED_HEADERS
 from telegraft.harness.tools.api_reference import FOLDER, PAGES, current_text
-from telegraft.harness.tools.reference.declarations import attributes
+from telegraft.harness.tools.reference.declarations import attributes, methods
+from telegraft.harness.tools.reference.python import INTERNAL_MEMBERS
 from telegraft.impl.runtime.config import NodeConfig
 
 
 def test_generated_pages_match_the_code():
     stale = [page for page in PAGES if (FOLDER / page).read_text(encoding="utf-8") != current_text(page)]
     assert stale == [], "run: make generate"
+
+
+@pytest.mark.parametrize("path", INTERNAL_MEMBERS)
+def test_members_that_the_reference_leaves_out_exist(path):
+    cls = resolve_name(path)
+    assert set(INTERNAL_MEMBERS[path].split()) <= {member.name for member in (*attributes(cls), *methods(cls))}
 
 
 def test_every_node_option_has_a_description():
