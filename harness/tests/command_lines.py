@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
@@ -20,6 +21,13 @@ def telegraft() -> Any:
 
 def flags_of(command: Any) -> set[str]:
     return {"--help", *(flag for param in command.params for flag in (*param.opts, *param.secondary_opts))}
+
+
+def commands_in(text: str) -> Iterator[str]:
+    """Every line of a code block that runs ``telegraft``, and every span of code that begins with it."""
+    text = text.replace("\\\n", " ")
+    yield from re.findall(r"^ *(?:\$ )?(?:\.venv/bin/)?(telegraft [^\n]*)$", text, re.MULTILINE)
+    yield from (" ".join(span.split()) for span in re.findall(r"(?<!`)`(telegraft [^`]+)`", text))
 
 
 def mistake_in(line: str) -> str:

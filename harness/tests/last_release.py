@@ -17,8 +17,8 @@ from telegraft.harness.tools.stored_formats import released_commits
 LAST_RELEASE = released_commits()[-1]
 
 
-def install_or_skip(folder):
-    """Return the ``telegraft`` command of the last release, or skip the running test if its commit is missing."""
+def unpack_or_skip(folder, *paths):
+    """Return a copy of the last release's checkout, or of ``paths`` in it. Skip the test if the commit is missing."""
     _, version, commit = LAST_RELEASE
     not_run = f"NOT RUN: the upgrade from {version} needs"
     if not shutil.which("git"):
@@ -28,11 +28,16 @@ def install_or_skip(folder):
         pytest.skip(f"{not_run} a clone with commit {commit}; in a shallow one, run `git fetch --unshallow`")
 
     archive = folder / "release.zip"
-    subprocess.run(["git", "archive", "-0", f"--output={archive}", commit], cwd=ROOT, check=True)
+    subprocess.run(["git", "archive", "-0", f"--output={archive}", commit, *paths], cwd=ROOT, check=True)
     with zipfile.ZipFile(archive) as files:
         files.extractall(folder / "source")
+    return folder / "source"
 
-    wheel = build_wheel(folder / "source", folder)
+
+def install_or_skip(folder):
+    """Return the ``telegraft`` command of the last release, or skip the running test if its commit is missing."""
+    _, version, commit = LAST_RELEASE
+    wheel = build_wheel(unpack_or_skip(folder), folder)
     assert wheel.name.startswith(f"telegraft-{version}-"), f"{commit} is not {version}"
     create_environment(folder / "environment", wheel)
 

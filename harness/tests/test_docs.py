@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import trio
 
-from telegraft.harness.tests.command_lines import flags_of, mistake_in, telegraft
+from telegraft.harness.tests.command_lines import commands_in, flags_of, mistake_in, telegraft
 from telegraft.impl.api.metrics import metrics_of
 from telegraft.impl.cli.options import TOKEN_VARIABLE, URL_VARIABLE
 from telegraft.impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
@@ -51,13 +51,6 @@ def find_all(pattern: str) -> list[tuple[str, Any]]:
 def all_flags(command: Any) -> set[str]:
     below = (all_flags(child) for child in getattr(command, "commands", {}).values())
     return flags_of(command).union(*below)
-
-
-def commands_in(text: str) -> Iterator[str]:
-    """Every line of a code block that runs ``telegraft``, and every span of code that begins with it."""
-    text = text.replace("\\\n", " ")
-    yield from re.findall(r"^ *(?:\$ )?(?:\.venv/bin/)?(telegraft [^\n]*)$", text, re.MULTILINE)
-    yield from (" ".join(span.split()) for span in re.findall(r"(?<!`)`(telegraft [^`]+)`", text))
 
 
 def test_commands_and_their_flags_exist() -> None:
