@@ -51,7 +51,7 @@ INTERNAL_MEMBERS = {
     "telegraft.Message": "remark",
     "telegraft.harness.systems.Client": "pool",
     "telegraft.harness.systems.Request": "from_record",
-    "telegraft.harness.systems.Shape": "model_config round_trip_ms bandwidth_mbit parts rate_factor mean_rate_factor",
+    "telegraft.harness.systems.Shape": "model_config parts rate_factor mean_rate_factor",
     "telegraft.harness.systems.Site": "peer_proxies trace disk_control",
     "telegraft.harness.systems.System": "capabilities supervised_node",
 }
@@ -60,7 +60,7 @@ INTERNAL_MEMBERS = {
 WITH_CONSTRUCTOR = ("Client", "SyncClient", "Recording")
 """The classes whose ``__init__`` is shown."""
 
-WITH_DEFAULTS = ("AdapterFault", "Model", "Operation", "Request", "Service", "System", "Workload")
+WITH_DEFAULTS = ("AdapterFault", "Model", "Operation", "Request", "Service", "Shape", "System", "Workload")
 """The classes whose attributes users set. They only read those of the others, so a default would tell them nothing."""
 
 MIN_METHODS_FOR_INDEX = 10
