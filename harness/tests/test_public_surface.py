@@ -29,7 +29,8 @@ LEFT_OUT = ("docs/internals/", "docs/reference/compatibility.md")  # the latter 
 PACKAGE = "(?:telegraft|linearizability)"
 IMPORT = re.compile(rf"\bfrom ({PACKAGE}[\w.]*) import \(?\s*(\w+(?:,\s+\w+)*)")
 DOTTED_NAME = re.compile(rf"(?<![\w/.-]){PACKAGE}(?:\.\w+)+|(?<=python -m )\w+(?:\.\w+)+")
-MEMBER = re.compile(r"`([A-Z][a-z]\w*)\.(\w+)[`(]")
+MEMBER = re.compile(r"`([A-Z][a-z]\w*|client|context|node|result|site)\.(?!log\b|toml\b)(\w+)[`(\[]")
+"""As in ``Site.bind``, or with an instance that is named for its class. ``node.toml`` is a file."""
 
 NOT_PYTHON = {"telegraft.bearer", "telegraft.default.svc", "telegraft.systems"}
 """A WebSocket protocol, a host, and a group of entry points."""
@@ -70,6 +71,10 @@ PAGES = hand_written(ROOT)
 def python_names(text):
     imported = {f"{module}.{name.strip()}" for module, names in IMPORT.findall(text) for name in names.split(",")}
     return (imported | set(DOTTED_NAME.findall(text))) - NOT_PYTHON
+
+
+def members(text):
+    return {f"{owner[0].upper()}{owner[1:]}.{name}" for owner, name in MEMBER.findall(text)}
 
 
 @cache
@@ -134,9 +139,8 @@ def written_keys(writer):
 def missing(text, writers):
     """Return the Python names, members and JSON keys that a text shows and the code lacks."""
     names = {name for name in python_names(text) if not file_of(name)}
-    members = {f"{cls}.{name}" for cls, name in MEMBER.findall(text)} - public_members()
     keys = json_keys(text).difference(*map(written_keys, writers.split()))
-    return names | members | keys
+    return names | keys | (members(text) - public_members())
 
 
 def test_python_names_and_json_keys_in_the_user_docs_exist():
@@ -151,7 +155,7 @@ def test_python_names_and_json_keys_in_the_user_docs_exist():
         ("from telegraft.embedded import (\n    Node,\n    open_nod,\n)", "telegraft.embedded.open_nod"),
         ("Call `linearizability.formats.raed(path)`.", "linearizability.formats.raed"),
         ("python -m harness.systems.expected_verdicts", "harness.systems.expected_verdicts"),
-        ("`Site.bind_host` and `Site.bind_hots`", "Site.bind_hots"),
+        ("`site.bind_host` and `site.bind_hots`", "Site.bind_hots"),
         ("`Site.disk_control` is internal.", "Site.disk_control"),
         ("The command is `send`. With `--json`, it prints `seq`.\nIt adds `sqe`.", "sqe"),
         ("| key | meaning |\n|---|---|\n| `seq`, `sqe` | its place |", "sqe"),
@@ -174,7 +178,7 @@ def test_the_generated_reference_names_no_internal_module_or_member():
     generated = "".join(page.read_text("utf-8").partition(MARKER)[2] for page in FOLDER.glob("*.md"))
     shown = python_names("\n".join(PAGES.values())) | {*python.HARNESS, *python.CHECKER, *python.EMBEDDED}
     assert python_names(generated) - shown == set()
-    assert {f"{cls}.{name}" for cls, name in MEMBER.findall(generated)} - public_members() == set()
+    assert members(generated) - public_members() == set()
 
 
 def test_the_changelog_names_what_the_last_release_showed_and_is_gone(tmp_path):
