@@ -22,7 +22,7 @@ class Verdict(enum.StrEnum):
 
     VALID = "valid"
     """An order that explains every reply was found and replayed against the model. If the model has another
-    ``guarantee``, the reason says what was proved."""
+    guarantee, the reason says what was proved."""
     INVALID = "invalid"
     """No such order exists, or the guarantee is violated."""
     UNKNOWN = "unknown"
@@ -159,7 +159,7 @@ class Result:
     warnings: tuple[str, ...] = ()
     """What the check did not cover, and other advice."""
     guarantee: str = ""
-    """The model's ``guarantee``. The next three attributes are set only if it has one."""
+    """What was checked, if it is not linearizability. Only then are the next three attributes set."""
     anomalies: Mapping[str, int] = field(default_factory=dict, hash=False)
     """A lower bound on the count of each class of violation found, starting with ``anomaly``."""
     allowed_anomalies: tuple[str, ...] = ()

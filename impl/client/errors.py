@@ -62,8 +62,6 @@ class OutcomeUnknown(TelegraftError, service.OutcomeUnknown):
 class RequestRejected(TelegraftError):
     """The chat's rules forbid the request, and it had no effect. ``reply.reason`` is a stable code, such as
     ``not-a-member``, and ``detail`` is the server's explanation.
-
-    The named operations of ``Client`` raise this; ``execute`` and ``call`` return the reply instead.
     """
 
     def __init__(

@@ -236,7 +236,7 @@ class RetryingClient:
         """Create a client. ``nodes`` lists the base URLs of all nodes, or maps node ids to them if the nodes advertise
         other addresses.
 
-        - ``user_id``: the acting user of the named operations. ``execute`` takes the actor from its command.
+        - ``user_id``: the acting user.
         - ``timeout_s``: the time limit of a call, with its wait behind other calls and all its retries. By default
           a call gives up after 10 s, or later on a slow link, but never while its request or response is advancing.
         - ``attempt_timeout_s``, ``connect_timeout_s``: how long to wait for one node to respond, or to accept a
