@@ -43,9 +43,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seed", type=int, help="selects the mutants (default: random, printed)")
     parser.add_argument("--changes", type=int, default=300, help="the number of mutants, split evenly among the paths")
     parser.add_argument("--minutes", type=float, default=30, help="the time budget")
-    parser.add_argument(
-        "--jobs", "--workers", type=int, default=min(2, os.cpu_count() or 1), help="mutants to test in parallel"
-    )
+    parser.add_argument("--jobs", type=int, default=min(2, os.cpu_count() or 1), help="mutants to test in parallel")
     parser.add_argument("--floor", type=int, default=0, metavar="PERCENT", help="the minimum kill rate of each PATH")
     parser.add_argument("--only", nargs="+", metavar="ID", help="test only these mutants")
 

@@ -14,15 +14,6 @@ from telegraft.harness.bench.load.registry import WORKLOADS
 from telegraft.harness.tools.reference.commands import contexts
 from telegraft.impl.cli.help import help_page
 
-ALIASES = {
-    "--workers": "--jobs",
-    "--page": "--html",
-    "--timeout": "--deadline",
-    "--budget": "--deadline",
-    "--directory": "--dir",
-    "--runs": "--rounds",
-}
-
 
 @pytest.fixture(scope="module")
 def commands():
@@ -95,13 +86,11 @@ def test_the_help_the_readme_and_the_package_describe_the_project_alike(commands
     assert f"Telegraft is a{description.removeprefix('A')}." in (root / "README.md").read_text("utf-8")
 
 
-def test_earlier_option_names_are_only_aliases(commands):
-    for name, context in commands.items():
-        for parameter in context.command.params:
-            canonical = parameter.opts[0]
-            assert {ALIASES.get(each, canonical) for each in parameter.opts} == {canonical}, name
-            assert canonical != "--seconds", name
-            assert canonical != "--out" or parameter.metavar == "DIR", name
+def test_options_have_one_name_unless_the_manual_has_shown_another(commands):
+    options = [(name, option) for name, context in commands.items() for option in context.command.params]
+    aliases = [(name, flag) for name, option in options for flag in option.opts[1:] if flag.startswith("--")]
+    assert aliases == [("telegraft bench harness", "--seconds")]
+    assert all(option.metavar == "DIR" for _, option in options if "--out" in option.opts)
 
 
 def test_benchmark_help_describes_every_workload_and_part(commands):

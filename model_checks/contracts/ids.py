@@ -12,6 +12,7 @@ from telegraft.impl.chat.store.logical_state import Progress
 from telegraft.model_checks.contracts.contract import bug, contract
 from telegraft.model_checks.mutants import Bug, Replacement, injected
 from telegraft.spec import chat
+from telegraft.spec.chat import without_accounts
 
 
 @contract(
@@ -132,7 +133,7 @@ def stamps(last_id: int, time_ms: int, stamp_ms: int, proposed: int, answered_ms
         dispatch.execute(machine, progress, commands.CreateUser("txn", "name", proposed), b"scope", proposed)
     earlier = chat.StoredResponse(("earlier",), chat.CreateUser("", ""), chat.UserCreated(1, 1), answered_ms)
     state = chat.State(responses=(earlier,), last_id=last_id, time_ms=time_ms, stamp_ms=stamp_ms)
-    after, _ = chat.apply(state, chat.CreateUser("txn", "name", proposed))
+    after, _ = without_accounts.apply(state, chat.CreateUser("txn", "name", proposed))
     remembered = len(after.responses) == 2
     return (machine.given, progress.time_ms, progress.stamp_ms, answered_ms >= machine.horizon_ms) == (
         after.last_id,

@@ -22,18 +22,11 @@ A new command is a type in its union, and a function with its ``case`` in one of
 ``logins``, ``search``, ``subscriptions`` and ``plugin`` specify the rest of the service. ``permissions`` states what
 users may rely on, for the model checker.
 
-Two modules are no part of today's rules. ``old_rules`` replays the log entries of earlier releases. ``compat`` keeps
-their function names working, including this package's own ``apply`` and ``write``, which know no accounts.
+Two modules are no part of today's rules. ``old_rules`` replays the log entries of earlier releases.
+``without_accounts`` applies a command to the chats alone, under the rules of any release.
 """
 
-import sys
-
-from telegraft.spec.chat import compat
 from telegraft.spec.chat.chats import *  # noqa: F403
-from telegraft.spec.chat.compat import apply as apply
-from telegraft.spec.chat.compat import write as write
 from telegraft.spec.chat.old_rules import RULES_V6 as RULES_V6
 from telegraft.spec.chat.old_rules import RULES_V7 as RULES_V7
 from telegraft.spec.chat.old_rules import RULES_V10 as RULES_V10
-
-compat.add_released_names(sys.modules[__name__])

@@ -19,7 +19,7 @@ from itertools import permutations, product
 from typing import NamedTuple
 
 from telegraft.spec import chat
-from telegraft.spec.chat import RULES_V10, old_rules, user_views
+from telegraft.spec.chat import RULES_V10, old_rules, user_views, without_accounts
 from telegraft.spec.chat.account_types import NARROW_SCOPES, CloseAccount, Command, InSession, Reply, Session
 from telegraft.spec.chat.account_types import State as Service
 from telegraft.spec.chat.service import apply
@@ -238,7 +238,7 @@ def _execute(state: State, action: Action) -> tuple[State, Reply]:
         closed, reply = old_rules.apply(service, command, 0, state.rules_version)
         after = closed.chat
     else:
-        after, reply = chat.write(service.chat, command, CHAT_ID + 1, state.rules_version)
+        after, reply = without_accounts.write(service.chat, command, CHAT_ID + 1, state.rules_version)
     if after is service.chat:
         return state, reply
 
@@ -344,9 +344,11 @@ def _can_read(state: State, user: int) -> bool:
 
 def _can_delete(state: State, actor: int, author: int) -> bool:
     """Return whether the actor can delete a message that a member sends now."""
-    service, sent = chat.apply(_service(state).chat, chat.Send(author, CHAT_ID, "", "hello"), state.rules_version)
+    service, sent = without_accounts.apply(
+        _service(state).chat, chat.Send(author, CHAT_ID, "", "hello"), state.rules_version
+    )
     deletion = chat.SendAbout(actor, CHAT_ID, "", "delete", sent.as_of, "")
-    _, reply = chat.apply(service, deletion, state.rules_version)
+    _, reply = without_accounts.apply(service, deletion, state.rules_version)
     return isinstance(reply, chat.Posted)
 
 

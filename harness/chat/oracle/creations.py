@@ -13,6 +13,7 @@ from telegraft.harness.chat.oracle.commands import DIRECTORY, is_rejected
 from telegraft.harness.chat.oracle.evidence import Evidence, Sighting
 from telegraft.harness.chat.oracle.history_records import ID_FIELDS, Call
 from telegraft.spec import chat as spec
+from telegraft.spec.chat import without_accounts
 
 
 class Creations:
@@ -90,11 +91,11 @@ class Creations:
         # service that has only the users concerned, and ask that reply's question again.
         command: Any = call.command
         users = tuple(spec.User(user_id, "") for user_id in (*_ids_in(command), *_ids_in(entry.call.command)))
-        created, _ = spec.write(spec.State(users), command, new_id)
+        created, _ = without_accounts.write(spec.State(users), command, new_id)
         if isinstance(entry.call.reply, spec.ChatFound):
-            return isinstance(spec.apply(created, entry.call.command)[1], spec.ChatFound)
+            return isinstance(without_accounts.apply(created, entry.call.command)[1], spec.ChatFound)
         shown = _as_created(entry)
-        return shown is None or shown in getattr(spec.apply(created, entry.call.command)[1], "items", ())
+        return shown is None or shown in getattr(without_accounts.apply(created, entry.call.command)[1], "items", ())
 
 
 def _as_created(entry: Sighting) -> spec.User | spec.ChatSummary | None:

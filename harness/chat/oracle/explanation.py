@@ -30,6 +30,7 @@ from telegraft.harness.chat.oracle.state import State
 from telegraft.harness.chat.oracle.step import fits, missing_entry, specified_reply, successors
 from telegraft.harness.chat.oracle.wording import Anomaly, describe_order, describe_reply, entry_name
 from telegraft.spec import chat as spec
+from telegraft.spec.chat import without_accounts
 
 IGNORED_REJECTIONS = {
     "unknown-user": "unknown-actor",
@@ -262,7 +263,7 @@ def _name(call: Call, specified: spec.Reply) -> str:
 
 def _lists_unrequested_users(call: Call, reply: spec.Users) -> bool:
     actor = spec.User(actor_of(call.command) or 0, "")
-    _, requested = spec.apply(spec.State((*reply.items, actor)), call.command)
+    _, requested = without_accounts.apply(spec.State((*reply.items, actor)), call.command)
     return not set(reply.items).issubset(_items(requested))
 
 

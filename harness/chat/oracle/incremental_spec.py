@@ -16,6 +16,7 @@ from telegraft.harness.chat.oracle.commands import DIRECTORY, FIRST_RULES, Posit
 from telegraft.harness.chat.oracle.linked_lists import Linked, items_of
 from telegraft.harness.chat.oracle.versions import Version
 from telegraft.spec import chat as spec
+from telegraft.spec.chat import without_accounts
 
 
 class _Chat(spec.Chat):
@@ -141,9 +142,9 @@ class Service:
         """Try a write with the id that its leader proposed. If ``responses`` is None, its response is not stored."""
         before = self._excerpt(command, responses or ())
         if responses is None:
-            after, reply = spec.write(before, command, spec.next_id(before, stamp), rules_version)
+            after, reply = without_accounts.write(before, command, spec.next_id(before, stamp), rules_version)
         else:
-            after, reply = spec.apply(before, command._replace(proposed_id=stamp), rules_version)
+            after, reply = without_accounts.apply(before, command._replace(proposed_id=stamp), rules_version)
         return Effect(command, reply, before, after)
 
     def visible_reply(self, command: Any, reply: spec.Reply) -> spec.Reply:

@@ -177,7 +177,7 @@ def test_crash_of_the_command_exits_as_unknown(shop, monkeypatch):
 
 @pytest.mark.nightly
 def test_survivors_are_reported_and_other_mutants_are_killed(shop, capsys):
-    assert command.main(["shop", "--seed", "1", "--changes", "100", "--workers", "1"]) == 0
+    assert command.main(["shop", "--seed", "1", "--changes", "100", "--jobs", "1"]) == 0
     printed = capsys.readouterr().out
     assert sorted(re.findall(r"^\+ +(.*)$", printed, re.MULTILINE)) == ["if discount >= 50:", "return None"]
     assert "shop/prices.py:3 in total: 2 tests execute it" in printed

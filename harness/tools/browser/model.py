@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from telegraft.impl.chat.commands import Message
 from telegraft.impl.client.messages import as_logged
 from telegraft.spec import chat as spec
-from telegraft.spec.chat import user_views
+from telegraft.spec.chat import user_views, without_accounts
 from telegraft.spec.chat.chats import with_chat
 from telegraft.spec.chat.notifications import notifying
 
@@ -90,7 +90,7 @@ class Model:
                 raise Violation(f"{logged} is a duplicate, or was never written")
 
             command = self._unlogged[author, chat].popleft()
-            self._state, _ = spec.write(self._state, command, entry.message_id)
+            self._state, _ = without_accounts.write(self._state, command, entry.message_id)
             if author not in self.user_ids:
                 subject = self.chat(chat)
                 self._state = with_chat(self._state, subject._replace(bots=(*subject.bots, (entry.seq, author))))

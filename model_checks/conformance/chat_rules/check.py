@@ -50,7 +50,7 @@ SIZES = {"ci": Size(walks=40, in_every_state=False), "deep": Size(walks=500, in_
 FIRST_WALKS = 3
 """The walks that run before all else, because they find most differences within a fraction of a second."""
 
-NOT_RULES = ("compat", "logins", "permissions", "tests")
+NOT_RULES = ("logins", "permissions", "tests", "without_accounts")
 """The modules of the specification that state no rules for the state machine to implement."""
 
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from telegraft.harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, DIRECTORY, MANAGE, entry_of, log_of
 from telegraft.spec import chat as spec
-from telegraft.spec.chat import LOG_TIME_STEP_MS, RETENTION_MS, TIME_SHIFT, State, Write
+from telegraft.spec.chat import LOG_TIME_STEP_MS, RETENTION_MS, TIME_SHIFT, State, Write, without_accounts
 
 EXAMPLES = settings(
     derandomize=True, database=None, deadline=None, max_examples=100, suppress_health_check=list(HealthCheck)
@@ -126,7 +126,7 @@ def run(program: tuple[Symbol, ...], invariants: tuple[Callable[[Transition], No
     for symbol in resolved(program):
         now_ms = max(now_ms + symbol.pause_ms, 1)
         command = command_of(symbol, state, written, now_ms)
-        after, reply = spec.apply(state, command)
+        after, reply = without_accounts.apply(state, command)
         step = Transition(state, command, reply, after)
         for invariant in invariants:
             invariant(step)
@@ -314,7 +314,7 @@ def no_clock_takes_more_than_a_step_from_the_retention(step: Transition) -> None
     """Whatever a command's stamp shows, it leaves every answer that is younger than the retention less one step."""
     young = [a for a in step.before.responses if step.before.time_ms - a.time_ms <= RETENTION_MS - LOG_TIME_STEP_MS]
     for stamp_ms in (step.before.stamp_ms + RETENTION_MS, step.before.stamp_ms + 100 * 365 * RETENTION_MS):
-        state, _ = spec.apply(step.before, spec.CreateUser("t9", "eve", stamp_ms << TIME_SHIFT))
+        state, _ = without_accounts.apply(step.before, spec.CreateUser("t9", "eve", stamp_ms << TIME_SHIFT))
         assert set(young) <= set(state.responses)
 
 
@@ -325,7 +325,7 @@ def a_retry_gets_the_stored_response(step: Transition) -> None:
         latest_ms = step.after.stamp_ms + (left_ms if left_ms < LOG_TIME_STEP_MS else RETENTION_MS)
         for stamp_ms in (0, step.after.stamp_ms, latest_ms):
             retry = answer.command._replace(proposed_id=stamp_ms << TIME_SHIFT)
-            state, reply = spec.apply(step.after, retry)
+            state, reply = without_accounts.apply(step.after, retry)
             assert (type(reply), reply) == (type(answer.reply), answer.reply)
             assert effects(state) == effects(step.after)
             assert answer in state.responses
@@ -408,7 +408,7 @@ def every_user_is_found_by_id_and_by_name(step: Transition) -> None:
 def values_are_pure_and_hashable(step: Transition) -> None:
     assert hash(step.after) == hash(step.after._replace())
     assert hash(step.reply) is not None
-    assert spec.apply(step.before, step.command) == (step.after, step.reply)
+    assert without_accounts.apply(step.before, step.command) == (step.after, step.reply)
 
 
 INVARIANTS = (

@@ -32,6 +32,7 @@ from telegraft.spec.chat import (
     UserCreated,
     Write,
     initial,
+    without_accounts,
 )
 from telegraft.spec.chat.tests.chat_invariants import EXAMPLES, INVARIANTS, OPENING, Symbol, effects, programs, run
 
@@ -109,7 +110,7 @@ def test_a_command_may_be_repeated_at_any_later_point_within_the_retention(
     assert isinstance(command, Write)
     if state.time_ms - steps[first].after.time_ms > RETENTION_MS:
         return
-    again, reply = spec.apply(state, command._replace(proposed_id=state.stamp_ms << TIME_SHIFT))
+    again, reply = without_accounts.apply(state, command._replace(proposed_id=state.stamp_ms << TIME_SHIFT))
     scopes_before = {spec.scope_of(s.command) for s in steps[:first] if isinstance(s.command, Write)}
     if spec.scope_of(command) in scopes_before:
         return
@@ -123,7 +124,7 @@ def test_a_command_may_be_repeated_at_any_later_point_within_the_retention(
 def applied_commands(*commands: Command) -> tuple[State, list[Reply]]:
     state, replies = initial(), []
     for command in commands:
-        state, reply = spec.apply(state, command)
+        state, reply = without_accounts.apply(state, command)
         replies.append(reply)
     return state, replies
 
@@ -177,12 +178,12 @@ def test_a_user_who_may_not_read_a_chat_does_not_learn_its_length() -> None:
             spec.ListMembers(actor, TEA),
         )
         for command in asked:
-            state, reply = spec.apply(state, command)
+            state, reply = without_accounts.apply(state, command)
             assert isinstance(reply, Rejected | Unchanged)
             assert reply.as_of == 5
             assert spec.visible_reply(state, command, reply).as_of == known
     again = Join(ANN, TEA, "again")
-    state, reply = spec.apply(state, again)
+    state, reply = without_accounts.apply(state, again)
     assert spec.visible_reply(state, again, reply) == reply == Unchanged(5)
 
 
@@ -252,7 +253,7 @@ def test_a_chat_that_stays_is_on_one_page_although_others_are_left_in_between() 
     assert isinstance(first, spec.Chats)
     assert [chat.name for chat in first.items] == ["tea", "cocoa"]
     for chat in first.items:
-        state, _ = spec.apply(state, Leave(ANN, chat.chat_id, "l"))
+        state, _ = without_accounts.apply(state, Leave(ANN, chat.chat_id, "l"))
     second = spec.query(state, spec.ListChats(ANN, spec.Page(first.items[-1].chat_id, 2)))
     assert isinstance(second, spec.Chats)
     assert [chat.name for chat in second.items] == ["coffee", "water"]

@@ -1,6 +1,6 @@
 """The definition of linearizability, tried in every order: slow, and with nothing clever in it.
 
-One state of the whole service, ``telegraft.spec.chat.apply`` for every step, no projections and no evidence. An
+One state of the whole service, ``without_accounts.apply`` for every step, no projections and no evidence. An
 operation of unknown outcome is tried with every id that occurs anywhere in the history, and with none in particular; it
 may also never happen. It shares neither the records' codec nor the exceptions for old releases with the oracle.
 """
@@ -14,6 +14,7 @@ from typing import Any
 from linearizability import Operation
 from telegraft.harness.chat.oracle.tests.plain_records import plain_command, plain_record
 from telegraft.spec import chat as spec
+from telegraft.spec.chat import without_accounts
 
 FIRST_RELEASE = ("create_user", "create_chat", "join", "leave", "send")
 LATER_RULES = (spec.RULES_V6, spec.RULES_V7, spec.RULES_V10)
@@ -54,7 +55,7 @@ def is_linearizable(operations: Sequence[Operation]) -> bool:
                 command = commands[i]
                 if isinstance(command, spec.Write):
                     command = command._replace(proposed_id=stamp)
-                after, reply = spec.apply(state, command, rules_version)
+                after, reply = without_accounts.apply(state, command, rules_version)
                 if (after, reply) in outcomes:  # older rules did the same, and the upgrade can still follow
                     continue
                 outcomes.add((after, reply))

@@ -2,7 +2,7 @@
 
 Theory of operation
 -------------------
-Virtual clients call operations at random instants. Each takes effect by ``telegraft.spec.chat.apply`` on one whole
+Virtual clients call operations at random instants. Each takes effect by ``without_accounts.apply`` on one whole
 state, at a random instant between its call and its return, so what is recorded is linearizable by construction. Some
 calls lose their reply: their outcome is unknown, and they may have taken effect at once, take effect much later, or
 never. Some transactions are used again, by the same or another client, with the same body or another one.
@@ -22,6 +22,7 @@ from telegraft.harness.chat.oracle.history_records import REQUESTS, reply_record
 from telegraft.harness.chat.oracle.tests.falsifications import falsifications
 from telegraft.harness.chat.oracle.tests.plain_records import plain_record, plain_reply
 from telegraft.spec import chat as spec
+from telegraft.spec.chat import without_accounts
 
 NS_PER_MS = 1_000_000
 STRANGER = 999_999
@@ -205,7 +206,7 @@ class Simulator:
         if isinstance(command, spec.Write) and type(command) not in FIRST_WRITES:
             self.hides_lengths = True
 
-        self.state, reply = spec.apply(self.state, command, self.rules)
+        self.state, reply = without_accounts.apply(self.state, command, self.rules)
         return spec.visible_reply(self.state, command, reply) if self.hides_lengths else reply
 
     def _record(

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from telegraft.harness.chat.oracle.commands import name_of
 from telegraft.spec import chat as spec
+from telegraft.spec.chat import without_accounts
 
 FIRST_MS = 1 << 38
 """Gives ids of the real size, at which a float cannot tell neighbors apart."""
@@ -94,7 +95,7 @@ def played(commands: Sequence[spec.Command], *, hides_lengths: bool = True) -> l
     exchanges = []
     for position, command in enumerate(commands):
         stamped = command._replace(proposed_id=id_at(position)) if isinstance(command, spec.Write) else command
-        state, reply = spec.apply(state, stamped)
+        state, reply = without_accounts.apply(state, stamped)
         exchanges.append(Exchange(command, spec.visible_reply(state, command, reply) if hides_lengths else reply))
     return exchanges
 

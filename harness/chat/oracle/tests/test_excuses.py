@@ -17,6 +17,7 @@ from telegraft.harness.chat.oracle.tests.chat_histories import PRIVATE, changed,
 from telegraft.harness.chat.oracle.tests.chat_script import judged
 from telegraft.harness.chat.replay.guests import Influence, uninfluenced
 from telegraft.spec import chat as spec
+from telegraft.spec.chat import without_accounts
 
 # Markers in a script: the release that answers from there on, or the opening of the directory.
 FIRST, V0, V6, V7, OPEN = "0.1.0", 0, spec.RULES_V6, spec.RULES_V7, "open"
@@ -57,7 +58,7 @@ def played(*script, opening=True):
         command = FIND if item == OPEN else item
         if isinstance(command, spec.Write) and not command.txn_id:
             command = command._replace(txn_id=f"t{at}")
-        state, reply = spec.apply(state, command, V0 if release == FIRST else release)
+        state, reply = without_accounts.apply(state, command, V0 if release == FIRST else release)
         if release != FIRST:
             reply = spec.visible_reply(state, command, reply)
 

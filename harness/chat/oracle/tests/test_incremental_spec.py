@@ -1,4 +1,4 @@
-"""``Service`` is ``telegraft.spec.chat.apply``: the same commands get the same replies, one by one."""
+"""``Service`` is ``without_accounts.apply``: the same commands get the same replies, one by one."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import pytest
 from telegraft.harness.chat.oracle.commands import ABOUT, COMMANDS, DESCRIBE, MANAGE
 from telegraft.harness.chat.oracle.incremental_spec import Service
 from telegraft.spec import chat as spec
+from telegraft.spec.chat import without_accounts
 
 STEPS_MS = (0, 0, 1, 5, -3, 60_000, 1000, 30_000, -1000)
 TEXTS = ("", "a", "b")
@@ -34,7 +35,7 @@ def steps(seed):
     draw = random.Random(seed)
     now_ms, ids, state = 1000, [0, 1, 7], spec.initial()
     for command in OPENING if seed == SEEDS - 1 else ():
-        state, reply = spec.apply(state, command)
+        state, reply = without_accounts.apply(state, command)
         yield command, 0, reply, state
     for _ in range(COUNT):
         now_ms = max(0, now_ms + draw.choice(STEPS_MS))
@@ -58,7 +59,7 @@ def steps(seed):
         command = made(**{name: fields[name] for name in made._fields if name in fields})
         stamp = draw.choice([0, (now_ms << spec.TIME_SHIFT) + draw.randrange(3)])
         asked = command._replace(proposed_id=stamp) if isinstance(command, spec.Write) else command
-        state, reply = spec.apply(state, asked)
+        state, reply = without_accounts.apply(state, asked)
         ids += [getattr(reply, name) for name in ("user_id", "chat_id") if hasattr(reply, name)] * 3
         yield command, stamp, reply, state
 
@@ -108,6 +109,6 @@ def test_a_deletion_erases_old_edits_and_a_ban_appends_two_messages():
         *(spec.Join(2, 3, "a"), spec.Send(2, 3, "b", "tea"), spec.SendAbout(2, 3, "c", "edit", 3, "pie")),
         *(spec.Manage(1, 3, "d", "ban", 2), spec.SendAbout(1, 3, "e", "delete", 3, ""), spec.Send(2, 3, "f", "hi")),
     ):
-        state, reply = spec.apply(state, command)
+        state, reply = without_accounts.apply(state, command)
         made.append((command, 0, reply, state))
     assert_same_replies(made)

@@ -41,6 +41,7 @@ from telegraft.harness.chat.oracle.tests.chat_script import (
     tiny,
 )
 from telegraft.spec import chat as spec
+from telegraft.spec.chat import without_accounts
 
 # --- valid histories ---------------------------------------------------------------------------------------------
 
@@ -252,7 +253,9 @@ def edited_and_deleted() -> list[Operation]:
         if isinstance(command, spec.ReadMessages):
             reply: Any = spec.query(state, command)
         else:
-            state, reply = spec.apply(state, command._replace(proposed_id=(1000 + len(operations)) << spec.TIME_SHIFT))
+            state, reply = without_accounts.apply(
+                state, command._replace(proposed_id=(1000 + len(operations)) << spec.TIME_SHIFT)
+            )
         at = len(operations)
         operations.append(Operation(at, 0, 2 * at, 2 * at + 1, request_record(command), reply_record(reply)))
         return reply
@@ -284,7 +287,7 @@ def over_a_day(*, again_after_h: int, elsewhere: bool) -> list[Operation]:
     def told(command: spec.Write, hour: int) -> Any:
         nonlocal state
         stamp = (1000 + hour * spec.LOG_TIME_STEP_MS) << spec.TIME_SHIFT
-        state, reply = spec.apply(state, command._replace(proposed_id=stamp))
+        state, reply = without_accounts.apply(state, command._replace(proposed_id=stamp))
         at = len(operations)
         operations.append(Operation(at, 0, 2 * at, 2 * at + 1, request_record(command), reply_record(reply)))
         return reply

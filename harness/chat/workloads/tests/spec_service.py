@@ -14,6 +14,7 @@ from telegraft.harness.run.recorded_calls import BATCH, Completion
 from telegraft.harness.run.recorder import Value
 from telegraft.impl.chat import commands
 from telegraft.spec import chat as spec
+from telegraft.spec.chat import without_accounts
 
 
 class SpecifiedService:
@@ -49,7 +50,7 @@ class SpecifiedService:
         if self._forgets_answers:
             self.state = self.state._replace(responses=())
         specified = getattr(spec, type(command).__name__)(**fields)
-        self.state, reply = spec.apply(self.state, specified)
+        self.state, reply = without_accounts.apply(self.state, specified)
         made: commands.Reply = from_spec(spec.visible_reply(self.state, specified, reply))
         return made
 

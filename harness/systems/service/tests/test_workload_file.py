@@ -13,7 +13,7 @@ from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.systems.service.replies import typed_reply
 from telegraft.harness.systems.service.tests.local_service import PROGRAM
 
-WORKLOAD = """from linearizability.models import Register
+WORKLOAD = """from linearizability.models.register import Register
 from telegraft.harness.systems import Request, Workload
 
 class Note(Register):
