@@ -97,9 +97,6 @@ class Monitor(Protocol):
             """The violation found so far, or None: an attribute or, if it takes work, a method that takes ``tick``."""
 
 
-Online = Monitor  # the released name for the result of ``Model.online``
-
-
 def poll(monitor: Monitor, tick: Callable[[], None]) -> Contradiction | None:
     """Return the violation that a monitor finds in the events so far, if any."""
     found = monitor.contradiction

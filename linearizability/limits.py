@@ -98,11 +98,6 @@ class _TickingList(list[Item]):
         return ticking(self, self.tick)
 
 
-def interruptible_like(items: list[Item], given: Sequence[object]) -> list[Item]:
-    """If iterating over ``given`` checks the time and memory limits, wrap ``items`` to do so too; else return it."""
-    return _TickingList(items, given.tick) if isinstance(given, _TickingList) else items
-
-
 @dataclass(eq=False)
 class Limits:
     """Counts configurations and enforces the deadline and the memory cap, both measured from its creation."""

@@ -188,11 +188,6 @@ class CopyingModel(ModelWrapper):
         return None if variant is None else CopyingModel(variant)
 
 
-# The released names.
-Wrapped = ModelWrapper
-Copying = CopyingModel
-
-
 def _hashable(state: Any) -> Hashable:
     try:
         hash(state)

@@ -62,7 +62,7 @@ from telegraft.model_checks.explorer.tests.toys import Counting
 
 began_in = os.getpid()
 limits = Limits(interrupted=lambda: os.getpid() != began_in and fake_program())
-explore(Counting(2, 30), None, workers=2, crew_from=50, limits=limits)
+explore(Counting(2, 30), None, workers=2, fork_threshold=50, limits=limits)
 """
 
 CONTRACT = """

@@ -5,10 +5,14 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from linearizability import formats, models
 from linearizability.display.ci_report import JUNIT_HELP, MARKDOWN_HELP
+
+if TYPE_CHECKING:
+    from linearizability.models.reply_modes import ReplyMeaning
+    from linearizability.transactions.levels import LevelName
 
 DEADLINE_S = 60.0
 """The default deadline: enough for any history that can be decided in practice."""
@@ -87,10 +91,10 @@ class Arguments:
     follow: bool = False
     program: str = "telegraft check"
     initial: str = ""
-    replies: models.ReplyMeaning | Literal[""] = ""
+    replies: ReplyMeaning | Literal[""] = ""
     junit: Path | None = None
     markdown: Path | None = None
-    level: models.LevelName | Literal[""] = ""
+    level: LevelName | Literal[""] = ""
     availability: str = ""
     more_histories: tuple[Path, ...] = ()
 

@@ -5,18 +5,15 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Literal, NamedTuple, TypeAlias
+from typing import IO, Literal, NamedTuple, TypeAlias
 
-from linearizability.formats import jsonl as jsonl
-from linearizability.formats.files import HEAD_BYTES as HEAD_BYTES
-from linearizability.formats.files import numbered_lines, open_history
+from linearizability.formats.files import HEAD_BYTES, numbered_lines, open_history
 from linearizability.formats.reader import NotPairs, RecordReader, read_stream
 from linearizability.formats.shared_elements import may_have_long_lists
 from linearizability.history import History, HistoryError, Operation
 from linearizability.key_places import MovedHistory
-from linearizability.lazy_imports import load, submodule
+from linearizability.lazy_imports import load
 
 
 class Format(NamedTuple):
@@ -41,9 +38,6 @@ FORMATS: dict[str, Format] = {
     "edn": _format_in("jepsen_edn"),
     "jepsen-log": _format_in("jepsen_log"),
 }
-
-if not TYPE_CHECKING:
-    __getattr__ = partial(submodule, __name__)
 
 
 def read(path: str | Path, format: FormatName | None = None) -> History:

@@ -30,13 +30,10 @@ from itertools import accumulate, chain, repeat
 from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.formats.edn_templates import TemplateParser, cut_records
-from linearizability.formats.edn_values import CLOSED_BY, TOKEN, build_map, build_set, parse_atom
-from linearizability.formats.edn_values import FrozenMap as FrozenMap
-from linearizability.formats.edn_values import Symbol as Symbol
+from linearizability.formats.edn_values import CLOSED_BY, TOKEN, Symbol, build_map, build_set, parse_atom
 from linearizability.formats.reader import SHOWN_CHARACTERS
 from linearizability.history import HistoryError
-from linearizability.values import Keyword as Keyword
-from linearizability.values import Tagged as Tagged
+from linearizability.values import Keyword, Tagged
 
 MAX_DEPTH = 100
 """Deeper values are rejected, because the code that processes values is recursive."""

@@ -13,7 +13,8 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from linearizability.formats.reader import KEYS, SHOWN_CHARACTERS, Notation, RecordReader, read_with
+from linearizability.formats.fields import KEYS
+from linearizability.formats.reader import SHOWN_CHARACTERS, Notation, RecordReader, read_with
 from linearizability.history import Operation
 from linearizability.values import literal
 

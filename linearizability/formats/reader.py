@@ -32,6 +32,7 @@ from linearizability.display.progress import report_phase, share_read
 from linearizability.formats.fields import (
     FINAL,
     FINAL_READ,
+    KEYS,
     NEEDS_VALUE,
     NODE,
     USUAL_KEYS,
@@ -42,7 +43,6 @@ from linearizability.formats.fields import (
     key_as_detail,
     unknown_suffix,
 )
-from linearizability.formats.fields import KEYS as KEYS
 from linearizability.formats.files import encoding_error, numbered_lines, open_history, stored_bytes
 from linearizability.formats.shared_elements import SharedElements, may_have_long_lists
 from linearizability.history import (
@@ -652,8 +652,6 @@ class RecordReader(ABC):
     def error(self, line: int, fault: str, advice: str) -> HistoryError:
         """Return the error for a malformed line."""
         return HistoryError(fault, source=self.source, line=line, advice=advice)
-
-    refusal = error  # the released name
 
 
 def _split_pair(record: Mapping[Any, Any], kind: str, f: str) -> tuple[int | str | None, Any]:

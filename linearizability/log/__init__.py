@@ -6,10 +6,3 @@ only has to place instants on a line. ``operations`` turns operations into ``cla
 ``contradictions`` explain a violation. ``online`` checks a running log, ``sparse`` handles gaps in positions, and
 ``multi_log`` joins several logs. The tests compare all of it with brute force and with the general search.
 """
-
-from __future__ import annotations
-
-from linearizability.log.check import check_log
-from linearizability.log.contradictions import ANOMALIES
-
-__all__ = ["ANOMALIES", "check_log"]

@@ -8,7 +8,7 @@ unique. They are given as hashable keys (``key_of``) that are equal only if the 
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from linearizability.history import Operation
@@ -80,42 +80,20 @@ class Flaw(NamedTuple):
     words: str
 
 
-@dataclass(slots=True, init=False)
+@dataclass(slots=True)
 class Claims:
     """Everything that the replies prove about one log. ``appends`` and ``observations`` are in call order.
 
     ``conditional`` has each append of unknown outcome that fits only one position, with that position. These appends
-    are also in ``appends``, without a position. ``looks`` is an alias of ``observations``.
+    are also in ``appends``, without a position.
     """
 
-    appends: list[Append]
-    observations: list[Observation]
-    predicates: list[Predicate]
-    presences: list[Presence]
-    flaws: list[Flaw]
-    conditional: list[tuple[Append, int]]
-
-    def __init__(
-        self,
-        appends: list[Append] | None = None,
-        observations: list[Observation] | None = None,
-        predicates: list[Predicate] | None = None,
-        presences: list[Presence] | None = None,
-        flaws: list[Flaw] | None = None,
-        conditional: list[tuple[Append, int]] | None = None,
-        *,
-        looks: list[Observation] | None = None,
-    ) -> None:
-        given = (appends, observations if looks is None else looks, predicates, presences, flaws, conditional)
-        lists: list[Any] = [[] if claims is None else claims for claims in given]
-        self.appends, self.observations, self.predicates, self.presences, self.flaws, self.conditional = lists
-
-
-# The released names, which users' models may use.
-Look = Observation
-NOT_TOLD = NO_POSITION
-Presence.look = Presence.observation  # type: ignore[attr-defined]
-Claims.looks = vars(Claims)["observations"]  # type: ignore[attr-defined]
+    appends: list[Append] = field(default_factory=list)
+    observations: list[Observation] = field(default_factory=list)
+    predicates: list[Predicate] = field(default_factory=list)
+    presences: list[Presence] = field(default_factory=list)
+    flaws: list[Flaw] = field(default_factory=list)
+    conditional: list[tuple[Append, int]] = field(default_factory=list)
 
 
 def deadline(op: Operation) -> int:

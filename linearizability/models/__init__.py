@@ -9,14 +9,14 @@ import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Literal
 
-from linearizability.lazy_imports import LazyTable, load, submodule
+from linearizability.lazy_imports import LazyTable
 from linearizability.model import Model, ModelError
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
-    from linearizability.models.reply_modes import ReplyMeaning as ReplyMeaning
-    from linearizability.transactions.levels import LevelName as LevelName
+    from linearizability.models.reply_modes import ReplyMeaning
+    from linearizability.transactions.levels import LevelName
 
 GROUP = "linearizability.models"
 
@@ -160,19 +160,3 @@ def _external() -> dict[str, EntryPoint]:
     from importlib.metadata import entry_points
 
     return {point.name: point for point in entry_points(group=GROUP)}
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Import a model's class or module, or a type, on first use."""
-        others = ("models.reply_modes:ReplyMeaning", "models.reply_modes:WithReplies", "transactions.levels:LevelName")
-        for reference in (
-            *BUILT_IN.data.values(),
-            *OTHER_GUARANTEES.data.values(),
-            *WITH_LEVELS.data.values(),
-            *others,
-        ):
-            if isinstance(reference, str) and reference.endswith(f":{name}"):
-                return load(reference)
-        return submodule(__name__, name)

@@ -17,12 +17,13 @@ from typing import Any, NamedTuple
 
 from linearizability._reasons import holds, sentences, violated
 from linearizability.fast_check import Contradiction, Monitor
+from linearizability.formats.fields import FINAL_READ
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Order, by_call, by_end, rewrite
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, Model, outcome_suffix
 from linearizability.models.balances import Money, format_money, parse_balances, parse_money
 from linearizability.models.initial_value_matching import require_initial
-from linearizability.models.operation_parsing import FINAL_READ, invalid_value, parse_request
+from linearizability.models.operation_parsing import invalid_value, parse_request
 from linearizability.vacuity import NO_READ, NO_UPDATE_TRIED, NOTHING
 from linearizability.values import field_name, literal, shorten
 from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of

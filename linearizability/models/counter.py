@@ -15,10 +15,11 @@ from typing import Any
 from linearizability.contracts.subclass_overrides import built_in, own_methods
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.fast_paths import unit_counter
+from linearizability.formats.fields import FINAL_READ
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, rewrite
 from linearizability.model import INITIAL, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
-from linearizability.models.operation_parsing import FINAL_READ, parse_request, require_acknowledgment
+from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.monitors.totals import Effect, Totals
 from linearizability.named_tuples import MarkedInt
 from linearizability.values import as_integer, literal, name_operation

@@ -18,11 +18,11 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple
 
 from linearizability._reasons import sentences
-from linearizability.formats.fields import NODE
+from linearizability.formats.fields import FINAL_READ, NODE
 from linearizability.history import OK, UNKNOWN, Operation, rewrite
 from linearizability.limits import ticking
 from linearizability.model import INITIAL
-from linearizability.models.operation_parsing import FINAL_READ, parse_request
+from linearizability.models.operation_parsing import parse_request
 from linearizability.values import as_key
 from linearizability.verdict import Decision, Verdict
 

@@ -18,7 +18,6 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from linearizability.formats.fields import FINAL_READ as FINAL_READ
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.key_places import ABSENT, KEY_ONLY, STORE
 from linearizability.values import Keyword, as_key, equal, literal

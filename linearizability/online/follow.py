@@ -21,9 +21,9 @@ from linearizability.causes.failed_writes import name_failed_writes
 from linearizability.causes.value_sources import name_sources
 from linearizability.checker import DECIDING_METHODS, check, check_part, confirm_verdict, run_trial
 from linearizability.contracts.subclass_overrides import online_of, own_methods
-from linearizability.formats import FORMATS, HEAD_BYTES, FormatName, recognised, unknown_format
+from linearizability.formats import FORMATS, FormatName, recognised, unknown_format
 from linearizability.formats.fields import key_as_detail
-from linearizability.formats.files import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS
+from linearizability.formats.files import GZIP_MAGIC, HEAD_BYTES, UTF_8_BOM, UTF_16_BOMS
 from linearizability.formats.reader import RecordReader
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.limits import MAX_CONFIGURATIONS, Limits

@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from linearizability._reasons import sentences, violated
+from linearizability.formats.fields import FINAL_READ
 from linearizability.history import History
-from linearizability.models.operation_parsing import FINAL_READ
 from linearizability.saved_runs.availability import AVAILABILITY, UNSUCCESSFUL, shortfall
 from linearizability.saved_runs.evident_model import EVENTUAL
 from linearizability.verdict import Result, Verdict, no_verdict_reason, reason_of, with_progress

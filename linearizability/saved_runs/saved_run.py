@@ -11,6 +11,7 @@ from io import BytesIO
 from pathlib import Path
 
 from linearizability import formats
+from linearizability.formats import jsonl
 from linearizability.formats.files import HEAD_BYTES, open_history
 from linearizability.formats.reader import END_OF_RUN, read_stream
 from linearizability.history import PENDING, History, HistoryError, Outcome
@@ -197,7 +198,7 @@ def _without_unfinished_line(file: Path, format: formats.FormatName | None) -> H
 def _is_whole(run: SavedRun, history: History) -> bool:
     if run.options or run.has_load:
         return any(record.f == END_OF_RUN for record in history.observations)
-    if history.format == formats.jsonl.NAME:
+    if history.format == jsonl.NAME:
         return True
     if _is_log(Path(history.source)) and not run.settings.is_complete:
         return False

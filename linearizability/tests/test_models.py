@@ -240,7 +240,7 @@ def test_a_model_is_found_by_its_file_or_module(tmp_path: Path) -> None:
 
 def test_a_file_alone_selects_its_only_complete_model(tmp_path: Path) -> None:
     file = tmp_path / "mine.py"
-    source = "from linearizability.models import Counter, Model\n"
+    source = "from linearizability import Model\nfrom linearizability.models.counter import Counter\n"
     file.write_text(source)
     with pytest.raises(ModelError, match=r"defines no subclass of linearizability\.Model"):
         find(str(file))

@@ -38,9 +38,10 @@ from telegraft.model_checks.counterexamples.text import (
     as_text,
     constants_text,
 )
-from telegraft.model_checks.explorer.explore import Search, explore
+from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.limits import Limits, Progress, ProgressCallback
 from telegraft.model_checks.explorer.result import Path, Result, Verdict
+from telegraft.model_checks.explorer.search_plan import Search
 from telegraft.model_checks.explorer.transition_system import ExplorerError
 from telegraft.model_checks.profiles import model_file
 from telegraft.spec.language import Liveness, Sometimes, SometimesStep

@@ -102,11 +102,6 @@ def build_trace(specification: Any, constants: Any, path: Path, name: str) -> Tr
     )
 
 
-# The names in earlier releases.
-Story = Trace
-tell = build_trace
-
-
 def _step(narration: Narration, path: Behavior, number: int, moved: Traffic, statuses: tuple[Status, ...]) -> Step:
     before, action, after = path.step_to(number)
     subject = narration.message_of(action, narration.in_flight(before))

@@ -15,9 +15,9 @@ from typing import Any
 from telegraft.model_checks.explorer.encoding import order_key
 from telegraft.model_checks.explorer.property_checker import Finding, holds, step_holds
 from telegraft.model_checks.explorer.result import Path
-from telegraft.model_checks.explorer.specification import Action, Property, State
+from telegraft.model_checks.explorer.specification import Action, State
 from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS, CutHandler, Key, System
-from telegraft.spec.language import Always, EachPair, EachServer, EachServerStep, EachStep
+from telegraft.spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property
 
 MAX_REMEMBERED_STATES = 50_000
 

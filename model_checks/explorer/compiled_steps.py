@@ -26,7 +26,7 @@ from typing import Any, NamedTuple
 
 from telegraft.model_checks.counterexamples.notation import action_name
 from telegraft.model_checks.explorer.encoding import FINGERPRINT_BYTES, FINGERPRINT_MASK, canonical_bytes
-from telegraft.model_checks.explorer.specification import Group, Part, State
+from telegraft.model_checks.explorer.specification import Part, State
 from telegraft.model_checks.explorer.symmetry import Orbits
 from telegraft.model_checks.explorer.transition_system import (
     Agree,
@@ -39,6 +39,7 @@ from telegraft.model_checks.explorer.transition_system import (
     initial_states,
     no_deadline,
 )
+from telegraft.spec.language import Group
 
 WIDTH = 24
 """Bits per id. Sixteen million distinct parts in one position would not fit in memory anyway."""

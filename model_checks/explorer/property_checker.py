@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 from telegraft.model_checks.explorer.compiled_steps import ID_MASK, WIDTH, GroupedSystem
 from telegraft.model_checks.explorer.encoding import order_key
 from telegraft.model_checks.explorer.path_reconstruction import StepPredicate
-from telegraft.model_checks.explorer.specification import Action, Property
+from telegraft.model_checks.explorer.specification import Action
 from telegraft.model_checks.explorer.transition_system import Key, System
 from telegraft.spec.language import (
     Always,
@@ -27,6 +27,7 @@ from telegraft.spec.language import (
     EachServer,
     EachServerStep,
     EachStep,
+    Property,
     Sometimes,
     SometimesStep,
     Terminal,

@@ -15,10 +15,9 @@ from telegraft.model_checks.explorer.liveness import Graph, violating_lasso
 from telegraft.model_checks.explorer.property_checker import PropertyChecker
 from telegraft.model_checks.explorer.search_base import BaseSearch
 from telegraft.model_checks.explorer.simulation import Simulation
-from telegraft.model_checks.explorer.specification import Property
 from telegraft.model_checks.explorer.transition_system import System
 from telegraft.model_checks.explorer.workers import WorkerPool
-from telegraft.spec.language import Liveness
+from telegraft.spec.language import Liveness, Property
 
 Search = Literal["breadth-first", "depth-first", "simulation"]
 

@@ -13,7 +13,7 @@ from random import Random
 
 from telegraft.model_checks.counterexamples.notation import action_name, suggestion
 from telegraft.model_checks.explorer.search_base import PathSearch
-from telegraft.model_checks.explorer.specification import Action, NamesActions
+from telegraft.model_checks.explorer.specification import NamesActions
 from telegraft.model_checks.explorer.transition_system import ExplorerError, Key, Successor
 
 STATES_PER_RUN = 100
@@ -33,7 +33,7 @@ class Simulation(PathSearch):
             raise ExplorerError(f"invalid number of runs {runs}; expected at least 1")
         self._check_weights(weights)
         self._weights = weights
-        self._offered: set[str] = set()  # the names under which an action was enabled
+        self._offered: set[str] = set()  # the names of the actions that were enabled
         self._random = Random(seed)
         initial = self.system.initial()
         while initial and self.starts < runs and self.violated is None and self.stopped is None:
@@ -76,9 +76,11 @@ class Simulation(PathSearch):
         """Choose a random step, weighted by action name, or return None if none can be taken."""
         by_name: dict[str, list[Successor]] = {}
         for step in steps:
-            name = self._weighted_name(step.action) if self._weights else action_name(step.action)
+            name = action_name(step.action)
+            if self._weights:
+                self._offered.add(name)
             if step.bound is not None:
-                self.tally.count(action_name(step.action), step.bound)
+                self.tally.count(name, step.bound)
             elif self._weights.get(name, 1.0) > 0:
                 by_name.setdefault(name, []).append(step)
         if not by_name:
@@ -87,15 +89,5 @@ class Simulation(PathSearch):
         names = list(by_name)
         (name,) = self._random.choices(names, [self._weights.get(name, 1.0) for name in names])
         drawn = self._random.choice(by_name[name])
-        self.tally.generated[action_name(drawn.action)] += 1
+        self.tally.generated[name] += 1
         return drawn
-
-    def _weighted_name(self, action: Action) -> str:
-        """Before 0.9, the name of an action such as ``("Crash", 1)`` was its text. A weight may still use that."""
-        name = action_name(action)
-        self._offered.add(name)
-        former = str(getattr(action, "name", action))
-        if former in self._weights:
-            self._offered.add(former)
-            return former
-        return name

@@ -13,8 +13,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, Protocol, runtime_checkable
 
-from telegraft.spec.language import Group as Group
-from telegraft.spec.language import Property as Property
+from telegraft.spec.language import Group, Property
 
 State = Hashable
 Action = Hashable

@@ -110,8 +110,3 @@ def arrow(message: Message) -> str:
         if name not in unused or unused[name] != value:
             fields.append(f"{name}={(entries(value) or '-') if name == 'entries' else value}")
     return f"{message.source} -> {message.dest}  {message.mtype}({', '.join(fields)})"
-
-
-# The names in release 0.1.0.
-founded = new_cluster
-picture = describe_server

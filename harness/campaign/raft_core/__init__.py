@@ -11,4 +11,4 @@ CAMPAIGNS: dict[str, type[Campaign]] = {
     for campaign in (Campaign, PartialConnectivity, Membership, Leases, Forgetting, Leadership, Snapshots)
 }
 
-__all__ = ["CAMPAIGNS", "Campaign", "Leases", "Membership", "PartialConnectivity"]
+__all__ = ["CAMPAIGNS", "Campaign"]

@@ -68,7 +68,7 @@ formats.read = read_with_cycle
 @pytest.mark.long
 def test_a_file_that_a_users_model_leaves_open_is_flushed_at_exit():
     Path("mine.py").write_text(
-        "from linearizability.models import Register\nlog = open('log', 'w')\n"
+        "from linearizability.models.register import Register\nlog = open('log', 'w')\n"
         "def model():\n    log.write('called')\n    return Register()\n"
     )
     after_check(["valid", "--model", "mine.py:model"], "0")

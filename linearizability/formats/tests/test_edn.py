@@ -15,11 +15,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from linearizability import HistoryError, Operation, Outcome, Verdict, check, formats
-from linearizability.formats.edn import Keyword, Scanner, Symbol, Tagged
+from linearizability.formats.edn import Scanner
+from linearizability.formats.edn_values import Symbol
 from linearizability.history import UNKNOWN
 from linearizability.models import find
 from linearizability.tests.histories import SUBJECTS, draw
-from linearizability.values import equal, value_key
+from linearizability.values import Keyword, Tagged, equal, value_key
 
 
 def values(text: str) -> list[Any]:

@@ -13,6 +13,7 @@ import pytest
 
 from linearizability import HistoryError, Outcome, formats
 from linearizability.formats import jsonl, porcupine_kv
+from linearizability.formats.files import HEAD_BYTES
 from linearizability.history import UNKNOWN
 from linearizability.values import Keyword
 
@@ -253,7 +254,7 @@ def test_a_log_with_a_long_setup_and_spaces_for_tabs_is_read(tmp_path):
     )
     path = tmp_path / "jepsen.log"
     path.write_text(setup + operations)
-    assert len(setup) > formats.HEAD_BYTES
+    assert len(setup) > HEAD_BYTES
     found = formats.read(path)
     assert ([op.input for op in found.failed], found.operations, found.faults) == ([("add", 1)], (), ())
 

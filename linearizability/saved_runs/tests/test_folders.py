@@ -325,6 +325,6 @@ def test_code_that_a_run_names_is_not_loaded(tmp_path):
 
 
 def test_model_file_in_another_checkout_gets_the_options_of_the_run(tmp_path):
-    (tmp_path / "mine.py").write_text("from linearizability.models import Register as Mine")
+    (tmp_path / "mine.py").write_text("from linearizability.models.register import Register as Mine")
     folder = telegraft_run(tmp_path, "--model checks/mine.py:Mine --partition name --initial 5")
     assert checked(folder, "--model", f"{tmp_path}/mine.py:Mine")["code"] == 0

@@ -136,9 +136,9 @@ def test_liveness_is_checked_on_visited_states_only() -> None:
 
 @pytest.mark.long
 @single_threaded
-def test_the_argument_names_of_earlier_releases_still_work() -> None:
+def test_search_with_workers_reports_its_progress() -> None:
     reports: list[Any] = []
-    assert explore(Counting(2, 30), None, workers=2, crew_from=50, told=reports.append).workers == 2
+    assert explore(Counting(2, 30), None, workers=2, fork_threshold=50, on_progress=reports.append).workers == 2
     assert reports
 
 

@@ -260,10 +260,9 @@ def test_path_and_log_of_an_earlier_release_keep_working(command, tmp_path, monk
     assert command("trace log.jsonl --model model.py", f"{model} + 1").exit_code == 0
 
 
-@pytest.mark.parametrize("name", ["Crash", "('Crash', 1)"])
-def test_weight_applies_under_the_name_and_the_former_one(name):
+def test_weight_applies_to_a_tuple_by_its_first_element():
     assert [each.name for each in check(CRASHES).actions] == ["Crash", "Write"]
-    result = check(CRASHES, search="simulation", runs=20, weights={name: 0})
+    result = check(CRASHES, search="simulation", runs=20, weights={"Crash": 0})
     assert result.violated is None
     assert not result.warnings
     assert {each.name for each in result.actions} <= {"Crash", "Write"}
