@@ -102,9 +102,7 @@ StateMachine = Annotated[
 ]
 Jobs = Annotated[
     int | None,
-    typer.Option(
-        "--jobs", "--workers", min=1, max=512, help="Runs to execute in parallel.", show_default="enough for all cores"
-    ),
+    typer.Option("--jobs", min=1, max=512, help="Runs to execute in parallel.", show_default="enough for all cores"),
 ]
 Minutes = Annotated[
     float | None, typer.Option("--minutes", metavar="MINUTES", help="Run fresh seeds for this long instead.")
@@ -564,12 +562,8 @@ def simulate_command(
     )
     from telegraft.harness.simulation.cluster.draw import THEMES
     from telegraft.harness.simulation.cluster.plugin_clients import program_problem
-    from telegraft.harness.simulation.retired import RETIRED_THEMES
     from telegraft.model_checks.mutants.node import BUGS
 
-    if theme in RETIRED_THEMES:
-        typer.echo(f"component tests have taken over the theme {theme}; using {RETIRED_THEMES[theme]}", err=True)
-        theme = RETIRED_THEMES[theme]
     if theme and theme not in THEMES:
         raise typer.BadParameter(f"unknown theme {theme!r}; expected one of {', '.join(THEMES)}", param_hint="--theme")
     validate_bug(bug, {name: each.effect for name, each in BUGS.items()})
@@ -699,7 +693,6 @@ def shrink_command(
         int | None,
         typer.Option(
             "--deadline",
-            "--seconds",
             metavar="SECONDS",
             min=1,
             help="The time limit.",

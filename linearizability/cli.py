@@ -33,11 +33,11 @@ def register(app: typer.Typer) -> None:
     parameters = [Parameter("history", Parameter.KEYWORD_ONLY, annotation=history)]
     defaults = Arguments(Path())
     for each in OPTIONS:
-        flag, field, kind, metavar, _, aliases = each
+        flag, field, kind, metavar, _ = each
         default = getattr(defaults, field)
         minimum = 0 if kind is float else None
         shown = f"{DEADLINE_S:g}" if field == "deadline_s" else False
-        option = typer.Option(flag, *aliases, metavar=metavar, help=each.help, min=minimum, show_default=shown)
+        option = typer.Option(flag, metavar=metavar, help=each.help, min=minimum, show_default=shown)
         parameters.append(Parameter(field, Parameter.KEYWORD_ONLY, default=default, annotation=Annotated[kind, option]))
     vars(check)["__signature__"] = Signature(parameters)  # typer reads the options from the signature
     app.command("check", help=f"{DESCRIPTION}\n\n{EXAMPLES}")(check)

@@ -52,7 +52,7 @@ PROGRESS_S = 0.5
 Quick = Annotated[bool, typer.Option("--quick", help="Run a short version; the results are only indicative.")]
 Directory = Annotated[
     Path | None,
-    typer.Option("--dir", "--directory", metavar="DIR", help="Folder for temporary data, on the disk to measure."),
+    typer.Option("--dir", metavar="DIR", help="Folder for temporary data, on the disk to measure."),
 ]
 Workloads = Annotated[
     str, typer.Option("--workload", metavar="NAME,...", help="Workloads to run; NAME:N overrides --clients.")
@@ -62,7 +62,7 @@ Clients = Annotated[
 ]
 Seconds = Annotated[
     float,
-    typer.Option("--duration", "--seconds", metavar="SECONDS", min=0.1, max=MAX_SECONDS, help="Duration of each load."),
+    typer.Option("--duration", metavar="SECONDS", min=0.1, max=MAX_SECONDS, help="Duration of each load."),
 ]
 WarmUp = Annotated[
     float,
@@ -184,9 +184,7 @@ def load_command(
     rounds: Rounds = 1,
     json: JsonOption = False,
     directory: Directory = None,
-    out: Annotated[
-        Path | None, typer.Option("--html", "--out", help="Write an HTML page with plots to this file.")
-    ] = None,
+    out: Annotated[Path | None, typer.Option("--html", help="Write an HTML page with plots to this file.")] = None,
     check: Annotated[
         bool, typer.Option("--check", help="First record a short load and check its history. Not with --cluster.")
     ] = False,
@@ -646,7 +644,12 @@ def client_command(json: JsonOption = False, quick: Quick = False) -> None:
 @bench_app.command("harness")
 def harness_command(
     system: Annotated[str, typer.Option("--system", metavar="NAME,...", help="etcd, chat or both.")] = "etcd",
-    seconds: Seconds = 6.0,
+    seconds: Annotated[
+        float,
+        typer.Option(
+            "--duration", "--seconds", metavar="SECONDS", min=0.1, max=MAX_SECONDS, help="Duration of each load."
+        ),
+    ] = 6.0,
     rounds: Rounds = 5,
     baseline: Baseline = None,
     directory: Directory = None,
@@ -769,8 +772,8 @@ def model_command(
     quick: Quick = False,
     tlc: Annotated[Path | None, typer.Option("--tlc", help="Path of tla2tools.jar, to compare with TLC.")] = None,
     raft_tla: Annotated[Path | None, typer.Option("--raft-tla", help="Path of the published raft.tla.")] = None,
-    workers: Annotated[int, typer.Option("--jobs", "--workers", min=1, help="Workers for each model checker.")] = 2,
-    runs: Annotated[int, typer.Option("--rounds", "--runs", min=1, help="Runs of each; medians are compared.")] = 3,
+    workers: Annotated[int, typer.Option("--jobs", min=1, help="Workers for each model checker.")] = 2,
+    runs: Annotated[int, typer.Option("--rounds", min=1, help="Runs of each; medians are compared.")] = 3,
 ) -> None:
     """Benchmark the model checker on raft.tla and on a user's model, optionally against TLC.
 

@@ -19,7 +19,6 @@ _File: TypeAlias = os.PathLike[str] | str | None
 class _CampaignFlags(TypedDict, total=False):
     minutes: _Number
     jobs: _Count
-    workers: _Count
     scheduler: str | None
     keep_going: bool | None
     bug: str | None

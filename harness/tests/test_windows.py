@@ -58,7 +58,7 @@ ELSEWHERE = ["init --config x", "cluster up", "demo", "bench core"]
 
 def test_commands_that_need_unix_report_it(tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text("".join(json.dumps(record) + "\n" for record in HISTORY))
-    works = ["check history.jsonl --model register", "model check --profile two-phase-3 --workers 2"]
+    works = ["check history.jsonl --model register", "model check --profile two-phase-3 --jobs 2"]
     command = [sys.executable, "-P", "-c", WINDOWS, *works, *ELSEWHERE]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr

@@ -36,7 +36,6 @@ class Option(NamedTuple):
     type: type
     metavar: str | None
     help_template: str
-    aliases: tuple[str, ...] = ()
 
     @property
     def help(self) -> str:
@@ -63,7 +62,7 @@ OPTIONS = (
     Option("--format", "format", str, "NAME", f"The file format, detected by default: {_FORMATS}."),
     Option("--partition", "partition", str, "KEY", "Check each KEY separately: a field name, or a position from 0."),
     Option("--deadline", "deadline_s", float, "SECONDS", "Give up on a history after this time, as unknown."),
-    Option("--html", "out", Path, "FILE", "Also write an HTML report.", aliases=("--out",)),
+    Option("--html", "out", Path, "FILE", "Also write an HTML report."),
     Option("--json", "as_json", bool, None, "Print the result as one JSON object on stdout."),
     Option("--explain", "explain", bool, None, "Also draw the operations that contradict each other."),
     Option("--follow", "follow", bool, None, "Check a growing file until a violation, the end-of-run mark or Ctrl-C."),

@@ -53,7 +53,7 @@ def _parse(parser: argparse.ArgumentParser, words: Sequence[str]) -> Arguments:
             settings = {"type": _seconds if option.type is float else option.type, "metavar": option.metavar}
         if parser.add_help:
             settings["help"] = option.help
-        parser.add_argument(option.flag, *option.aliases, dest=option.field, default=argparse.SUPPRESS, **settings)
+        parser.add_argument(option.flag, dest=option.field, default=argparse.SUPPRESS, **settings)
 
     # Only the intermixed form takes options between the histories, but it mishandles "--" in older Pythons.
     options = vars(parser.parse_args(words) if "--" in words else parser.parse_intermixed_args(words))

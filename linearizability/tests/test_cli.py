@@ -105,17 +105,17 @@ def test_text_output_has_the_verdict_and_reason(run: Run, tmp_path: Path) -> Non
 
 def test_a_report_is_written(run: Run, tmp_path: Path) -> None:
     page = tmp_path / "report.html"
-    outcome = run(history(tmp_path, 2, 1), "--model", "register", "--out", page, "--json")
+    outcome = run(history(tmp_path, 2, 1), "--model", "register", "--html", page, "--json")
     assert outcome.exit_code == 1
     assert only_object(outcome)["verdict"] == "invalid"
     assert "Violation" in page.read_text()
-    assert run(history(tmp_path, 2), "--model", "register", "--out", page).exit_code == 0
+    assert run(history(tmp_path, 2), "--model", "register", "--html", page).exit_code == 0
     assert "Valid: " in page.read_text()
 
 
 def test_a_report_that_cannot_be_written_gives_no_verdict(run: Run, tmp_path: Path) -> None:
     page = tmp_path / "nowhere" / "report.html"
-    outcome = run(history(tmp_path, 2, 1), "--model", "register", "--out", page, "--json")
+    outcome = run(history(tmp_path, 2, 1), "--model", "register", "--html", page, "--json")
     assert outcome.exit_code == 2
     assert only_object(outcome)["verdict"] == "invalid", "the verdict is still printed"
     assert f"error: the report cannot be written to {page}: No such file or directory" in outcome.stderr
@@ -201,7 +201,7 @@ def test_a_model_that_crashes_is_unknown(run: Run, tmp_path: Path, monkeypatch: 
 
 def test_the_report_names_a_crash_of_the_model(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(models.BUILT_IN, "crashing", Crashing)
-    outcome = run(history(tmp_path, 2), "--model", "crashing", "--out", tmp_path / "report.html")
+    outcome = run(history(tmp_path, 2), "--model", "crashing", "--html", tmp_path / "report.html")
     assert outcome.exit_code == 3
     assert "The model &#x27;crashing&#x27; failed on this history" in (tmp_path / "report.html").read_text()
 
@@ -263,7 +263,7 @@ def test_the_report_of_a_split_history_reports_how_to_check_it(
     run_entry_point: Callable[..., Any], tmp_path: Path
 ) -> None:
     page = tmp_path / "report.html"
-    assert run_entry_point(keyed_history(tmp_path), "--model", "register", "--partition", "key", "--out", page)[0] == 1
+    assert run_entry_point(keyed_history(tmp_path), "--model", "register", "--partition", "key", "--html", page)[0] == 1
     text = page.read_text()
     assert "key &#x27;b&#x27;" in text
     (command,) = re.findall(r'<code id="command">([^<]*)</code>', text)
@@ -275,11 +275,11 @@ def test_the_report_of_a_split_history_reports_how_to_check_it(
 
 
 def test_a_report_needs_a_writable_path(run_entry_point: Callable[..., Any], tmp_path: Path) -> None:
-    code, reported, message = run_entry_point(history(tmp_path, 2), "--model", "register", "--out", tmp_path)
+    code, reported, message = run_entry_point(history(tmp_path, 2), "--model", "register", "--html", tmp_path)
     assert code == 2
     assert reported.startswith("valid")
     assert f"error: the report cannot be written to {tmp_path}: " in message
-    message = run_entry_point(history(tmp_path, 2), "--model", "register", "--out", ".")[2]
+    message = run_entry_point(history(tmp_path, 2), "--model", "register", "--html", ".")[2]
     assert "error: the report cannot be written to .: Is a directory" in message
 
 
@@ -288,7 +288,7 @@ def test_a_report_replaces_files_only(run_entry_point: Callable[..., Any], tmp_p
     page, link, pipe = tmp_path / "of-today.html", tmp_path / "latest.html", tmp_path / "pipe"
     page.write_text("of yesterday")
     link.symlink_to(page)
-    assert run_entry_point(history(tmp_path, 2), "--model", "register", "--out", link)[0] == 0
+    assert run_entry_point(history(tmp_path, 2), "--model", "register", "--html", link)[0] == 0
     assert link.is_symlink()
     assert "Valid: " in page.read_text()
 
@@ -296,7 +296,7 @@ def test_a_report_replaces_files_only(run_entry_point: Callable[..., Any], tmp_p
     reported: list[str] = []
     reader = threading.Thread(target=lambda: reported.append(pipe.read_text()), daemon=True)
     reader.start()
-    assert run_entry_point(history(tmp_path, 2), "--model", "register", "--out", pipe)[0] == 0
+    assert run_entry_point(history(tmp_path, 2), "--model", "register", "--html", pipe)[0] == 0
     assert pipe.is_fifo()
     reader.join()
     assert reported == [page.read_text()]
@@ -308,7 +308,7 @@ def test_a_history_without_times_is_drawn_in_records(run_entry_point: Callable[.
         "{:process 0 :type :invoke :f :write :value 1}\n{:process 0 :type :ok :f :write :value 1}\n"
         "{:process 0 :type :invoke :f :read :value nil}\n{:process 0 :type :ok :f :read :value 2}\n"
     )
-    code, reported, _ = run_entry_point(path, "--model", "register", "--explain", "--out", page)
+    code, reported, _ = run_entry_point(path, "--model", "register", "--explain", "--html", page)
     assert code == 1
     assert "#2 process 0, record 2 to record 3 (1 record)" in reported
     assert " ns" not in reported
@@ -320,7 +320,7 @@ def test_following_ends_at_the_mark(run_entry_point: Callable[..., Any], tmp_pat
     with path.open("a") as file:
         file.write('{"index":9,"time":9,"process":"cluster","type":"info","f":"end-of-run","value":null}\n')
     page = tmp_path / "report.html"
-    code, reported, message = run_entry_point(path, "--model", "register", "--follow", "--json", "--out", page)
+    code, reported, message = run_entry_point(path, "--model", "register", "--follow", "--json", "--html", page)
     assert (code, json.loads(reported)["followed_to"]) == (0, "end-of-run")
     assert "Valid: the history is linearizable." in page.read_text()
     assert message.startswith(f"following {path}")
@@ -344,7 +344,7 @@ def test_a_report_is_not_written_over_the_history(run: Run, tmp_path: Path) -> N
     link = tmp_path / "link"
     link.symlink_to(file)
     for out in (file, link):
-        outcome = run(file, "--model", "register", "--out", out)
+        outcome = run(file, "--model", "register", "--html", out)
         assert (outcome.exit_code, outcome.stdout) == (2, "")
         assert "is the history itself" in outcome.stderr
     assert file.read_text() == recorded

@@ -39,7 +39,7 @@ def junit_tag(path):
 def test_a_crash_gives_no_verdict(owner, name, error, cause, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(owner, name, failing(error))
     monkeypatch.setattr("gc.collect", lambda: 0)  # it would scan all of pytest's objects
-    reports = ["--out", str(tmp_path / "r.html"), "--junit", str(tmp_path / "r.xml"), "--json"]
+    reports = ["--html", str(tmp_path / "r.html"), "--junit", str(tmp_path / "r.xml"), "--json"]
     assert main([str(history(tmp_path, 2)), "--model", "register", *reports]) in (2, 3)
     printed = capsys.readouterr()
     assert cause in printed.err

@@ -92,7 +92,7 @@ def test_the_wheel_works_by_itself(tmp_path: Path) -> None:
         for command in ([python, "-m", "linearizability"], [fresh / "bin" / "linearizability"]):
             page = tmp_path / f"{verdict}.html"
             page.unlink(missing_ok=True)
-            fragment = [*map(str, command), str(history), "--model", "register", "--json", "--out", str(page)]
+            fragment = [*map(str, command), str(history), "--model", "register", "--json", "--html", str(page)]
             done = subprocess.run(fragment, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
             assert (done.returncode, json.loads(done.stdout)["verdict"]) == (code, verdict), done.stderr
             assert page.read_text().startswith("<!DOCTYPE html>")

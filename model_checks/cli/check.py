@@ -93,9 +93,7 @@ def check_command(
     max_writes: Annotated[int | None, typer.Option(min=1, help="Maximum unsynced writes per disk.")] = None,
     max_rounds: Annotated[int | None, typer.Option(min=1, help="Maximum heartbeat rounds per leader.")] = None,
     symmetry: Annotated[bool, typer.Option("--symmetry", help="Use symmetry reduction.")] = False,
-    workers: Annotated[
-        int, typer.Option("--jobs", "--workers", min=0, help="Worker processes; 0 uses one per idle core.")
-    ] = 0,
+    workers: Annotated[int, typer.Option("--jobs", min=0, help="Worker processes; 0 uses one per idle core.")] = 0,
     simulate: Annotated[int, typer.Option(min=0, help="Do this many random runs instead of a search.")] = 0,
     seed: Annotated[int, typer.Option(help="Seed for --simulate.")] = 0,
     weight: Annotated[
@@ -119,7 +117,7 @@ def check_command(
         File | None, typer.Option("--save", help="Save the counterexample to this file.", show_default=False)
     ] = None,
     page: Annotated[
-        File | None, typer.Option("--html", "--page", help="Write the counterexample as HTML.", show_default=False)
+        File | None, typer.Option("--html", help="Write the counterexample as HTML.", show_default=False)
     ] = None,
     as_json: JsonOption = False,
     junit: Junit = None,

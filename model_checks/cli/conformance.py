@@ -195,11 +195,11 @@ def contracts_command(
     ] = False,
     budget: Annotated[
         float,
-        typer.Option("--deadline", "--budget", metavar="SECONDS", min=1, help="CPU seconds for each exploration."),
+        typer.Option("--deadline", metavar="SECONDS", min=1, help="CPU seconds for each exploration."),
     ] = BUDGET_S,
-    jobs: Annotated[
-        int, typer.Option("--jobs", "--workers", min=1, help="Parallel explorations.", show_default="all cores")
-    ] = (os.cpu_count() or 1),
+    jobs: Annotated[int, typer.Option("--jobs", min=1, help="Parallel explorations.", show_default="all cores")] = (
+        os.cpu_count() or 1
+    ),
     as_json: JsonOption = False,
     junit: Junit = None,
     markdown: Markdown = None,

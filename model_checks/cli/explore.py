@@ -25,8 +25,7 @@ PathOption = Annotated[
 
 def explore_command(
     profile: Annotated[str, typer.Option("--profile", help="The model to explore.")] = "",
-    size: Annotated[str, typer.Option(metavar="ci|deep", help="The profile's size; --deep also selects deep.")] = "ci",
-    deep: Annotated[bool, typer.Option("--deep", hidden=True)] = False,
+    size: Annotated[str, typer.Option(metavar="ci|deep", help="The profile's size.")] = "ci",
     path: PathOption = None,
     port: Annotated[
         int, typer.Option("--port", metavar="PORT", min=0, max=65535, help="Port; 0 picks a free one.")
@@ -60,7 +59,7 @@ def explore_command(
             browser = StateBrowser(load_model(source))
     else:
         try:
-            browser = StateBrowser(find_model(profile, "deep" if deep else parse_size(size)))
+            browser = StateBrowser(find_model(profile, parse_size(size)))
         except LookupError as error:
             raise CommandError(str(error.args[0])) from None
 

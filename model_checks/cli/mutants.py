@@ -29,10 +29,10 @@ def mutants_command(
     name: Annotated[
         list[str] | None, typer.Option("--name", metavar="TEXT", help="Only bugs whose name contains this; repeatable.")
     ] = None,
-    show_trace: Annotated[bool, typer.Option("--trace", "--story", help="Also print each counterexample.")] = False,
+    show_trace: Annotated[bool, typer.Option("--trace", help="Also print each counterexample.")] = False,
     page: Annotated[
         File | None,
-        typer.Option("--html", "--page", help="Write one bug's counterexample as HTML.", show_default=False),
+        typer.Option("--html", help="Write one bug's counterexample as HTML.", show_default=False),
     ] = None,
     as_json: JsonOption = False,
 ) -> None:

@@ -43,9 +43,7 @@ PathArgument = Annotated[
     File, typer.Argument(metavar="FILE", help="A path file saved by `telegraft model check` or `explore`.")
 ]
 
-HtmlOption = Annotated[
-    File | None, typer.Option("--html", "--out", help="Also write the trace as HTML.", show_default=False)
-]
+HtmlOption = Annotated[File | None, typer.Option("--html", help="Also write the trace as HTML.", show_default=False)]
 
 
 def replay_command(

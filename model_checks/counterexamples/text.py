@@ -1,6 +1,6 @@
 """Formats a trace as plain text: the violated properties, the initial state, and each step's messages and changes.
 
-The output does not depend on the terminal width. The parameter name ``story`` is part of the public API.
+The output does not depend on the terminal width. The parameter name ``trace`` is part of the public API.
 ``_failure_sentence`` and ``_counterexample_lines`` are for ``telegraft model check``, and are not part of it.
 """
 
@@ -19,74 +19,74 @@ from telegraft.spec.language import Eventually, EventuallyAlways, Terminal
 INDENT = " " * 6
 
 
-def as_text(story: Trace) -> str:
+def as_text(trace: Trace) -> str:
     """Return the full trace as text, ending with a newline."""
     lines = [
-        *opening(story),
-        f"{story.name} with {constants_text(story.constants)}",
+        *opening(trace),
+        f"{trace.name} with {constants_text(trace.constants)}",
         "",
-        *path_lines(story),
+        *path_lines(trace),
         "",
-        *(status_text(status) for status in story.statuses),
+        *(status_text(status) for status in trace.statuses),
     ]
     return "\n".join(lines) + "\n"
 
 
-def path_lines(story: Trace) -> list[str]:
+def path_lines(trace: Trace) -> list[str]:
     """Return the first state and the steps of a trace."""
-    lines = [f"  0  {story.origin}", *(INDENT + line for line in state_lines(story.path.states[0]))]
-    for step in story.steps:
+    lines = [f"  0  {trace.origin}", *(INDENT + line for line in state_lines(trace.path.states[0]))]
+    for step in trace.steps:
         lines += ["", f"{step.number:>3}  {step.headline()}", *(INDENT + line for line in _step_lines(step))]
-    if ending(story):
-        lines += ["", f"     {ending(story)}"]
+    if ending(trace):
+        lines += ["", f"     {ending(trace)}"]
     return lines
 
 
-def headlines(story: Trace) -> list[str]:
+def headlines(trace: Trace) -> list[str]:
     """Return one sentence per violated property, or one stating that there is none."""
-    if not story.violated:
-        count = len(story.steps)
+    if not trace.violated:
+        count = len(trace.steps)
         return [f"No property is violated in {'this 1 step' if count == 1 else f'these {count} steps'}."]
-    return [_violation(status) for status in story.violated]
+    return [_violation(status) for status in trace.violated]
 
 
-def opening(story: Trace) -> list[str]:
+def opening(trace: Trace) -> list[str]:
     """Return the first lines of a trace: one headline per violated property, each followed by its details."""
-    if story.conclusion is not None:
-        return list(story.conclusion.lines)
-    if not story.violated:
-        return headlines(story)
-    return [line for status in story.violated for line in (_violation(status), *missed_lines(status))]
+    if trace.conclusion is not None:
+        return list(trace.conclusion.lines)
+    if not trace.violated:
+        return headlines(trace)
+    return [line for status in trace.violated for line in (_violation(status), *missed_lines(status))]
 
 
-def _failure_sentence(story: Trace, status: Status) -> str:
+def _failure_sentence(trace: Trace, status: Status) -> str:
     """Say which property fails and when, such as ``"agreement" fails after 7 steps``."""
     fails = f'"{status.checked.name}" fails'
-    steps = plural(len(story.steps), "step")
-    if story.path.loop is not None:
-        shown = f", shown in {steps}" if story.steps else " that stays in the initial state"
+    steps = plural(len(trace.steps), "step")
+    if trace.path.loop is not None:
+        shown = f", shown in {steps}" if trace.steps else " that stays in the initial state"
         return f"{fails} on an infinite path{shown}"
     if isinstance(status.checked, Terminal):
         fails += " in a deadlock"
-    return f"{fails} after {steps}" if story.steps else f"{fails} in the initial state"
+    return f"{fails} after {steps}" if trace.steps else f"{fails} in the initial state"
 
 
-def _counterexample_lines(story: Trace, status: Status) -> list[str]:
+def _counterexample_lines(trace: Trace, status: Status) -> list[str]:
     """Return what follows the ``_failure_sentence`` of a property, without naming that property again."""
     lines = [sentence] if (sentence := _liveness_sentence(status)) else []
     lines += missed_lines(status)
     if status.checked.source:
         lines.append(f"The property's source: {status.checked.source}")
-    for other in story.violated:
+    for other in trace.violated:
         if other is not status:
             lines += [_violation(other), *missed_lines(other)]
 
     name = status.checked.name
-    steps = (replace(step, violated=tuple(each for each in step.violated if each != name)) for step in story.steps)
-    lines += ["", *path_lines(replace(story, steps=tuple(steps)))]
+    steps = (replace(step, violated=tuple(each for each in step.violated if each != name)) for step in trace.steps)
+    lines += ["", *path_lines(replace(trace, steps=tuple(steps)))]
 
     # A user's model indexes its tuples from 0, so that the step of process 1 would seem to change process 2.
-    if any(isinstance(hop, int) for step in story.steps for change in step.changes for hop in change.where):
+    if any(isinstance(hop, int) for step in trace.steps for change in step.changes for hop in change.where):
         lines += ["", "Positions in brackets count from 1, so [1] is Python's [0]."]
     return lines
 
@@ -123,13 +123,13 @@ def constants_text(constants: Any) -> str:
     return ", ".join(f"{name}={brief_text(value)}" for name, value in fields.items()) or "all defaults"
 
 
-def ending(story: Trace) -> str:
+def ending(trace: Trace) -> str:
     """Return a sentence that says how a looping path repeats forever, or "" for a finite path."""
-    if story.path.loop is None:
+    if trace.path.loop is None:
         return ""
-    if story.path.stutters:
+    if trace.path.stutters:
         return "... and it stutters here forever: no fair action is enabled."
-    where = "the beginning" if story.path.loop == 0 else f"step {story.path.loop}"
+    where = "the beginning" if trace.path.loop == 0 else f"step {trace.path.loop}"
     return f"... and from there back to {where}, forever."
 
 

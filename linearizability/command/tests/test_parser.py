@@ -15,7 +15,7 @@ EVERY_OPTION = " ".join(option.flag if option.type is bool else f"{option.flag} 
 
 
 @pytest.mark.parametrize(
-    "line", [f"a {EVERY_OPTION}", "- --out=x", "--json a --model m b --model n c", "'a b' --initial -1", "a --model="]
+    "line", [f"a {EVERY_OPTION}", "- --html=x", "--json a --model m b --model n c", "'a b' --initial -1", "a --model="]
 )
 def test_a_plain_command_line_means_the_same_to_typer(line, run, monkeypatch):
     parsed = []

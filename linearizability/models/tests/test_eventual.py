@@ -420,7 +420,7 @@ def test_the_command_and_the_report_name_the_guarantee(
         for type, shown in (("invoke", value), (str(outcome), output if outcome is OK else None))
     ]
     file.write_text("".join(json.dumps(record) + "\n" for record in records))
-    assert main([str(file), "--model", name, "--explain", "--out", str(page)]) == code
+    assert main([str(file), "--model", name, "--explain", "--html", str(page)]) == code
     printed = capsys.readouterr().out
     assert words in page.read_text()
     assert words.replace("1 lost", ":8: lost").replace("1 phantom", ":4: phantom") in printed  # in the headline

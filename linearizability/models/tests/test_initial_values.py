@@ -67,7 +67,7 @@ def test_the_command_takes_an_initial_value(tmp_path, capsys):
     assert main([str(path), "--model", "register", "--initial", "zero"]) == 2
     assert "--initial zero is not valid JSON" in capsys.readouterr().err
     path.write_text("".join(json.dumps(record) + "\n" for record in records))
-    assert main([str(path), "--model", "register", "--initial", "0", "--explain", "--out", str(page)]) == 1
+    assert main([str(path), "--model", "register", "--initial", "0", "--explain", "--html", str(page)]) == 1
     assert "#-1 process initial" in capsys.readouterr().out
     assert "write 0" in page.read_text()
 

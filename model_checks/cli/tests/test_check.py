@@ -129,7 +129,7 @@ def test_a_violation_exits_with_1(monkeypatch: pytest.MonkeyPatch) -> None:
         (("--profile", "raft-tla", "--memory", "1"), "out of range"),
         (("--profile", "raft-tla", "--size", "huge"), "deep"),
         (("--profile", "raft-tla", "--simulate", "3", "--depth-first"), "choose one"),
-        (("--profile", "raft-tla", "--simulate", "3", "--workers", "2"), "workers"),
+        (("--profile", "raft-tla", "--simulate", "3", "--jobs", "2"), "workers"),
         (("--profile", "raft-tla", "--simulate", "3", "--weight", "Timeout"), "Timeout=0.1"),
         (("--profile", "raft-tla", "--simulate", "3", "--weight", "=1"), "Timeout=0.1"),
         (("--profile", "raft-tla", "--simulate", "3", "--weight", "Timeout=nan"), "invalid weight nan for Timeout"),
@@ -149,7 +149,7 @@ def test_a_violation_exits_with_1(monkeypatch: pytest.MonkeyPatch) -> None:
         ),
         (("--profile", "raft-tla", "--weight", "Timeout=0.1"), "--simulate"),
         (("--profile", "raft-tla", "--depth-first", "--weight", "Timeout=0.1"), "--simulate"),
-        (("--profile", "raft-tla", "--workers", "1000"), "invalid number of workers 1000"),
+        (("--profile", "raft-tla", "--jobs", "1000"), "invalid number of workers 1000"),
         (("--profile", "liveness-membership", "--servers", "2"), "server 3; use more servers"),
     ],
 )

@@ -23,7 +23,7 @@ def run(line):
     [("two-phase-2", 0, "system-out"), ("election --max-log 0 --max-states 2", 3, "error")],
 )
 def test_reports_hold_the_verdict_and_a_command_with_canonical_names(options, exit_code, element):
-    assert run(f"check --profile {options} --workers 1").exit_code == exit_code
+    assert run(f"check --profile {options} --jobs 1").exit_code == exit_code
     command = ElementTree.parse("junit.xml").find(f".//{element}").text.rpartition("Repeat with: ")[2]
     assert sorted(command.split()) == sorted(f"telegraft model check --profile {options} --jobs 1".split())
     assert command in Path("summary.md").read_text()

@@ -77,11 +77,11 @@ def test_replay_prints_the_trace_and_exits_with_the_verdict(violating: File, ele
 
 def test_replay_writes_the_page(violating: File, tmp_path: File) -> None:
     page = tmp_path / "page.html"
-    reported = run("replay", violating, "--out", page)
+    reported = run("replay", violating, "--html", page)
     assert reported.exit_code == 1
     assert f"The page is in {page}." in reported.stderr
     assert len(Document(page.read_text(encoding="utf-8")).of("article")) == 6
-    refused = run("replay", violating, "--out", tmp_path / "nowhere" / "page.html")
+    refused = run("replay", violating, "--html", tmp_path / "nowhere" / "page.html")
     assert refused.exit_code == 2
     assert "page.html cannot be written: No such file or directory" in refused.stderr
 
@@ -237,7 +237,7 @@ def _profile_with_a_bug(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_counterexample_is_printed_saved_and_replayed(tmp_path: File) -> None:
     file, page = tmp_path / "path.json", tmp_path / "page.html"
     junit = tmp_path / "junit.xml"
-    checked = run("check", "--profile", "lock", "--workers", "1", "--save", file, "--page", page, "--junit", junit)
+    checked = run("check", "--profile", "lock", "--jobs", "1", "--save", file, "--html", page, "--junit", junit)
     assert '<failure type="invalid"' in junit.read_text()
     assert checked.exit_code == 1
     assert checked.stdout.startswith('invalid: "OneToken" fails after 2 steps\n')
@@ -256,7 +256,7 @@ def test_a_counterexample_is_printed_saved_and_replayed(tmp_path: File) -> None:
 @pytest.mark.usefixtures("_profile_with_a_bug")
 def test_a_lasso_is_printed_saved_and_replayed(tmp_path: File) -> None:
     file = tmp_path / "path.json"
-    checked = run("check", "--profile", "lock", "--size", "deep", "--workers", "1", "--save", file, "--json")
+    checked = run("check", "--profile", "lock", "--size", "deep", "--jobs", "1", "--save", file, "--json")
     assert checked.exit_code == 1
     report = json.loads(checked.stdout)
     assert report["counterexample"][:2] == ["Ask(2, 1)", "Duplicate(Request(source=2, dest=1))"]
@@ -267,13 +267,13 @@ def test_a_lasso_is_printed_saved_and_replayed(tmp_path: File) -> None:
 
 @pytest.mark.usefixtures("_profile_with_a_bug")
 def test_an_unwritable_file_is_reported(tmp_path: File) -> None:
-    checked = run("check", "--profile", "lock", "--workers", "1", "--save", tmp_path / "nowhere" / "path.json")
+    checked = run("check", "--profile", "lock", "--jobs", "1", "--save", tmp_path / "nowhere" / "path.json")
     assert checked.exit_code == 2
     assert "path.json cannot be written: No such file or directory" in checked.stderr
     assert '"OneToken" fails' in checked.stdout, "what was found is told all the same"
     assert "\n  2  " in checked.stdout, "and how"
     file = tmp_path / "path.json"
-    checked = run("check", "--profile", "lock", "--workers", "1", "--page", tmp_path, "--save", file)
+    checked = run("check", "--profile", "lock", "--jobs", "1", "--html", tmp_path, "--save", file)
     assert checked.exit_code == 2
     assert run("replay", file).exit_code == 1, "the path is kept, though the page is not"
 

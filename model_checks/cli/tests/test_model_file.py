@@ -72,7 +72,7 @@ def test_file_with_bom_and_crlf_is_valid_and_reports_bounds_and_deadlocks():
     ids=["option", "no default", "dict", "deadlock"],
 )
 def test_counterexample_is_saved_and_replayed_by_the_printed_command(source, options):
-    result = check(source, f"{options} --save path.json --page page.html")
+    result = check(source, f"{options} --save path.json --html page.html")
     assert result.exit_code == 1, result.output
     assert "no &lt;overflow&gt;" in Path("page.html").read_text("utf-8")
 
@@ -147,7 +147,7 @@ def test_lasso_of_eventually_always_names_the_false_state_and_is_replayed(holds,
     )
     sentence = f"It is false {where}, and that state recurs forever."
     headline = f"Violated: settles (law). {sentence}"
-    checked = check(source, "--save path.json --page page.html")
+    checked = check(source, "--save path.json --html page.html")
     replayed = run("replay path.json --model queue.py")
     assert checked.stdout.startswith('invalid: "settles" fails on an infinite path')
     assert headline in replayed.stdout

@@ -63,7 +63,7 @@ def run(*arguments: str) -> Result:
 
 def test_the_trace_is_built_with_the_bug_injected(tmp_path: Path) -> None:
     page = tmp_path / "page.html"
-    result = run("--name", "half of", "--trace", "--page", str(page), "--json")
+    result = run("--name", "half of", "--trace", "--html", str(page), "--json")
     assert result.exit_code == 0
     (row,) = json.loads(result.stdout)["mutants"]
     assert (row["violated"], row["steps"], row["caught"]) == ("election safety", 4, True)
@@ -77,8 +77,8 @@ def test_the_trace_is_built_with_the_bug_injected(tmp_path: Path) -> None:
 def test_invalid_options_exit_with_2() -> None:
     for arguments, explanation in (
         (("--name", "no such bug"), "no injected bug has no such bug in its name"),
-        (("--name", "vote", "--page", "page.html"), "--html is for one injected bug"),
-        (("--name", "half of", "--page", "/no/such/folder/page.html"), "/no/such/folder/page.html cannot be written"),
+        (("--name", "vote", "--html", "page.html"), "--html is for one injected bug"),
+        (("--name", "half of", "--html", "/no/such/folder/page.html"), "/no/such/folder/page.html cannot be written"),
     ):
         result = run(*arguments)
         assert result.exit_code == 2

@@ -121,7 +121,7 @@ def test_an_invalid_url_is_refused(url):
         (["--html", "."], "is a folder"),
         (["--workload", "team", "--tls-cost"], "always use TLS"),
         (["--cluster", "http://127.0.0.1:1", "--tls"], "start their own clusters"),
-        (["--directory", "/nowhere"], "is not a folder"),
+        (["--dir", "/nowhere"], "is not a folder"),
     ],
 )
 def test_wrong_usage_is_reported_before_anything_starts(arguments, words):
@@ -201,9 +201,9 @@ def test_every_workload_succeeds_on_a_real_node(tmp_path, monkeypatch):
         noise = Noise(system.endpoints(), *system.workloads["noisy-neighbor"].neighbor)  # its load ignores every status
         found = list(answers(parse_url(urls[0]), map(noise.next_request, range(8)), noise.new_codec(0)))
         assert [answer[9:12] for answer in found] == [b"200"] * 8
-        options = ["--workload", "send,read", "--clients", "2", "--seconds", "0.3", "--warm-up", "0", "--json"]
+        options = ["--workload", "send,read", "--clients", "2", "--duration", "0.3", "--warm-up", "0", "--json"]
         result = runner.invoke(
-            bench_app, ["load", "--cluster", urls[0], *options, "--out", str(tmp_path / "page.html")]
+            bench_app, ["load", "--cluster", urls[0], *options, "--html", str(tmp_path / "page.html")]
         )
         both = [Load("mixed", 2), Load("listen", 3)]
         (name, run), (_, heard) = run_loads([system], both, seconds=0.3, warm_up_s=0.0, rounds=1)
