@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from hashlib import blake2b
 from pathlib import Path
+from typing import TypeAlias
 
 import msgspec
 
@@ -39,7 +40,7 @@ from telegraft.harness.simulation.cluster.draw import CYCLE, draw_plan
 from telegraft.harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.code_coverage import CodeCoverage, coverage_of
-from telegraft.harness.simulation.retired import RETIRED, RETIRED_CHECKS
+from telegraft.harness.simulation.retired import RETIRED_CHECKS, RETIRED_WORKLOADS
 from telegraft.harness.simulation.service import coverage as service_coverage
 from telegraft.harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
 from telegraft.harness.simulation.service.loading import split_reference
@@ -57,6 +58,9 @@ PLAN_FILE = "plan.json"
 DIGEST_FILE = "digest.txt"
 VERSIONS_FILE = "versions.json"
 
+RetiredNames: TypeAlias = list[str] | dict[str, list[str]]
+"""In the verdicts of releases up to 0.10.0, the names are the keys of a dictionary."""
+
 
 class Summary(BaseSummary, kw_only=True):
     counterexample: Counterexample | None = None
@@ -67,15 +71,15 @@ class Summary(BaseSummary, kw_only=True):
     """None if the campaign did not have every theme, or ran a user's state machine."""
     kept_plans: int = 0
     """The size of a guided campaign's corpus."""
-    retired_workloads: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
-    """The workloads of a saved plan that the simulator no longer has, with the tests that have taken them over."""
-    retired_checks: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
+    retired_workloads: RetiredNames = msgspec.field(default_factory=list)
+    """The workloads of a saved plan that the simulator no longer has."""
+    retired_checks: RetiredNames = msgspec.field(default_factory=list)
     """The same for the properties that a saved run violated."""
 
-    def successor_commands(self) -> dict[str, str]:
-        """Return the command that runs the tests of each retired workload and check."""
-        retired = self.retired_workloads | self.retired_checks
-        return {name: shlex.join(["pytest", "-m", "not slow", *files]) for name, files in retired.items()}
+    def omissions(self) -> str:
+        """Return a sentence that names the retired workloads and checks, or "" if there are none."""
+        names = ", ".join([*self.retired_workloads, *self.retired_checks])
+        return f"Left out, because the simulator no longer has them: {names}" if names else ""
 
     def headline(self) -> list[str]:
         if self.counterexample:
@@ -207,10 +211,10 @@ def run_campaign(
         coverage=dict.fromkeys(campaign.required_events(), 0),
         run_dir=str(folder.path),
         guided=campaign.guided,
-        retired_checks={name: RETIRED_CHECKS[name] for name in campaign.saved_violations if name in RETIRED_CHECKS},
+        retired_checks=sorted(RETIRED_CHECKS.intersection(campaign.saved_violations)),
     )
     if campaign.plan:
-        summary.retired_workloads = {name: RETIRED[name] for name in campaign.plan.workloads if name in RETIRED}
+        summary.retired_workloads = sorted(RETIRED_WORKLOADS.intersection(campaign.plan.workloads))
     corpus = Corpus()
     digest = blake2b(digest_size=16)
 
@@ -352,16 +356,15 @@ def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, str]
     """
     if summary.retired_checks:
         names = ", ".join(summary.retired_checks)
-        tests = ", ".join(sorted({file for files in summary.retired_checks.values() for file in files}))
         return Verdict.UNKNOWN, joined(
             f"the saved run violated {names}, which the simulator no longer checks",
-            f"Its other checks passed. In a checkout, run the tests that have taken over: {tests}",
+            "Its other checks passed",
         )
     if summary.retired_workloads:
         names = ", ".join(summary.retired_workloads)
         return Verdict.UNKNOWN, joined(
-            f"the plan's cluster passed, but component tests have taken over {names}",
-            "Run those tests in a checkout; for a verdict on the cluster alone, remove these workloads from the plan",
+            f"the plan's cluster passed, but the simulator no longer has {names}",
+            "For a verdict on the cluster alone, remove these workloads from the plan",
         )
 
     subject = "the plan" if campaign.plan else plural(summary.seeds, "seed")

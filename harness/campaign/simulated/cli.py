@@ -148,10 +148,8 @@ def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[s
         yield as_text(summary.counterexample) + "\n"
     yield from failure_lines(summary)
     yield from [lost.traceback for lost in summary.without_result if lost.traceback][:1]
-    for name, command in summary.successor_commands().items():
-        yield f"{name} is now tested by: {command}"
-    if summary.successor_commands():
-        yield ""
+    if omissions := summary.omissions():
+        yield f"{omissions}\n"
 
     planned = plural(len(summary.faults_by_kind), "kind")
     if plan:

@@ -42,11 +42,8 @@ def render(summary: Summary) -> str:
 
 
 def _retired(summary: Summary) -> str:
-    if not summary.successor_commands():
-        return ""
-    commands = enumerate(summary.successor_commands().items())
-    html = "".join(sections.copyable(name, f"retired-{number}", command) for number, (name, command) in commands)
-    return section("retired", "Workloads and checks that are now component tests", html)
+    omissions = summary.omissions()
+    return section("retired", "Retired workloads and checks", note(f"{omissions}.")) if omissions else ""
 
 
 def _code_coverage(code: CodeCoverage) -> str:

@@ -12,7 +12,7 @@ from telegraft.harness.simulation.checks.subscriptions import SubscriptionChecks
 from telegraft.harness.simulation.cluster import nemesis, probes
 from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.harness.simulation.cluster.supervisor import Supervisor
-from telegraft.harness.simulation.retired import RETIRED
+from telegraft.harness.simulation.retired import RETIRED_WORKLOADS
 from telegraft.impl.api import costs
 from telegraft.impl.api.auth import sessions
 from telegraft.impl.api.endpoints import subscriptions
@@ -144,7 +144,7 @@ def test_a_saved_plan_still_exposes_its_bug(name, monkeypatch):
 
 async def test_the_successor_of_a_retired_workload_exposes_the_bug_of_its_plan(tmp_path, virtual_clock, monkeypatch):
     (workload,) = load_plan(PLANS / f"{RETIRED_PLAN}.json").workloads
-    assert successor.__file__.endswith(RETIRED[workload])
+    assert workload in RETIRED_WORKLOADS
 
     correct = "isinstance(request, MAKE_LOGIN_MANDATORY)"
     put_back(monkeypatch, logins._may_require_login, correct, "False")

@@ -12,11 +12,12 @@ from typer.testing import CliRunner
 from telegraft.harness.campaign.seeds import FailedSeed
 from telegraft.harness.campaign.simulated.campaign import Summary
 from telegraft.harness.campaign.simulated.replay import load_campaign, load_plan
+from telegraft.harness.campaign.simulated.report import write_report
 from telegraft.harness.campaign.simulated.shrink import Shrinker
 from telegraft.harness.cli import register
-from telegraft.harness.simulation.cluster.draw import THEMES, draw_plan
+from telegraft.harness.simulation.cluster.draw import draw_plan
 from telegraft.harness.simulation.cluster.workloads import WORKLOADS
-from telegraft.harness.simulation.retired import REMAINDERS, RETIRED, RETIRED_CHECKS, RETIRED_THEMES
+from telegraft.harness.simulation.retired import REMAINDERS, RETIRED_WORKLOADS
 
 app = typer.Typer(rich_markup_mode=None)
 register(app)
@@ -131,8 +132,8 @@ def test_plan_with_a_retired_workload_runs_its_cluster_and_is_unknown(tmp_path, 
     summary = json.loads(result.stdout)
     assert (result.exit_code, summary["verdict"]) == (3, "unknown")
     assert summary["operations"] > 0
-    assert summary["retired_workloads"] == {workload: list(RETIRED[workload])}
-    assert RETIRED[workload][0] in result.stderr
+    assert summary["retired_workloads"] == [workload]
+    assert f"no longer has {workload}" in result.stderr
 
 
 @pytest.mark.long
@@ -140,7 +141,8 @@ def test_failure_of_the_cluster_beside_a_retired_workload_is_invalid(tmp_path):
     plan = saved(tmp_path, seed=5, faults=FAULTS, bug="lost-vote", workloads={"links": 1})
     result = harness("replay", plan, "--out", tmp_path)
     assert result.exit_code == 1
-    assert RETIRED["links"][0] in result.stdout
+    assert "no longer has them: links" in result.stdout
+    assert "no longer has them: links" in (tmp_path / "replay/latest/report.html").read_text("utf-8")
 
 
 def save_failures(folder, *properties):
@@ -160,7 +162,7 @@ def test_saved_failure_of_a_retired_check_is_unknown_and_so_is_its_replay(tmp_pa
     for path in (tmp_path, tmp_path / "replay/latest"):
         result = harness("replay", path, "--out", tmp_path)
         assert result.exit_code == 3
-        assert "impl/node/requests/tests/test_writes.py" in result.stdout
+        assert "violated wrong-sharing" in result.stdout
         assert "of 1 planned fault or action" in result.stdout
     assert harness("replay", tmp_path / "seed-2", "--out", tmp_path).exit_code == 0
 
@@ -175,14 +177,21 @@ def test_each_saved_plan_is_loaded_with_its_own_violation(tmp_path, path, violat
     assert load_campaign(tmp_path / path).saved_violations == violated
 
 
-def test_retired_names_lead_to_existing_tests_workloads_and_themes():
-    root = Path(__file__).resolve().parents[4]
-    successors = [*RETIRED.values(), *RETIRED_CHECKS.values()]
-    assert all(successors)
-    assert [file for files in successors for file in files if not (root / file).is_file()] == []
-    assert not RETIRED.keys() & WORKLOADS.keys()
-    assert all(old in RETIRED and new in WORKLOADS for old, new in REMAINDERS.items())
-    assert all(old not in THEMES and new in THEMES for old, new in RETIRED_THEMES.items())
+@pytest.mark.parametrize("has_plan", [True, False])
+def test_verdict_that_maps_retired_names_to_tests_passes_its_checks_on(tmp_path, has_plan):
+    verdict = msgspec.to_builtins(Summary(first_seed=1))
+    verdict["retired_workloads"] = {"links": ["impl/transport/tests/test_links.py"]}
+    verdict["retired_checks"] = {"backup": ["impl/node/backups/tests/test_backups.py"]}
+    (tmp_path / "verdict.json").write_text(json.dumps(verdict))
+    if has_plan:
+        (tmp_path / "plan.json").write_text(json.dumps(PLAN))
+    assert load_campaign(tmp_path).saved_violations == ("backup",)
+    assert "no longer has them: links, backup" in write_report(tmp_path).read_text("utf-8")
+
+
+def test_retired_workloads_are_gone_and_their_remainders_exist():
+    assert not RETIRED_WORKLOADS & WORKLOADS.keys()
+    assert all(old in RETIRED_WORKLOADS and new in WORKLOADS for old, new in REMAINDERS.items())
 
 
 def test_saved_campaign_of_one_theme_is_replayed_with_that_theme(tmp_path):
