@@ -43,12 +43,11 @@ def test_invitation_stays_pending_except_under_version_0(state, version, invited
         assert chat.chat_of(after, TEA).invited == invited
 
 
-@pytest.mark.parametrize(("version", "issuer"), [({}, ANN), ({"rules_version": chat.RULES_V6}, UNKNOWN_ISSUER)])
-def test_issuer_of_a_code_is_recorded_except_under_an_old_version(state, version, issuer):
+def test_issuer_of_a_code_is_recorded_except_under_an_old_version(state):
     state = state._replace(administrators=frozenset({ANN}))
     issue = IssueResetCode(ANN, BOB, "code")
-    after, _ = old_rules.apply(state, issue, **version)
-    assert after.reset_codes[0].issuer == issuer
+    assert service.dispatch(state, issue, 0, 0)[0].reset_codes[0].issuer == ANN
+    assert old_rules.dispatch(state, issue, 0, 0, chat.RULES_V6)[0].reset_codes[0].issuer == UNKNOWN_ISSUER
 
 
 def test_long_chat_without_a_step_limit_is_deleted_in_batches_only_by_the_old_rules(state):
