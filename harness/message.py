@@ -3,35 +3,48 @@
 A headline has room only for what went wrong, and a list has none for a quoted log. A text may quote a user's program,
 whose punctuation means nothing to us. So the parts are marked where the text is put together, and a text without such
 marks is split only at its first line break.
+
+A message is a ``Reason`` of the checker with one more part, ``brief``, so the checker's functions extend the others.
 """
 
 from __future__ import annotations
 
 from typing import Self
 
+from linearizability import _reasons as reasons
+from linearizability._reasons import Parts, Reason
 from linearizability.report.formatting import shortened, visible
 
 MAX_CHARS_PER_COLUMN = 4
 """Combining characters take no column, so the width alone would not bound a text."""
 
 
-class Message(str):
-    """It is a ``str`` because exceptions and the released hooks of ``Run`` carry it. Editing it drops its parts."""
+class Message(Reason):
+    """It is a ``str`` because exceptions carry it. Editing it with the operators of ``str`` drops its parts."""
 
-    summary: str
-    """What happened, for a headline."""
-    details: str
-    """The rest, such as advice and a quoted log."""
     brief: str
     """One line for a list, without any log."""
 
     @classmethod
     def with_parts(cls, text: str, summary: str, details: str, brief: str) -> Self:
         message = cls(text)
-        message.summary = summary
-        message.details = details
+        message.parts = Parts(str(text), summary, details)
         message.brief = brief
         return message
+
+    @property
+    def summary(self) -> str:
+        """What happened, for a headline."""
+        return self.parts.first
+
+    @property
+    def details(self) -> str:
+        """The rest, such as advice and a quoted log."""
+        return self.parts.details
+
+
+def _with_brief(reason: Reason, brief: str) -> Message:
+    return Message.with_parts(reason, reason.parts.first, reason.parts.details, brief)
 
 
 def as_message(text: str | BaseException) -> Message:
@@ -52,12 +65,8 @@ def joined(*texts: str, separator: str = ". ") -> Message:
     message, *details = map(as_message, [text for text in texts if text] or [""])
     for other in details:
         is_one_line = message.brief == message and "\n" not in separator
-        message = Message.with_parts(
-            f"{message}{separator}{other}",
-            message.summary,
-            separator.join(filter(None, [message.details, other])),
-            separator.join(filter(None, [message.brief, other.brief])) if is_one_line else message.brief,
-        )
+        brief = separator.join(filter(None, [message.brief, other.brief])) if is_one_line else message.brief
+        message = _with_brief(reasons.sentences(message, other, separator=separator), brief)
     return message
 
 
@@ -66,7 +75,7 @@ def prefixed(prefix: str, text: str) -> Message:
     if "\n" in prefix:
         return as_message(prefix + text)
     message = as_message(text)
-    return Message.with_parts(prefix + message, prefix + message.summary, message.details, prefix + message.brief)
+    return _with_brief(reasons.prefixed(prefix, message), prefix + message.brief)
 
 
 def suffixed(text: str, suffix: str) -> Message:
@@ -75,7 +84,7 @@ def suffixed(text: str, suffix: str) -> Message:
     if not message.details:
         return as_message(message + suffix)
     brief = message.brief + suffix if message.brief == message else message.brief
-    return Message.with_parts(message + suffix, message.summary, message.details + suffix, brief)
+    return _with_brief(reasons.suffixed(message, suffix), brief)
 
 
 def with_log(text: str, introduction: str, log: str) -> Message:

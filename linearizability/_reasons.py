@@ -54,14 +54,14 @@ def marked(text: str, /, **facts: Any) -> Reason:
     return from_parts(parts_of(text)._replace(**facts))
 
 
-def sentences(first: str, *others: str) -> Reason:
+def sentences(first: str, *others: str, separator: str = ". ") -> Reason:
     """Join sentences that lack their periods. Empty ones among the ``others`` are left out."""
     parts = parts_of(first)
-    rest = ". ".join(filter(None, others))
+    rest = separator.join(filter(None, others))
     if not rest:
         return from_parts(parts)
-    details = f"{parts.details}. {rest}" if parts.details else str(rest)
-    return _extended(parts._replace(text=f"{first}. {rest}", details=details))
+    details = f"{parts.details}{separator}{rest}" if parts.details else str(rest)
+    return _extended(parts._replace(text=f"{first}{separator}{rest}", details=details))
 
 
 def prefixed(prefix: str, text: str) -> Reason:

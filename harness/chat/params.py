@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, Self, dataclass_transform
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
 
@@ -25,12 +25,8 @@ from telegraft.impl.cli.portable_paths import portable
 from telegraft.model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 if TYPE_CHECKING:
-    from pydantic._internal._model_construction import ModelMetaclass
-
     from telegraft.harness.run.user_code import CodeFinder
     from telegraft.harness.run.workload import Workload
-else:
-    ModelMetaclass = type(Params)
 
 MIN_LEADER_CHANGE_S = 20.0
 """Minimum duration at which a run has enough faults on the leader to require a leader change. Other systems need one in
@@ -86,18 +82,7 @@ class NodeParams(Params):
         return ["--bug", self.bug] if self.bug else []
 
 
-@dataclass_transform(kw_only_default=True, field_specifiers=(Field,))
-class _ReleasedAsBase(ModelMetaclass):
-    """``ChatParams`` was released as ``RunParams``, the base of all parameters, and programs may still test for it."""
-
-    def __subclasscheck__(cls, subclass: type) -> bool:
-        return type.__subclasscheck__(Params if cls is ChatParams else cls, subclass)
-
-    def __instancecheck__(cls, instance: object) -> bool:
-        return issubclass(type(instance), cls)
-
-
-class ChatParams(NodeParams, metaclass=_ReleasedAsBase):
+class ChatParams(NodeParams):
     """The parameters of a run of the chat's own workload."""
 
     kind: ClassVar[str] = "run"

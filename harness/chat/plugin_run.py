@@ -24,8 +24,7 @@ from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
 from telegraft.harness.randomness import substream
 from telegraft.harness.report.doubts import CheckIncomplete
-from telegraft.harness.report.result_keys import ScenarioKeys, SystemKeys
-from telegraft.harness.report.violations import NOT_DETERMINISTIC, ReplicasDiffer, ViolationText
+from telegraft.harness.report.violations import ReplicasDiffer
 from telegraft.harness.run.built_in_workloads import MIXES
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.keyed_workload import KeyedWorkload
@@ -171,13 +170,11 @@ class PluginRun(ChatRun):
 
     def findings(self, history_check: HistoryCheck) -> Findings:
         found = super().findings(history_check)
-        text = difference(self.digests.first)
-        found.workload_violations[NOT_DETERMINISTIC] = text and ViolationText.of(ReplicasDiffer(detail=text))
+        if detail := difference(self.digests.first):
+            found.violations.append(ReplicasDiffer(detail=detail))
+        found.scenario_keys.programs_killed = self.programs_killed
+        found.system_keys.pinned_writers = PINNED_WRITERS
         return found
-
-    def verdict_extras(self) -> dict[str, Any]:
-        killed = ScenarioKeys(programs_killed=self.programs_killed)
-        return super().verdict_extras() | killed.record() | SystemKeys(pinned_writers=PINNED_WRITERS).record()
 
     async def run_clients(self, cluster: Cluster, params: Params) -> None:
         urls = cluster.client_urls()

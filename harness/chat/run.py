@@ -40,6 +40,7 @@ from telegraft.harness.faults.ledger import Effect
 from telegraft.harness.faults.schedule import Schedule
 from telegraft.harness.message import suffixed
 from telegraft.harness.report.doubts import CheckIncomplete
+from telegraft.harness.report.violations import OtherViolation
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.node_status import NodeView, StatusObserver
@@ -379,10 +380,8 @@ class ChatRun(Run[Cluster]):
         users = self.users
         if self._has_guests():
             self._add_guests(found)
-        found.workload_violations = users.violations() | {
-            "diverged-replica": self._divergence,
-            "kept-bytes": self._kept_bytes,
-        }
+        details = users.violations() | {"diverged-replica": self._divergence, "kept-bytes": self._kept_bytes}
+        found.violations += [OtherViolation(anomaly=name, detail=detail) for name, detail in details.items() if detail]
         if not self.params.kinds:
             found.kinds = () if history_check.coverage else KINDS
             found.workload_rows = chat_sanity_rows(users.markers.moves, users.subscribers.received_by)
@@ -406,7 +405,5 @@ class ChatRun(Run[Cluster]):
             found.liveness = suffixed(found.liveness, " (a guest may have changed the run's users, chats or nodes)")
         if unread := self.users.subscribers.unread_chats:
             gap = f"the deliveries in {plural(len(unread), 'chat')} that guests made unreadable"
-            check = found.history_check
-            found.history_check = msgspec.structs.replace(
-                check, reason=f"{check.reason} (not checked: {gap})", not_checked=[*check.not_checked, gap]
-            )
+            check = found.history_check.amended(after=f" (not checked: {gap})")
+            found.history_check = msgspec.structs.replace(check, not_checked=[*check.not_checked, gap])

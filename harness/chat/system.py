@@ -107,15 +107,7 @@ class Chat(System):
     options: ClassVar[Mapping[str, str]] = {"stale-reads": "read from the local state of any node, which may be stale"}
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "stale-reads": "invalid"}
     max_value_bytes = 1024  # a read of a set fetches all its values
-    capabilities = Capabilities(
-        disk_faults=True,
-        traces=True,
-        runs={
-            "run": "telegraft.harness.chat.run:ChatRun",
-            "state-machine": "telegraft.harness.chat.plugin_run:PluginRun",
-            "day": "telegraft.harness.chat.day.run:DayRun",
-        },
-    )
+    capabilities = Capabilities(disk_faults=True, traces=True)
 
     def __init__(self, model: str = "", chosen: Mapping[str, str] | None = None) -> None:
         super().__init__(model, chosen)

@@ -41,7 +41,7 @@ class AllNodesExited(Doubt, code="all-nodes-exited"):
 
 
 class NodeCrashed(Doubt, code="node-crashed"):
-    """A node exited by itself, or did not shut down cleanly. ``node`` is null if a user's ``Run`` says so."""
+    """A node exited by itself, or did not shut down cleanly. ``node`` is null if it is not known."""
 
     node: int | None = None
     detail: Detail

@@ -7,11 +7,11 @@ row in the manual.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import Annotated, Any, ClassVar, NamedTuple, Self
+from typing import Annotated, Any, ClassVar, NamedTuple
 
 from pydantic import BaseModel, ConfigDict, PlainSerializer, PlainValidator, WrapValidator
 
-from telegraft.harness.message import Message, as_message, joined, prefixed
+from telegraft.harness.message import Message, joined, prefixed
 
 
 class Command(NamedTuple):
@@ -90,27 +90,9 @@ class Hint(Remark):
 
 
 class Problem(Doubt, code="problem"):
-    """Any other problem, such as one that a system's own ``Run`` has added as text."""
+    """Any other problem, which has only a text."""
 
     detail: Detail
-
-
-class DoubtText(Message):
-    """The sentence of a ``doubt``, for the lists of text that the released hooks of ``Run`` read and filter."""
-
-    doubt: Doubt
-
-    @classmethod
-    def of(cls, doubt: Doubt) -> Self:
-        message = doubt.message(HARNESS_RUN)
-        text = cls.with_parts(message, message.summary, message.details, message.brief)
-        text.doubt = doubt
-        return text
-
-
-def doubt_of(text: str, kind: Callable[..., Doubt] = Problem) -> Doubt:
-    """Return the doubt behind a text. A user's plain text becomes the ``detail`` of a doubt of this kind."""
-    return text.doubt if isinstance(text, DoubtText) else kind(detail=as_message(text))
 
 
 def _read(value: Any, unknown: Callable[..., Remark]) -> Remark:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Self
 
 from pydantic import model_validator
@@ -11,8 +11,15 @@ from pydantic import model_validator
 from telegraft.harness.message import Message, as_message
 from telegraft.harness.report import doubts, earlier, hints, warnings
 from telegraft.harness.report.hints import ProcessingStopped
-from telegraft.harness.report.remarks import HARNESS_RUN, Command, Hint, Problem, Suspicion
-from telegraft.harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
+from telegraft.harness.report.remarks import Command, Hint, Problem
+from telegraft.harness.report.result_keys import (
+    CommonKeys,
+    Outline,
+    PowerLossKeys,
+    ReportKeys,
+    ScenarioKeys,
+    SystemKeys,
+)
 from telegraft.harness.report.violations import FAILED_RESTART, CrashImage, Violation
 
 FAILED_SYNCS = "disk-failing"
@@ -43,6 +50,16 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
             if warning.code == Problem.code:  # its code is that of another release
                 self.coded_warnings[position] = warnings.OtherWarning(detail=text)
         self.coded_hints = [*self.coded_hints, *(hint for hint in self._hints() if hint not in self.coded_hints)]
+        return self
+
+    @model_validator(mode="after")
+    def _adopt_replaced_reason(self) -> Self:
+        """Up to 0.10.0, an adapter could replace the reason. Enter it where the outputs look for one."""
+        if self.verdict == "valid" and all(outline.text != self.reason for outline in self.outlines):
+            self.outlines = [*self.outlines, Outline(text=self.reason, details=self.reason)]
+        if self.verdict == "unknown" and self.coded_doubts and self.reason and self.reason not in self.doubts:
+            self.doubts = [self.reason, *self.doubts]
+            self.coded_doubts = [Problem(detail=self.reason), *self.coded_doubts]
         return self
 
     def _hints(self) -> Iterator[Hint]:
@@ -82,35 +99,20 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         if self.unsynced_writes_lost and not is_explained and hint not in self.coded_hints:
             self.coded_hints = [*self.coded_hints, hint]
 
-    def code_warnings(self, known: Iterable[Suspicion]) -> None:
-        """Give each of ``warnings`` its code. A user's ``Run`` may have added or removed some."""
-        if "warnings" in self.model_fields_set:
-            coded = {warning.sentence(HARNESS_RUN): warning for warning in known}
-            self.coded_warnings = [coded.get(text) or warnings.OtherWarning(detail=text) for text in self.warnings]
-
     def hint_sentences(self, command: Command, *kinds: type[Hint]) -> list[str]:
         """Return the sentences of the hints of these kinds."""
         return [hint.sentence(command) for kind in kinds for hint in self.coded_hints if isinstance(hint, kind)]
 
     def outlined(self, text: str) -> Message:
-        """Return a text of this result with its parts. One that a user's ``Run`` has written or edited has none."""
+        """Return a text of this result with its parts. One without an outline is split at its first line break."""
         for outline in self.outlines:
             if outline.text == text:
                 return Message.with_parts(text, outline.summary, outline.details, outline.brief)
         return as_message(text)
 
-    @property
-    def has_own_reason(self) -> bool:
-        """Whether the reason of a valid or unknown run is still ours. A user's ``Run`` may have replaced it."""
-        if self.verdict == "valid":
-            return any(outline.text == self.reason for outline in self.outlines)
-        return self.reason in self.doubts
-
     def reason_for(self, command: Command) -> str:
         """Return the reason with advice for ``command``, which need not be the one that made the run."""
-        if not self.has_own_reason:
-            return self.reason
-        if self.coded_doubts:
+        if self.verdict == "unknown" and self.coded_doubts:
             return self.coded_doubts[0].message(command)
         missed = self.hint_sentences(command, doubts.FaultsMissed, hints.FaultsLeftOut)
         if self.verdict == "valid" and missed:

@@ -21,8 +21,8 @@ VerdictName: TypeAlias = Literal["valid", "invalid", "unknown"]
 class Keys(BaseModel):
     """An object in verdict.json.
 
-    A user's ``Run`` or model may add keys, or give one of ours another type, as in ``{"progress": 0.8}``. That must not
-    cost the verdict. Such a key is written as it was given, and is in ``model_extra``; its field has the default.
+    A saved run may have further keys, or one of ours with another type, as in ``{"progress": 0.8}``. That must not
+    cost the verdict. Such a key is kept as it was given, and is in ``model_extra``; its field has the default.
     """
 
     model_config = ConfigDict(extra="allow", validate_by_name=True, serialize_by_alias=True, defer_build=True)
@@ -472,7 +472,7 @@ class SystemKeys(Keys):
     examples: list[Example] = []
     """One occurrence of each further class of anomaly."""
     warnings: list[str] = []
-    """Suspicions that do not change the verdict. Any run with power loss has this key."""
+    """Suspicions that do not change the verdict."""
     coded_warnings: list[Annotated[Suspicion, *CODED]] = []
     """The same warnings in the same order, each with its [code and fields](#warnings)."""
 

@@ -6,14 +6,13 @@ A violation keeps what it quotes, such as a node's error, in fields. Each output
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Self
 
 from pydantic import Field
 
 from linearizability.report import headline
 from telegraft.harness.report import doubts
 from telegraft.harness.report.hints import JobsNotArrived, ProcessingStopped
-from telegraft.harness.report.remarks import HARNESS_RUN, NO_COMMAND, Advice, Command, Doubt, Remark
+from telegraft.harness.report.remarks import NO_COMMAND, Advice, Command, Doubt, Remark
 
 FAILED_CHECK = "failed-check"
 FAILED_RESTART = "failed-restart"
@@ -152,7 +151,7 @@ class InvalidHistory(Violation, code="invalid-history"):
 
 
 class Loss(Violation, code="loss"):
-    """The updates that an invalid history lacks, in the words of an earlier release or of a system's own ``Run``."""
+    """The updates that an invalid history lacks, in the words of an earlier release."""
 
     detail: str = ""
     is_first: bool = Field(default=True, exclude=True)  # whether that is the history's earliest violation
@@ -286,7 +285,7 @@ class ReplicasDiffer(Violation, code=NOT_DETERMINISTIC):
 
 
 class OtherViolation(Violation, code="violation"):
-    """Any other violation, such as one that a system's own ``Run`` has added or reworded."""
+    """Any other violation, such as one that a side check of the chat has found."""
 
     detail: str
 
@@ -449,25 +448,6 @@ def _rank(violation: Violation) -> tuple[int, int]:
     if isinstance(violation, Loss) and not violation.is_first:
         return RANKS.index(InvalidHistory), 1
     kinds = type(violation).__mro__
-    if isinstance(violation, OtherViolation):  # a reworded one keeps its rank
+    if isinstance(violation, OtherViolation):  # it has the rank of its anomaly
         kinds = (*(kind for kind in RANKS if getattr(kind, "code", "") == violation.anomaly), *kinds)
     return next(RANKS.index(kind) for kind in kinds if kind in RANKS), 0
-
-
-class ViolationText(str):
-    """The sentence of a ``violation``, for the fields of text that the released hooks of ``Run`` read and edit."""
-
-    violation: Violation
-
-    @classmethod
-    def of(cls, violation: Violation) -> Self:
-        text = cls(violation.sentence(HARNESS_RUN))
-        text.violation = violation
-        return text
-
-
-def violation_of(text: str, anomaly: str) -> Violation:
-    """Return the violation behind a text. A user's plain text becomes the ``detail`` of one with this anomaly."""
-    if isinstance(text, ViolationText) and text.violation.anomaly == anomaly:
-        return text.violation
-    return OtherViolation(anomaly=anomaly, detail=str(text))

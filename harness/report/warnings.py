@@ -129,6 +129,6 @@ class RunNotShortened(Suspicion, code="run-not-shortened"):
 
 
 class OtherWarning(Suspicion, code="warning"):
-    """Any other warning, such as one that a system's own ``Run`` has added as text."""
+    """Any other warning, which has only a text."""
 
     detail: str

@@ -23,7 +23,7 @@ from linearizability._reasons import violated
 from linearizability.display.output import displayed
 from linearizability.history import HistoryError
 from linearizability.verdict import AnomalyExample, Case, Dependency, reason_of
-from telegraft.harness.message import Message, beginning_with
+from telegraft.harness.message import Message, as_message
 from telegraft.impl.runtime.supervisor import TimeLimit
 
 if TYPE_CHECKING:
@@ -77,7 +77,6 @@ class HistoryCheck(msgspec.Struct):
     others: list[HistoryCheck] = []  # what to report instead if this violation is excused: one of each other class
     summary: str = ""
     details: str = ""
-    outlined_reason: str = ""  # the reason that those two are the parts of. A user's ``Run`` may replace ``reason``
     since_s: float | None = None  # when the first call of ``core`` began, if it has several
     at_s: float | None = None  # when the last ended
     key: str = ""  # the key that all operations of ``core`` share, if any
@@ -87,25 +86,27 @@ class HistoryCheck(msgspec.Struct):
     @property
     def message(self) -> Message:
         """The reason with its parts."""
-        return beginning_with(self.summary, self.reason)
+        whole = as_message(self.reason)
+        if not self.summary or "\n" in self.summary:
+            return whole
+        return Message.with_parts(self.reason, self.summary, self.details, whole.brief)
 
     @property
     def parts(self) -> tuple[str, str]:
-        """The summary and the details of the reason that it has now."""
-        is_outlined = self.summary and self.outlined_reason == self.reason
-        return (self.summary, self.details) if is_outlined else (self.reason, "")
+        """The summary and the details of the reason."""
+        return (self.summary, self.details) if self.summary else (self.reason, "")
 
     def amended(self, before: str = "", after: str = "", remark: str = "") -> HistoryCheck:
-        """Return it with words around its reason. ``remark`` is a last sentence, which belongs to neither part."""
+        """Return it with words around its reason. ``remark`` is a last sentence, which a violation shows by itself."""
         summary, details = self.parts
         if details:
             details += after
         else:
             summary += after
+        if self.verdict != "invalid":
+            details = ". ".join(filter(None, [details, remark]))
         reason = ". ".join(filter(None, [f"{before}{self.reason}{after}", remark]))
-        return msgspec.structs.replace(
-            self, reason=reason, summary=before + summary, details=details, outlined_reason=reason
-        )
+        return msgspec.structs.replace(self, reason=reason, summary=before + summary, details=details)
 
 
 Check = TypeVar("Check", bound=HistoryCheck)
@@ -199,7 +200,6 @@ def check_history(
         reason=result.reason,
         summary=parts.summary,
         details=parts.details,
-        outlined_reason=result.reason,
         key=_shared_key(recorded, result.core, result.labels),
         not_checked=list(parts.not_checked),
         is_usual=parts.is_usual,
@@ -272,7 +272,7 @@ def _ignored_replies(error: HistoryError) -> HistoryCheck:
     """The checker's advice is about an option that a run does not have."""
     advice = "Return None from `ask` for an update, or set `replies` in the `check_options` of your workload"
     reason = f"{error.fault}. {advice}"
-    return HistoryCheck("unknown", reason, summary=error.fault, details=advice, outlined_reason=reason)
+    return HistoryCheck("unknown", reason, summary=error.fault, details=advice)
 
 
 def _unreadable(error: HistoryError) -> HistoryCheck:
@@ -311,7 +311,6 @@ def _instead(
         reason=parts.text,
         summary=parts.summary,
         details=parts.details,
-        outlined_reason=parts.text,
         key=_shared_key(recorded, example.core, example.labels),
         since_s=since_s,
         at_s=at_s,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
 
 from linearizability.report.formatting import plural, visible
 from telegraft.harness.cluster.topology import NO_TIERS, Topology, node_label
@@ -58,9 +57,9 @@ def problems(
     return [joined(cause, "Keep the nodes' data there")]
 
 
-def power_loss_record(disks: Mapping[int, TracedDisk]) -> dict[str, Any]:
+def power_loss_keys(disks: Mapping[int, TracedDisk]) -> PowerLossKeys:
     """Return the keys that a power loss adds to verdict.json."""
-    keys = PowerLossKeys(
+    return PowerLossKeys(
         unsynced_writes_lost=sum(disk.status.writes_lost for disk in disks.values()),
         power_losses_during_sync=sum(disk.status.losses_during_sync for disk in disks.values()),
         files_lost=_files_lost(disks),
@@ -68,7 +67,6 @@ def power_loss_record(disks: Mapping[int, TracedDisk]) -> dict[str, Any]:
         startup_names_lost=_startup_names_lost(disks),
         unjudged_files=_unjudged_files(disks),
     )
-    return keys.record()
 
 
 def lost_files(disk: TracedDisk) -> list[LostFile]:

@@ -38,7 +38,7 @@ from telegraft.harness.cluster.topology import NO_TIERS, short_name
 from telegraft.harness.cluster.tracer.lost_files import DATA_DROPPED
 from telegraft.harness.cluster.tracer.messages import LostFile
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
-from telegraft.harness.report.violations import FailedRestart, ViolationText
+from telegraft.harness.report.violations import FailedRestart
 from telegraft.harness.run.disk_findings import describe_files, lost_files
 from telegraft.impl.runtime.supervisor import describe_exit
 
@@ -68,11 +68,10 @@ def exit_error(node: SupervisedNode) -> str:
     return f"{describe_exit(code)}, after: {error_line(log)}" if code < 0 else error_line(log)
 
 
-def describe_failure(node: SupervisedNode, verb: str, error: str, answer: str = "") -> ViolationText:
+def describe_failure(node: SupervisedNode, verb: str, error: str, answer: str = "") -> FailedRestart:
     """Say what a node cannot do, such as ``restart``, and what its last crash has discarded."""
     lost = describe_files(_lost(node), f"{error} {node.log_tail(LINES_SEARCHED)}")
-    failure = FailedRestart(node=node.node_id, name=node.label, cannot=verb, lost=lost, error=error, answer=answer)
-    return ViolationText.of(failure)
+    return FailedRestart(node=node.node_id, name=node.label, cannot=verb, lost=lost, error=error, answer=answer)
 
 
 def _lost(node: SupervisedNode) -> list[LostFile]:
@@ -91,8 +90,7 @@ class RestartCheck:
     displays a phase."""
 
     def __init__(self, replies: Counter[int], enter: Callable[[str], None]) -> None:
-        self.found: list[str] = []
-        """Describes each node that cannot restart."""
+        self.found: list[FailedRestart] = []
         self.notes: list[str] = []
         self.startup_s = 0.0
         """How long the cluster took to become ready. A control that is killed earlier may have done nothing yet."""

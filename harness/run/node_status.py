@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from telegraft.harness.report.violations import TwoLeaders, ViolationText
+from telegraft.harness.report.violations import TwoLeaders
 from telegraft.harness.run.recorder import Recorder
 
 
@@ -52,12 +52,10 @@ class StatusObserver(ABC):
         return sum(a != b for a, b in itertools.pairwise(nodes))
 
     @property
-    def split_terms(self) -> list[str]:
-        """A description of each term with more than one observed leader."""
+    def split_terms(self) -> list[TwoLeaders]:
+        """Each term with more than one observed leader."""
         return [
-            ViolationText.of(TwoLeaders(term=term, nodes=sorted(nodes)))
-            for term, nodes in sorted(self.leaders.items())
-            if len(nodes) > 1
+            TwoLeaders(term=term, nodes=sorted(nodes)) for term, nodes in sorted(self.leaders.items()) if len(nodes) > 1
         ]
 
     def record_leader(self, node: int, term: int) -> None:

@@ -16,8 +16,8 @@ other phase that ends the run. After a failure, SIGINT, SIGTERM or SIGHUP, the n
 the cause; a second signal kills them at once. A signal while the report is written loses only the report.
 A full disk ends the run in the same way. The history so far is checked, and the verdict is shown, saved or not.
 
-Subclasses supply the workload and any further checks. ``telegraft.harness.systems.system_run`` has the generic ones,
-and a system may bring its own (``Capabilities.runs``).
+Subclasses supply the workload and any further checks. They are internal, and ``telegraft.harness.systems.run_setup``
+lists them.
 """
 
 from __future__ import annotations
@@ -36,7 +36,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Generic, Protocol, TypeVar
 
-import msgspec
 import trio
 
 from linearizability.report.formatting import visible
@@ -56,7 +55,8 @@ from telegraft.harness.faults.start_errors import StartErrors
 from telegraft.harness.faults.tier_links import calling_nodes
 from telegraft.harness.message import as_message
 from telegraft.harness.report import doubts
-from telegraft.harness.report.remarks import HARNESS_RUN, Command, Doubt, DoubtText
+from telegraft.harness.report.doubts import NodeCrashed
+from telegraft.harness.report.remarks import HARNESS_RUN, Command, Doubt
 from telegraft.harness.report.result import Result
 from telegraft.harness.run import disk_findings
 from telegraft.harness.run.adapter_error import describe_mistake, summarize
@@ -74,7 +74,7 @@ from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.run.run_folder import RunFolder, create, replay_command, save_schedule, saving_evidence
 from telegraft.harness.run.summary import headline
 from telegraft.harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, PowerLoss, result_of
-from telegraft.harness.run.words import ADAPTER, Words
+from telegraft.harness.run.words import ADAPTER, INSTEAD_OF_RUN, Words
 from telegraft.impl.runtime import event_loop
 from telegraft.impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
 from telegraft.impl.runtime.shutdown import termination_signals
@@ -102,7 +102,13 @@ FAILURES_SHOWN_AFTER = 10
 STOP_GRACE_S = 1.0
 """Grace period beyond the operation timeout before stopping clients are canceled."""
 
+
+class NoNodeLeft(NodeFailed):
+    """All nodes have exited. Its argument describes the exit of the first."""
+
+
 EXPECTED_FAILURES: dict[type[Exception], Callable[..., Doubt]] = {
+    NoNodeLeft: doubts.AllNodesExited,
     NodeFailed: doubts.NodeUnusable,
     FaultUnsupported: doubts.FaultNotSupported,
     SetUpFailed: doubts.SetUpIncomplete,
@@ -179,14 +185,10 @@ def _conclude(running: Run[Any], history_check: HistoryCheck, command: Command, 
     folder = running.folder
     params = running.params
     findings = running.findings(history_check)
-    if history_check.reason not in findings.history_check.reason:  # a user's ``Run`` has replaced it, so it is shown
-        findings.history_check = msgspec.structs.replace(findings.history_check, is_usual=False)
     replay = replay_command(folder, params, running.schedule)
-    extras = {key: value for key, value in running.verdict_extras().items() if key not in ("command_lines", "headline")}
     result = result_of(
-        params, findings, command, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s, extras=extras
+        params, findings, command, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s
     )
-    result.code_warnings(findings.warnings)
     result.command_lines = running.command_lines()
     result.headline = headline(result, command)
     interrupted = findings.interrupted
@@ -216,6 +218,12 @@ class Run(ABC, Generic[C]):
 
     activity = "working"
 
+    def __init_subclass__(cls, **options: Any) -> None:
+        """Refuse a user's subclass. The verdict would silently lack whatever it reports through hooks that are gone."""
+        if not cls.__module__.startswith("telegraft."):
+            raise TypeError(f"{cls.__name__} cannot subclass `Run`, which is internal; {INSTEAD_OF_RUN}")
+        super().__init_subclass__(**options)
+
     def __init__(
         self, params: Params, schedule: Schedule, folder: RunFolder, recorder: Recorder, display: Display
     ) -> None:
@@ -227,11 +235,10 @@ class Run(ABC, Generic[C]):
         self.cluster: C | None = None
         self.observer: StatusObserver | None = None
         self.nemesis: Nemesis | None = None
-        self.problems: list[str] = []
-        self.crashes: list[str] = []
+        self.doubts: list[Doubt] = []
+        self.crashes: list[NodeCrashed] = []
         self.restarts = RestartCheck(recorder.replies_by_node, self.enter)
         self.liveness = ""
-        self.all_exited = ""  # the reason, if the run ended early because no node was left
         self.has_run_out_of_time = False  # its faults ended early, to meet ``deadline``
         self.interrupted = False
         self.obstacle = ""  # why the run is waiting, if it is
@@ -264,13 +271,13 @@ class Run(ABC, Generic[C]):
 
     def add_doubt(self, doubt: Doubt) -> None:
         """Make the run unknown, unless it finds a violation."""
-        self.problems.append(DoubtText.of(doubt))
+        self.doubts.append(doubt)
 
     def stop_recording(self, error: OSError) -> None:
         """End the phases, because the run folder takes no more data."""
-        doubt = DoubtText.of(doubts.NotRecorded(error=error.strerror or str(error)))
-        if doubt not in self.problems:
-            self.problems.append(doubt)
+        doubt = doubts.NotRecorded(error=error.strerror or str(error))
+        if doubt not in self.doubts:
+            self.add_doubt(doubt)
         self._scope.cancel()
 
     # --- hooks for subclasses ---
@@ -352,10 +359,6 @@ class Run(ABC, Generic[C]):
             has_suitable_size = nodes == 1 or not isinstance(family, StartErrors)
             return has_suitable_size and self.params.subject.has_adapter and not topology.tiers
         return nodes >= family.min_nodes
-
-    def verdict_extras(self) -> dict[str, Any]:
-        """Return additional keys for verdict.json."""
-        return disk_findings.power_loss_record(self._traced_disks) if self.params.loses_power else {}
 
     @property
     def _traced_disks(self) -> dict[int, TracedDisk]:
@@ -468,7 +471,6 @@ class Run(ABC, Generic[C]):
                 self._note("a port is in use; restarting the nodes on other ports")
             self.crashes.clear()
             self.restarts = RestartCheck(self.recorder.replies_by_node, self.enter)
-            self.all_exited = ""
 
     def _tracing_obstacle(self) -> str:
         """Return why a tracer that only aims kills has ended its node before the workload began, or ""."""
@@ -545,7 +547,7 @@ class Run(ABC, Generic[C]):
         self._note(f"only {ledger.updates} of {needed} updates succeeded in time; starting the faults anyway")
 
     async def _end_when_all_exited(self, cluster: C) -> None:
-        """Whenever all nodes have exited, cancel the fault injection if it is running, or else raise ``NodeFailed``.
+        """Whenever all nodes have exited, cancel the fault injection if it is running, or else raise ``NoNodeLeft``.
 
         The faults also end once one tier has no node left.
         """
@@ -558,8 +560,7 @@ class Run(ABC, Generic[C]):
                 self._faults_scope.cancel()
             elif cluster.all_exited:
                 first = cluster.nodes[min(cluster.members)].crashed
-                self.all_exited = DoubtText.of(doubts.AllNodesExited(detail=first or ""))
-                raise NodeFailed(self.all_exited)
+                raise NoNodeLeft(first or "")
 
     async def work(self, workload: Workload, cluster: C) -> None:
         """Run the workload while injecting the scheduled faults, then resume or restart all nodes."""
@@ -624,6 +625,7 @@ class Run(ABC, Generic[C]):
         )
         nemesis_notes = self.nemesis.notes if self.nemesis is not None else []
         loss_notes = disk_findings.loss_notes(self._traced_disks, self.recorder.started_ns, names)
+        split_terms = self.observer.split_terms if self.observer is not None else []
         findings = Findings(
             history_check=history_check,
             operations=self.recorder.tallies,
@@ -635,7 +637,6 @@ class Run(ABC, Generic[C]):
             faults_not_tried=self._faults_not_tried(),
             updates_until_healed=ledger.updates_until_healed,
             fault_notes=self.restarts.notes + nemesis_notes + loss_notes,
-            failed_restarts=self.restarts.found,
             kills_s=self._kills_s,
             power_losses=[
                 PowerLoss((loss.at_ns - self.recorder.started_ns) / 1e9, bool(loss.files))
@@ -644,10 +645,9 @@ class Run(ABC, Generic[C]):
             ],
             faults_required=self._required_faults,
             leader_changes=self.observer.leader_changes if self.observer is not None else 0,
-            split_terms=self.observer.split_terms if self.observer is not None else [],
-            all_exited=self.all_exited,
-            crashes=self.crashes,
-            problems=list(self.problems),
+            violations=[*split_terms, *self.restarts.found],
+            crashes=list(self.crashes),
+            doubts=list(self.doubts),
             hints=disk_findings.hints(self._traced_disks, self.params.topology),
             liveness=disk_findings.with_lost_files(self.liveness, self._traced_disks, names),
             interrupted=self.interrupted,
@@ -655,8 +655,10 @@ class Run(ABC, Generic[C]):
             machine=self.machine.record(),
             rate=self.rate.record(),
         )
-        findings.add_doubts(doubts.FaultNotHealed(detail=text) for text in nemesis_problems)
-        findings.add_doubts(doubts.DiskNotTracked(detail=text) for text in disk_problems)
+        findings.doubts += [doubts.FaultNotHealed(detail=text) for text in nemesis_problems]
+        findings.doubts += [doubts.DiskNotTracked(detail=text) for text in disk_problems]
+        if self.params.loses_power:
+            findings.power_loss_keys = disk_findings.power_loss_keys(self._traced_disks)
         return findings
 
     def _faults_not_tried(self) -> list[str]:
@@ -743,7 +745,7 @@ class Run(ABC, Generic[C]):
         return node.is_losing_power or PowerCut.name in families or (bool(families) and node.loses_unsynced)
 
     def _note_crash(self, crash: Failure) -> None:
-        self.crashes.append(DoubtText.of(doubts.NodeCrashed(node=crash.node, detail=crash)))
+        self.crashes.append(NodeCrashed(node=crash.node, detail=crash))
         self._note(crash.summary, CRASH_COLOR)
 
     def _note(self, text: str, color: str = "") -> None:

@@ -71,9 +71,7 @@ def with_non_durable_reads(
     details = "No acknowledged update is missing. The node showed this one before it was durable"
     reason = f"{summary}. {details}"
     violations = {NON_DURABLE_READ: len({update.index for _, update in taken_back})}
-    return msgspec.structs.replace(
-        check, reason=reason, summary=summary, details=details, outlined_reason=reason, violations=violations
-    )
+    return msgspec.structs.replace(check, reason=reason, summary=summary, details=details, violations=violations)
 
 
 def _taken_back(

@@ -20,6 +20,14 @@ from telegraft.harness.systems.registry import SystemUnusable, load
 if TYPE_CHECKING:
     from telegraft.harness.run.runner import Run
 
+RUN_CLASSES = {
+    "run": "telegraft.harness.chat.run:ChatRun",
+    "state-machine": "telegraft.harness.chat.plugin_run:PluginRun",
+    "day": "telegraft.harness.chat.day.run:DayRun",
+    "system": "telegraft.harness.systems.system_run:SystemRun",
+}
+"""By ``Params.kind``. They are named, so that a test of another system imports nothing of the chat."""
+
 BURSTS = (1, 1, 4, 10)
 
 VALUE_BYTES = (0, 0, 128, 1024, 4096, 16384)
@@ -104,9 +112,8 @@ def check_shape(params: Params) -> None:
 
 
 def run_class(params: Params) -> type[Run[Any]]:
-    """Return the ``Run`` subclass for these parameters: the tested system's own if it has one, else ``SystemRun``."""
-    runs = load(params.system_name).capabilities.runs
-    run: type[Run[Any]] = resolve_name(runs.get(params.kind, "telegraft.harness.systems.system_run:SystemRun"))
+    """Return the class that executes a run with these parameters."""
+    run: type[Run[Any]] = resolve_name(RUN_CLASSES[params.kind])
     return run
 
 

@@ -24,7 +24,7 @@ from linearizability.report.formatting import visible
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.randomness import substream
-from telegraft.harness.report.violations import REJOIN
+from telegraft.harness.report.violations import REJOIN, FailedRestart
 from telegraft.harness.run.checked_workload import CheckedWorkload
 from telegraft.harness.run.failed_restarts import describe_failure, run_control, stop_quietly
 from telegraft.harness.run.keyed_workload import progress_key
@@ -57,7 +57,7 @@ class StuckMembers:
 
     def __init__(self, context: Context, cluster: SystemCluster, suspects: Mapping[int, int]) -> None:
         assert context.workload is not None
-        self.found: list[str] = []
+        self.found: list[FailedRestart] = []
         """Describes each member that cannot rejoin."""
         self.seen: list[str] = []
         """Says why each other member is no violation."""

@@ -33,7 +33,6 @@ from telegraft.harness.faults.family import Family, FaultMissed, Target
 from telegraft.harness.faults.schedule import UNAIMED_EVERY
 from telegraft.harness.message import Message, joined, prefixed, suffixed, with_log
 from telegraft.harness.report.hints import FurtherSearch, TryCrashImages, TryDoubleRequest
-from telegraft.harness.report.remarks import HARNESS_RUN
 from telegraft.harness.report.result_keys import Example, SystemDescription, SystemKeys
 from telegraft.harness.report.warnings import AboutHistory
 from telegraft.harness.run.adapter_error import call_method, wrong_result
@@ -170,7 +169,6 @@ class SystemRun(Run[SystemCluster]):
     _has_disk_faults = False
     _shown_obstacle = ""
     _quiet_until_s = 0.0  # no obstacle is shown before then
-    _unstarted_clients: KeyedWorkload | None = None
     _clients: KeyedWorkload | None = None
     _jobs: JobFlow | None = None
     _promotion_note = ""
@@ -186,11 +184,6 @@ class SystemRun(Run[SystemCluster]):
     @cached_property
     def _cluster_resources(self) -> ExitStack:
         return self.resources.enter_context(ExitStack())
-
-    @cached_property
-    def _keys(self) -> SystemKeys:
-        """The keys of verdict.json that ``findings`` sets."""
-        return SystemKeys(has_leader=self.params.has_leader, pinned_writers=self._pinned_writers)
 
     @property
     def _pinned_writers(self) -> int:
@@ -387,7 +380,7 @@ class SystemRun(Run[SystemCluster]):
             self._check_context.first_generation,
             self._jobs,
         )
-        self._clients = self._unstarted_clients = workload
+        self._clients = workload
         try:
             await self.work(workload, cluster)
             if self._check_context.ends_early:
@@ -411,13 +404,9 @@ class SystemRun(Run[SystemCluster]):
             await check.after_final_reads()
 
     async def _may_start_clients(self) -> bool:
-        clients = self._unstarted_clients
-        self._unstarted_clients = None  # a user's run may call ``work`` again
-
-        # A user's run that judges the history itself may allow what the model does not, so nothing may end it early.
-        if clients and type(self).check is SystemRun.check and type(self).findings is SystemRun.findings:
-            for check in self._run_checks:
-                await check.before_clients(clients)
+        assert self._clients is not None
+        for check in self._run_checks:
+            await check.before_clients(self._clients)
         return not self._check_context.ends_early
 
     @property
@@ -600,11 +589,10 @@ class SystemRun(Run[SystemCluster]):
         findings.hints += self._further_searches()
         findings.leader_problem = self._leader_problem() if findings.operations else ""
 
+        findings.system_keys = self._system_keys()
         for check in self._run_checks:
-            check.describe(findings, self._keys)
-        self._describe_history(findings.history_check, self._keys)
-        if findings.warnings:
-            self._keys.warnings = [warning.sentence(HARNESS_RUN) for warning in findings.warnings]
+            check.describe(findings, findings.system_keys)
+        self._describe_history(findings.history_check, findings.system_keys)
         return findings
 
     def _further_searches(self) -> Iterator[FurtherSearch]:
@@ -636,8 +624,8 @@ class SystemRun(Run[SystemCluster]):
             return self.observer.problem
         return ""
 
-    def verdict_extras(self) -> dict[str, Any]:
-        keys = self._keys.model_copy()
+    def _system_keys(self) -> SystemKeys:
+        keys = SystemKeys(has_leader=self.params.has_leader, pinned_writers=self._pinned_writers)
         keys.system = SystemDescription(
             name=self.system.name or registry.display_name(self.params.adapter),
             version=self._version,
@@ -651,4 +639,4 @@ class SystemRun(Run[SystemCluster]):
         policies = {self.params.topology.host_name(number): node.restart_policy for number, node in nodes.items()}
         if restarts := {name: policy.exits for name, policy in policies.items() if policy}:
             keys.restarts = restarts
-        return super().verdict_extras() | keys.record()
+        return keys

@@ -16,7 +16,7 @@ _INCIDENTAL_NUMBER = re.compile(r"(?<![\d.,])\b(?![45]\d\d\b(?![.,]\d))\d+([.,]\
 
 def cause_of(result: Result) -> str:
     """Return what is equal for runs with one cause: the code and the fields of the first doubt."""
-    if not result.coded_doubts or not result.has_own_reason:
+    if not result.coded_doubts:
         return without_numbers(result.reason)
     doubt = result.coded_doubts[0]
     fields = {name: 0 if isinstance(value, int | float) and name != "status" else value for name, value in doubt}

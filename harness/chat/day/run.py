@@ -14,7 +14,6 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
 
 import trio
 
@@ -31,6 +30,7 @@ from telegraft.harness.chat.workloads.client_calls import ServiceCaller
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.report.doubts import CheckIncomplete
 from telegraft.harness.report.result_keys import BulkData, PhaseOutcome, ScenarioKeys
+from telegraft.harness.report.violations import OtherViolation
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.display import HEALED_COLOR
 from telegraft.harness.run.node_status import StatusObserver
@@ -89,7 +89,8 @@ class DayRun(ChatRun):
     def findings(self, history_check: HistoryCheck) -> Findings:
         """Return the run's findings. A phase that went too long without a successful write is a liveness failure."""
         found = super().findings(history_check)
-        found.workload_violations["failed-audit"] = self._audit_errors
+        if self._audit_errors:
+            found.violations.append(OtherViolation(anomaly="failed-audit", detail=self._audit_errors))
         found.faults = {phase.family: 0 for phase in PHASES if phase.family} | found.faults
         writes = successful_writes(self.folder.history)
         allowed_s = MAX_WRITE_GAP_S * self.time_scale
@@ -105,15 +106,16 @@ class DayRun(ChatRun):
                 outcome.passed = False
                 outcome.why = message
         found.liveness = "; ".join(filter(None, [found.liveness, *too_long]))
+        found.scenario_keys = self._scenario_keys()
         return found
 
-    def verdict_extras(self) -> dict[str, Any]:
+    def _scenario_keys(self) -> ScenarioKeys:
         filled = BulkData(bytes=0, messages=0, audited=0)
         if hasattr(self, "bulk_writer"):
             writer = self.bulk_writer
             filled = BulkData(bytes=writer.bytes, messages=writer.messages, audited=writer.audited)
         complete = len(self.outcomes) == len(PHASES) and all(outcome.passed for outcome in self.outcomes)
-        return ScenarioKeys(phases=self.outcomes, filled=filled, day_passed=complete).record()
+        return ScenarioKeys(phases=self.outcomes, filled=filled, day_passed=complete)
 
     # --- Phases ---
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from telegraft.harness.chat.cluster import Cluster, Node
 from telegraft.harness.chat.run import Observer
 from telegraft.harness.cluster.network.links import Links, dedicated_routes
+from telegraft.harness.report.violations import TwoLeaders
 from telegraft.harness.run.recorder import Recorder
 from telegraft.impl.api.tests.fake_service import STATUS
 
@@ -55,4 +56,4 @@ def test_two_leaders_of_one_term_are_reported() -> None:
     says(watching, 1, "leader", 2)
     assert watching.split_terms == []
     says(watching, 3, "leader", 2)
-    assert watching.split_terms == ["nodes 1 and 3 both led term 2"]
+    assert watching.split_terms == [TwoLeaders(term=2, nodes=[1, 3])]

@@ -18,6 +18,7 @@ import trio
 from telegraft.harness.chat.params import PluginParams
 from telegraft.harness.chat.plugin_run import KeyValueCaller
 from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.report.violations import ReplicasDiffer
 from telegraft.harness.run.built_in_workloads import MIXES
 from telegraft.harness.run.checker_process import HistoryCheck, check_history
 from telegraft.harness.run.keyed_workload import KeyedWorkload
@@ -113,7 +114,7 @@ def findings(**found) -> Findings:
 def test_plugin_run_is_valid_only_with_all_operation_kinds_and_equal_replicas():
     found = findings()
     assert decide(found, sanity_rows(PARAMS, found)) == ("valid", "all is explained")
-    differing = findings(workload_violations={"not-deterministic": "At log entry 7 nodes 1 and 2 differ"})
+    differing = findings(violations=[ReplicasDiffer(detail="At log entry 7 nodes 1 and 2 differ")])
     assert decide(differing, sanity_rows(PARAMS, differing)) == ("invalid", "At log entry 7 nodes 1 and 2 differ")
     assert violations_in(differing)[0].violation_class == "not-deterministic"
     found.operations["cas"] = Tally()

@@ -7,7 +7,6 @@ positions and end reasons that the node sent, and when the client was waiting fo
 from __future__ import annotations
 
 import math
-import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
@@ -24,7 +23,7 @@ from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import RequestRejected
 from telegraft.impl.client.messages import as_logged
 from telegraft.impl.client.requests import event_of, missed_of
-from telegraft.impl.http.parser import Body, ChunkedBody
+from telegraft.impl.http.parser import ChunkedBody
 
 CREDITS: Final = 8
 """The maximum credits granted at once: few, so that messages have to wait for more."""
@@ -186,7 +185,7 @@ class Subscription:
             await self._read_more()
         self._notify(_page_of(self._buffer))
 
-    async def _read_event(self, body: Body) -> bytes:
+    async def _read_event(self, body: ChunkedBody) -> bytes:
         """Return the lines of the next server-sent event."""
         while True:
             self._buffer = body.add(self._buffer)
@@ -198,11 +197,11 @@ class Subscription:
 
     async def _read_events(self) -> None:
         if self.since is not None and self.rng.randrange(2):  # as a browser reconnects: the header takes precedence
-            headers = await self._get(self._target(since=0), {"Last-Event-ID": str(self.since)})
+            await self._get(self._target(since=0), {"Last-Event-ID": str(self.since)})
         else:
-            headers = await self._get(self._target(), {})
+            await self._get(self._target(), {})
 
-        body = ChunkedBody() if b"transfer-encoding" in headers else Body(sys.maxsize)  # older nodes send no chunks
+        body = ChunkedBody()
         while True:
             event = await self._read_event(body)
             self._report_event(_fields(event))

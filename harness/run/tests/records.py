@@ -10,6 +10,10 @@ def verdict_record(params, findings, **keys):
     return result_of(params, findings, **keys).record()
 
 
+def sentences(remarks):
+    return [remark.sentence(HARNESS_RUN) for remark in remarks]
+
+
 def headline(record):
     return summary.headline(Result.model_validate(record), HARNESS_RUN)
 

@@ -7,11 +7,14 @@ from typing import Any
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.run import chat_sanity_rows
 from telegraft.harness.chat.workloads.chat import KINDS
+from telegraft.harness.report.violations import FailedRestart
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.recorder import Tally
 from telegraft.harness.run.verdict import Findings, decide, sanity_rows
 
 PARAMS = ChatParams(seed=1)
+
+FAILED_RESTART = FailedRestart(name="node 1", cannot="restart", lost="", error="bad header")
 
 
 def all_tested(faults: dict[str, int]) -> dict[str, dict[str, int]]:

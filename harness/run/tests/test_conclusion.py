@@ -14,12 +14,13 @@ from telegraft.harness.cluster.tracer.messages import TracerSettings, UnjudgedFi
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.ledger import Unreached
 from telegraft.harness.message import as_message
-from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.remarks import HARNESS_RUN, Problem
 from telegraft.harness.run import disk_findings
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.run.runner import Run, _conclude
 from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run, unmet
+from telegraft.harness.run.tests.sample_findings import FAILED_RESTART
 from telegraft.harness.run.verdict import MIN_UPDATES
 from telegraft.harness.systems.params import SystemParams
 
@@ -73,8 +74,8 @@ def give_nemesis(run, problems=(), notes=()):
         (lambda run: None, 0, []),
         (lambda run: give_disk(run, disk()), 0, []),
         (lambda run: inject_pause(run, unreached=Unreached("a gateway")), 0, []),
-        (lambda run: run.restarts.found.append("cannot restart"), 1, []),
-        (lambda run: run.problems.append("a hook's text"), 3, [{"code": "problem", "detail": "a hook's text"}]),
+        (lambda run: run.restarts.found.append(FAILED_RESTART), 1, []),
+        (lambda run: run.add_doubt(Problem(detail="why")), 3, [{"code": "problem", "detail": "why"}]),
         (
             lambda run: run._note_crash(Failure.of(2, as_message("exited with 9"))),
             3,
@@ -141,7 +142,11 @@ async def test_a_run_without_nodes_ends_with_a_doubt(run, autojump_clock):
     with trio.fail_after(60), pytest.raises(NodeFailed) as raised:
         await run._end_when_all_exited(cluster)
     run._note_failure(raised.value)
-    assert concluded(run)[1]["coded_doubts"] == [{"code": "all-nodes-exited", "detail": "exit code 9"}]
+    run._note_crash(Failure.of(1, as_message("exit code 9")))
+    _, record = concluded(run)
+    assert record["coded_doubts"][0] == {"code": "all-nodes-exited", "detail": "exit code 9"}
+    assert codes(record) == ["all-nodes-exited", "node-crashed"]
+    assert (record["problems"], record["crashes"]) == ([record["reason"]], ["exit code 9"])
 
 
 async def test_a_node_that_does_not_start_after_the_faults_is_a_doubt(run):
@@ -213,13 +218,12 @@ def test_the_verdict_is_stored_before_the_report_and_again_with_its_outcome(run,
 
     monkeypatch.setattr("telegraft.harness.report.write_report", write_report)
     give_disk(run, disk())
-    run.verdict_extras = lambda: {"own": 7, "headline": 7}
     done = _conclude(run, HistoryCheck("invalid", "a write was lost"), HARNESS_RUN, report=report != "none")
     record = json.loads(run.folder.verdict.read_text())
     assert (done.exit_code, record) == (exit_code, done.record)
     assert seen == ([] if report == "none" else ["invalid"])
     assert ("report" in record, "report_error" in record) == (report == "written", report in ("failed", "interrupted"))
-    assert (record["own"], record["command_lines"]) == (7, {"1": [["serve"]]})
+    assert record["command_lines"] == {"1": [["serve"]]}
     assert record["headline"][0] == "INVALID  Not linearizable: a write was lost."
 
 

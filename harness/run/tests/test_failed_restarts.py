@@ -17,12 +17,13 @@ from telegraft.harness.cluster.tracer.tests.traced_programs import PRELUDE
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.tests.support import target
 from telegraft.harness.report import write_report
+from telegraft.harness.report.doubts import AllNodesExited
 from telegraft.harness.report.tests.fixtures import History
-from telegraft.harness.report.violations import FailedRestart, ViolationText
-from telegraft.harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_record
+from telegraft.harness.report.violations import FailedRestart
+from telegraft.harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_keys
 from telegraft.harness.run.failed_restarts import RestartCheck, exit_error
 from telegraft.harness.run.runner import Run
-from telegraft.harness.run.tests.records import headline_text, verdict_record
+from telegraft.harness.run.tests.records import headline_text, sentences, verdict_record
 from telegraft.harness.run.tests.sample_findings import PARAMS, findings, verdict
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 
@@ -85,7 +86,7 @@ async def test_an_exit_after_a_loss_is_a_violation_only_without_another_cause(ex
     await cluster.stop()
     await check.conclude(control_in=tmp_path)
 
-    assert check.found == ([] if excuse else [FOUND])
+    assert sentences(check.found) == ([] if excuse else [FOUND])
     if not excuse:
         assert (directory / "manifest").read_text() == "", "the evidence is kept"
 
@@ -110,7 +111,7 @@ async def test_an_exit_after_a_plain_kill_is_a_violation_only_if_the_control_wor
     node.clock = object() if excuse == "clock" else None
     await check.start_again(SupervisedCluster({1: node}), ())
     await check.conclude(control_in=tmp_path)
-    assert check.found == ([] if excuse else ["node 1 cannot restart after kill -9. Its error: bad header"])
+    assert sentences(check.found) == ([] if excuse else ["node 1 cannot restart after kill -9. Its error: bad header"])
 
 
 ASKS_FOR_AIO = f"""{PRELUDE}
@@ -147,16 +148,18 @@ async def test_a_refused_call_excuses_a_failed_restart_only_if_the_node_starts_w
         await cluster.stop()
 
     await check.conclude(control_in=None)
-    assert check.found == ([] if needs_it else ["node 1 cannot restart after kill -9. Its error: cannot recover"])
+    assert sentences(check.found) == (
+        [] if needs_it else ["node 1 cannot restart after kill -9. Its error: cannot recover"]
+    )
     assert [", and starts if" in note for note in check.notes] == [needs_it]
 
 
 @pytest.mark.parametrize(("ext4_keeps", "hint"), [(False, "also be lost on ext4"), (True, "more than ext4 would lose")])
 def test_a_failed_restart_heads_the_summary_and_the_report(ext4_keeps, hint, tmp_path):
     restart = FailedRestart(name="node 1", cannot="restart", lost=NAMED, error="bad header")
-    found = findings(failed_restarts=[ViolationText.of(restart)], all_exited="all nodes exited")
+    found = findings(violations=[restart], doubts=[AllNodesExited(detail="exit code 1")])
     record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
-    record |= power_loss_record({1: RecordedDisk(tmp_path, EMPTIED._replace(ext4_keeps=ext4_keeps))})
+    record |= power_loss_keys({1: RecordedDisk(tmp_path, EMPTIED._replace(ext4_keeps=ext4_keeps))}).record()
     assert (record["verdict"], record["violations"]) == ("invalid", {"failed-restart": 1})
 
     history = History()
@@ -172,7 +175,7 @@ def test_a_failed_restart_heads_the_summary_and_the_report(ext4_keeps, hint, tmp
 def test_the_file_that_lost_data_is_named_before_those_that_ext4_would_have_kept(tmp_path):
     replaced = LostFile("a-status", 2, 2, "was the file that it had replaced", ext4_keeps=True)
     disk = RecordedDisk(tmp_path, replaced, EMPTIED._replace(size_after=4))
-    text = headline_text({"verdict": "invalid"} | power_loss_record({1: disk}))
+    text = headline_text({"verdict": "invalid"} | power_loss_keys({1: disk}).record())
     assert "Unsynced changes were lost in manifest, a-status." in text
 
 
@@ -319,7 +322,7 @@ async def failed_restarts(check, folder, *nodes):
     cluster = SimpleNamespace(nodes={node.node_id: node for node in nodes}, has_taken_port=lambda number: False)
     await check.start_again(cluster, ())
     await check.conclude(control_in=folder)
-    return [text.partition(" cannot restart")[0] for text in check.found]
+    return [restart.name for restart in check.found]
 
 
 async def test_an_earlier_crash_excuses_nothing_once_the_node_has_served_again(tmp_path, autojump_clock):

@@ -4,14 +4,13 @@ import io
 import pickle
 
 import pytest
-from msgspec.structs import replace
 from rich.console import Console
 
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.node import Failure
 from telegraft.harness.message import as_message, joined, prefixed, suffixed, with_log
 from telegraft.harness.report import doubts, hints
-from telegraft.harness.report.remarks import HARNESS_RUN, KINDS, Doubt, DoubtText
+from telegraft.harness.report.remarks import HARNESS_RUN, KINDS, Doubt, Problem
 from telegraft.harness.report.result import Result
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.summary import details_text, headline_text, show
@@ -58,13 +57,12 @@ def test_every_doubt_derives_its_sentence_from_its_parts():
 @pytest.mark.parametrize(
     "happen",
     [
-        lambda run: run.problems.append(ROW),
+        lambda run: run.add_doubt(Problem(detail=ROW)),
         lambda run: run._note_failure(NodeFailed(ROW)),
         lambda run: run.add_doubt(doubts.CheckUndecided(detail=joined(f"it printed {ROW}", "Correct it"))),
         lambda run: run.add_doubt(doubts.NewKeyHasValue(key="k", value=ROW)),
         lambda run: run.add_doubt(doubts.NeverSucceeded(operation="add", calls=1, times=1, error="500", detail=ROW)),
         lambda run: setattr(run, "liveness", ROW),
-        lambda run: setattr(run, "verdict_extras", lambda: {"verdict": "unknown", "reason": ROW}),
     ],
 )
 def test_the_headline_has_all_of_a_users_text(run, happen):
@@ -87,7 +85,7 @@ def test_an_undecided_history_has_its_cause_in_the_headline(run):
 def test_a_log_follows_the_headline_and_its_crash_is_not_listed_again(run, monkeypatch):
     monkeypatch.setattr(doubts.AllNodesExited, "template", "no node is left. Cause: {detail}")
     run._note_crash(Failure.of(2, CRASH))
-    run.all_exited = DoubtText.of(doubts.AllNodesExited(detail=CRASH))
+    run.add_doubt(doubts.AllNodesExited(detail=CRASH))
     lines = screen(stored(run))
     assert lines[0].endswith("Cause: node 2 is gone. Exit status 9.")
     assert lines[1:4] == ["Here; is its log:", "  one", "  two"]
@@ -110,12 +108,12 @@ def test_a_fault_note_is_shown_without_its_log(run):
 
 
 def test_a_doubt_is_listed_although_the_reason_ends_with_its_words(run):
-    run.problems += ["the audit failed", "failed"]
+    run.doubts += [Problem(detail="the audit failed"), Problem(detail="failed")]
     assert "  - failed" in screen(stored(run))
 
 
 def test_a_reason_that_begins_like_a_warning_stays_below_the_headline(run):
-    run.problems += ["the audit printed:\nwarning: no rows", "another"]
+    run.doubts += [Problem(detail="the audit printed:\nwarning: no rows"), Problem(detail="another")]
     assert screen(stored(run))[1:3] == ["Warning: no rows.", "Other doubts:"]
 
 
@@ -125,15 +123,20 @@ def test_a_valid_reason_is_shown_unless_its_maker_calls_it_usual(run):
     assert stored(run, HistoryCheck("valid", words)).headline[1:] == [words]
 
 
-def test_a_valid_reason_of_a_users_run_is_shown(run):
-    findings = run.findings
-    run.findings = lambda check: findings(replace(check, reason=ROW))
-    assert stored(run).headline[1:] == [ROW]
+def test_a_reason_that_was_replaced_in_a_saved_run_is_shown(run):
+    valid = Result.model_validate(concluded(run, USUAL)[1] | {"reason": ROW})
+    assert screen(valid)[1].endswith(f"{ROW[1:]}.")
+    assert headline_text(valid, HARNESS_RUN).count(ROW[1:]) == 1
 
-    run.verdict_extras = lambda: {"reason": f"{ROW}, and more"}
-    result = stored(run)
-    assert result.headline[1:] == [f"{ROW}, and more"]
-    assert headline_text(result, HARNESS_RUN).count("and more") == 1
+    run.add_doubt(Problem(detail="no table"))
+    lines = screen(Result.model_validate(concluded(run, USUAL)[1] | {"reason": ROW}))
+    assert lines[0].endswith(f"{ROW}.")
+    assert lines[1:3] == ["Other doubts:", "  - no table"]
+
+
+def test_a_remark_on_an_undecided_history_follows_its_advice(run):
+    check = HistoryCheck("unknown", f"{ROW}. try again", summary=ROW, details="try again").amended(remark="Or not")
+    assert stored(run, check).headline == [f"UNKNOWN  The run is inconclusive: {ROW}.", "try again. Or not"]
 
 
 def test_what_was_not_checked_is_data(run):

@@ -18,7 +18,8 @@ from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFail
 from telegraft.harness.cluster.network.links import Links, dedicated_routes
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.doubts import NodeCrashed
+from telegraft.harness.report.remarks import HARNESS_RUN, Problem
 from telegraft.harness.report.result import Result
 from telegraft.harness.run.adapter_error import AdapterError
 from telegraft.harness.run.checker_process import HistoryCheck
@@ -27,7 +28,8 @@ from telegraft.harness.run.node_status import StatusObserver
 from telegraft.harness.run.recorded_calls import SetUpFailed
 from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.run.run_folder import create
-from telegraft.harness.run.runner import write_report
+from telegraft.harness.run.runner import NoNodeLeft, write_report
+from telegraft.harness.run.tests.sample_findings import FAILED_RESTART
 from telegraft.harness.run.verdict import decide, doubts_about
 from telegraft.harness.systems import cluster as system_cluster
 from telegraft.harness.systems.params import params_for
@@ -120,11 +122,11 @@ OBSERVATIONS = {
     "nothing": (lambda run: None, "valid", "all is explained"),
     "new leader": (lambda run: run.observer.record_leader(2, term=5), "valid", "all is explained"),
     "second leader": (lambda run: run.observer.record_leader(2, term=4), "invalid", "1 and 2 both led term 4"),
-    "failed restart": (lambda run: run.restarts.found.append("cannot restart"), "invalid", "cannot restart"),
-    "crash": (lambda run: run.crashes.append("node 2 exited"), "unknown", "node 2 exited"),
-    "problem": (lambda run: run.problems.append("no table"), "unknown", "no table"),
+    "failed restart": (lambda run: run.restarts.found.append(FAILED_RESTART), "invalid", "cannot restart"),
+    "crash": (lambda run: run.crashes.append(NodeCrashed(detail="node 2 exited")), "unknown", "node 2 exited"),
+    "problem": (lambda run: run.add_doubt(Problem(detail="no table")), "unknown", "no table"),
     "failed healing": (lambda run: run.nemesis.problems.append("node 3 is down"), "unknown", "node 3 is down"),
-    "no node left": (lambda run: setattr(run, "all_exited", "all exited"), "unknown", "all exited"),
+    "no node left": (lambda run: run._note_failure(NoNodeLeft("exit code 9")), "unknown", "all nodes exited"),
     "no progress": (lambda run: setattr(run, "liveness", "no write"), "unknown", "no write"),
     "signal": (lambda run: setattr(run, "interrupted", True), "unknown", "interrupted"),
 }
@@ -191,6 +193,6 @@ async def test_another_system_whose_port_is_taken_runs_on_other_ports(tmp_path, 
     with socket.socket() as other_program:
         other_program.bind(("127.0.0.1", ports[0]))
         await run.run_phases()
-    assert (run.problems, run.crashes) == ([], [])
+    assert (run.doubts, run.crashes) == ([], [])
     assert recorder.operations_succeeded > 0
     assert "already in use" in (run.folder.path / "nodes-first-attempt/1.log").read_text()

@@ -19,6 +19,7 @@ from telegraft.harness.chat.oracle.tests.chat_script import ANN, BOB, CHAT, Scri
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.report import write_report
 from telegraft.harness.report.tests.fixtures import ALICE, GENERAL, History
+from telegraft.harness.report.violations import Loss, OtherViolation, TwoLeaders
 from telegraft.harness.run.checker_process import HistoryCheck, check_history
 from telegraft.harness.run.recorder import Tally
 from telegraft.harness.run.tests.records import headline, headline_text, show, verdict_record
@@ -155,7 +156,8 @@ def test_the_headline_for_ci_reports_is_one_line_of_sentences() -> None:
 @pytest.mark.parametrize(("lost", "anomaly"), [("", "stale-read"), ("2 of 9 adds are missing", "lost-write")])
 def test_the_terminal_has_the_whole_reason_once_and_the_title_of_verdict_json(lost: str, anomaly: str) -> None:
     history_check = HistoryCheck("invalid", "why. A caveat", core=[1], violations={"stale-read": 3, "lost-write": 2})
-    findings = Findings(history_check, {}, {}, 0, lost=lost)
+    losses = [Loss(anomaly="lost-write", detail=lost)] if lost else []
+    findings = Findings(history_check, {}, {}, 0, violations=losses)
     record = verdict_record(ChatParams(seed=1), findings, run_dir="x", replay="y", duration_s=5) | {"lost": lost}
     show(record, Console(file=(terminal := io.StringIO()), width=300))
     assert (record["anomaly"], record["violations"]["lost-write"]) == (anomaly, 2)
@@ -198,8 +200,11 @@ def test_verdict_json_counts_the_violations_of_the_history_and_of_the_other_chec
         {},
         {"kill": 1},
         0,
-        workload_violations={"read-marker-regression": "it went back"},
-        split_terms=["term 2", "term 5"],
+        violations=[
+            OtherViolation(anomaly="read-marker-regression", detail="it went back"),
+            TwoLeaders(term=2, nodes=[1, 2]),
+            TwoLeaders(term=5, nodes=[1, 2]),
+        ],
     )
     record = verdict_record(ChatParams(seed=1), findings, run_dir="x", replay="y", duration_s=5)
     assert (record["class"], record["anomaly"]) == ("not-linearizable", "stale-read")

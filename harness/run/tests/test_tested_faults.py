@@ -169,8 +169,8 @@ async def killed_at_once(tmp_path, model, *, down_ms=300, **settings):
     run.cluster = cluster
     await run.run_clients(cluster, run.params)
     run.cluster = None  # its links have carried nothing
-    extras = {"in_control": run.recorder.uncounted.total()}
-    return verdict_record(run.params, run.findings(VALID), run_dir="x", replay="y", duration_s=2, extras=extras)
+    record = verdict_record(run.params, run.findings(VALID), run_dir="x", replay="y", duration_s=2)
+    return record | {"in_control": run.recorder.uncounted.total()}
 
 
 class WithoutFinalReads(Workload):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import subprocess
 from itertools import product
 from pathlib import Path
@@ -15,13 +14,16 @@ from telegraft.harness.chat.workloads.chat import KINDS
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.ledger import Unreached
 from telegraft.harness.faults.tests.support import plan
+from telegraft.harness.report.doubts import NodeCrashed, NodeUnusable
 from telegraft.harness.report.hints import CoverMore
-from telegraft.harness.report.remarks import HARNESS_RUN
+from telegraft.harness.report.remarks import HARNESS_RUN, Problem
+from telegraft.harness.report.result_keys import PowerLossKeys, ScenarioKeys, SystemKeys
+from telegraft.harness.report.violations import Loss, OtherViolation, ReplicasDiffer, TwoLeaders
 from telegraft.harness.run.checker_process import HistoryCheck, parse_checker_output
 from telegraft.harness.run.recorder import Tally
-from telegraft.harness.run.tests.records import headline, verdict_record
-from telegraft.harness.run.tests.sample_findings import PARAMS, all_tested, findings, verdict
-from telegraft.harness.run.verdict import SanityRow, missed_faults, sanity_rows
+from telegraft.harness.run.tests.records import verdict_record
+from telegraft.harness.run.tests.sample_findings import FAILED_RESTART, PARAMS, all_tested, findings, verdict
+from telegraft.harness.run.verdict import missed_faults, sanity_rows
 from telegraft.harness.systems.params import SystemParams
 from telegraft.harness.verify.checks import fault_run
 
@@ -58,8 +60,8 @@ def test_a_kind_that_never_succeeded_is_a_doubt(kind: str) -> None:
         ({"told": {"events": 48, "socket": 1}}, "messages delivered to subscribers: 49 of at least 50"),
         ({"told": {"events": 800, "socket": 0}}, "messages delivered by /v1/socket: 0 of at least 1"),
         ({"history_check": HistoryCheck("unknown", "the deadline passed")}, "the deadline passed"),
-        ({"crashes": ["node 2 exited unexpectedly"]}, "node 2 exited unexpectedly"),
-        ({"problems": ["node 1 did not come back"]}, "node 1 did not come back"),
+        ({"crashes": [NodeCrashed(detail="node 2 exited unexpectedly")]}, "node 2 exited unexpectedly"),
+        ({"doubts": [Problem(detail="node 1 did not come back")]}, "node 1 did not come back"),
         ({"liveness": "no write through node 3 succeeded"}, "no write through node 3"),
         ({"interrupted": True}, "interrupted"),
         (
@@ -79,8 +81,8 @@ def test_every_doubt_is_unknown_and_reported(change: dict[str, Any], output: str
     [
         ({"interrupted": True}, "interrupted"),
         ({"unreached": {"kill": [Unreached("why", doubt="kills miss")]}}, "server-not-reached"),
-        ({"problems": ["the text of a hook"]}, "problem"),
-        ({"crashes": ["the text of a hook"]}, "node-crashed"),
+        ({"doubts": [Problem(detail="why")]}, "problem"),
+        ({"crashes": [NodeCrashed(detail="why")]}, "node-crashed"),
         ({"liveness": "no write"}, "no-progress"),
         ({"history_check": HistoryCheck("unknown", "the deadline passed")}, "history-undecided"),
         ({"faults": {"kill": 1, "pause": 0}, "faults_required": ("pause",)}, "faults-missed"),
@@ -91,35 +93,6 @@ def test_each_doubt_is_stored_with_its_code_beside_its_sentence(change: dict[str
     record = verdict_record(PARAMS, findings(**change), run_dir="x", replay="y", duration_s=1)
     assert [doubt["code"] for doubt in record["coded_doubts"]] == [code]
     assert record["doubts"] == [record["reason"]]
-
-
-@pytest.mark.parametrize(
-    ("change", "key", "written"),
-    [
-        ({"liveness": None}, "liveness", None),
-        ({"problems": [{"node": 1}]}, "problems", [{"node": 1}]),
-        ({"fault_notes": [("a", 1)]}, "fault_notes", [["a", 1]]),
-        ({"workload_rows": [SanityRow(7, 1, math.inf)]}, "sanity", {"name": 7, "required": 1, "observed": None}),
-    ],
-)
-def test_a_violation_survives_a_hook_that_uses_another_type(change: dict[str, Any], key: str, written: Any) -> None:
-    found = findings(history_check=HistoryCheck("invalid", "message 7 was lost"), **change)
-    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
-    assert headline(record)[0] == "INVALID  Not linearizable: message 7 was lost."
-    assert written | {"ok": True} in record[key] if key == "sanity" else record[key] == written
-
-
-def test_the_reason_that_a_hook_has_set_is_shown_although_faults_were_missed() -> None:
-    found = findings(faults={"kill": 1, "pause": 0})
-    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1, extras={"reason": "mine"})
-    assert (record["verdict"], headline(record)[1]) == ("valid", "mine")
-
-
-def test_hints_follow_the_verdict_that_a_hook_has_set() -> None:
-    found = findings(faults_not_tried=["power-loss"])
-    extras = {"verdict": "unknown", "reason": "mine"}
-    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1, extras=extras)
-    assert (headline(record), record["coded_hints"]) == (["UNKNOWN  The run is inconclusive: mine."], [])
 
 
 @pytest.mark.parametrize("change", [{"leader_changes": 0}, {"faults": {"kill": 1, "pause": 0}}])
@@ -140,7 +113,7 @@ def test_the_reason_names_the_first_cause_and_the_record_every_doubt() -> None:
     set_up = "users and chats could not be created within 30 s"
     nothing = findings(
         operations={}, faults={}, leader_changes=0, updates_until_healed=0,
-        problems=[set_up], history_check=HistoryCheck("unknown", "nothing to check"),
+        doubts=[Problem(detail=set_up)], history_check=HistoryCheck("unknown", "nothing to check"),
     )  # fmt: skip
     assert verdict(nothing) == ("unknown", set_up)
     doubts = verdict_record(PARAMS, nothing, run_dir="runs/x", replay="telegraft demo", duration_s=0.0)["doubts"]
@@ -150,18 +123,38 @@ def test_the_reason_names_the_first_cause_and_the_record_every_doubt() -> None:
 
 def test_a_crash_that_kept_a_node_from_starting_is_reported_once() -> None:
     crash = "node 2 exited unexpectedly"
-    assert verdict(findings(crashes=[crash], problems=[crash])) == ("unknown", crash)
+    found = findings(crashes=[NodeCrashed(node=2, detail=crash)], doubts=[NodeUnusable(detail=crash)])
+    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
+    assert record["coded_doubts"] == [{"code": "node-crashed", "node": 2, "detail": crash}]
+
+
+def test_a_crash_that_a_check_reports_is_stored_as_a_problem() -> None:
+    found = findings(crashes=[NodeCrashed(detail="of the run")], doubts=[NodeCrashed(detail="of a check")])
+    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
+    assert (record["crashes"], record["problems"]) == (["of the run"], ["of a check"])
+
+
+@pytest.mark.parametrize(
+    ("group", "kind"),
+    [("system_keys", SystemKeys), ("power_loss_keys", PowerLossKeys), ("scenario_keys", ScenarioKeys)],
+)
+def test_further_keys_cannot_replace_the_verdict(group: str, kind: Any) -> None:
+    found = findings(interrupted=True, **{group: kind(verdict="valid")})
+    with pytest.raises(ValueError, match="'verdict' of the result is set twice"):
+        verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
 
 
 def test_a_violation_stands_whatever_else_went_wrong() -> None:
     bad = HistoryCheck("invalid", "message 7 was lost", core=[3, 9], anomaly="lost-write")
-    found = findings(history_check=bad, operations={}, faults={}, crashes=["node 2 ended"], interrupted=True)
+    found = findings(
+        history_check=bad, operations={}, faults={}, crashes=[NodeCrashed(detail="node 2 ended")], interrupted=True
+    )
     assert verdict(found) == ("invalid", "message 7 was lost")
     assert class_of(found) == "lost-write"
 
 
 def test_two_leaders_of_one_term_are_a_violation_whatever_clients_saw() -> None:
-    found = findings(split_terms=["nodes 1 and 2 both led term 4"])
+    found = findings(violations=[TwoLeaders(term=4, nodes=[1, 2])])
     assert verdict(found)[0] == "invalid"
     assert class_of(found) == "election-safety"
 
@@ -170,7 +163,7 @@ def test_any_check_of_the_workload_makes_the_run_invalid_whichever_others_pass()
     checks = ("read-marker-regression", "diverged-replica", "kept-bytes")
     for outcomes in product((False, True), repeat=len(checks)):
         failed = [name for name, has_failed in zip(checks, outcomes, strict=True) if has_failed]
-        found = findings(workload_violations={name: f"saw {name}" if name in failed else "" for name in checks})
+        found = findings(violations=[OtherViolation(anomaly=name, detail=f"saw {name}") for name in failed])
         record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
 
         expected = ("invalid", f"saw {failed[0]}") if failed else ("valid", "all is explained")
@@ -207,10 +200,10 @@ def test_a_run_that_ended_early_is_unknown_even_if_no_check_says_why() -> None:
 
 
 VIOLATIONS = {
-    "lost-write": {"history_check": HistoryCheck("invalid", "why", anomaly="lost-write"), "lost": "one is missing"},
-    "not-deterministic": {"workload_violations": {"kept-bytes": "", "not-deterministic": "they differ"}},
-    "election-safety": {"split_terms": ["two led term 4"]},
-    "failed-restart": {"failed_restarts": ["cannot restart"]},
+    "lost-write": Loss(anomaly="lost-write", detail="one is missing"),
+    "not-deterministic": ReplicasDiffer(detail="they differ"),
+    "election-safety": TwoLeaders(term=4, nodes=[1, 2]),
+    "failed-restart": FAILED_RESTART,
 }
 
 
@@ -219,20 +212,23 @@ VIOLATIONS = {
     [
         (["lost-write"], "one is missing: why"),
         (["not-deterministic"], "they differ"),
-        (["election-safety"], "election safety is violated: two led term 4"),
-        (["failed-restart"], "cannot restart"),
+        (["election-safety"], "election safety is violated: nodes 1 and 2 both led term 4"),
+        (["failed-restart"], FAILED_RESTART.summary),
         (["not-deterministic", "failed-restart"], "they differ"),
-        (["election-safety", "failed-restart"], "election safety is violated: two led term 4"),
+        (["election-safety", "failed-restart"], "election safety is violated: nodes 1 and 2 both led term 4"),
         (list(VIOLATIONS), "one is missing: why"),
     ],
 )
 def test_the_record_names_the_first_violation_and_keeps_all_other_evidence(anomalies: list[str], reason: str) -> None:
-    changes = {key: value for name in anomalies for key, value in VIOLATIONS[name].items()}
-    found = findings(crashes=["exited"], faults={"kill": 1, "pause": 0}, **changes)
+    changes: dict[str, Any] = {"violations": [VIOLATIONS[name] for name in anomalies]}
+    if "lost-write" in anomalies:
+        changes["history_check"] = HistoryCheck("invalid", "why", anomaly="lost-write")
+    restarts = [FAILED_RESTART.summary] if "failed-restart" in anomalies else []
+    found = findings(crashes=[NodeCrashed(detail="exited")], faults={"kill": 1, "pause": 0}, **changes)
     record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
     assert (record["verdict"], record["reason"], record["class"]) == ("invalid", reason, anomalies[0])
     assert list(record["violations"].items()) == [(name, 1) for name in anomalies]
-    assert (record["crashes"], record["failed_restarts"]) == (["exited"], found.failed_restarts)
+    assert (record["crashes"], record["failed_restarts"]) == (["exited"], restarts)
     assert (record["coded_doubts"], record["coded_hints"], record["active_faults"]) == ([], [], None)
 
 

@@ -17,10 +17,9 @@ from telegraft.harness.report.doubts import KeyIgnored
 from telegraft.harness.report.hints import JobsNotArrived, ProcessingStopped
 from telegraft.harness.report.remarks import HARNESS_RUN, KINDS
 from telegraft.harness.report.result import Result
-from telegraft.harness.report.result_keys import CrashFinding
-from telegraft.harness.report.violations import Violation, ViolationText
+from telegraft.harness.report.result_keys import CrashFinding, PowerLossKeys, SystemKeys
+from telegraft.harness.report.violations import Violation
 from telegraft.harness.run.checker_process import HistoryCheck
-from telegraft.harness.run.run_folder import RunFolder
 from telegraft.harness.run.summary import headline_text, show
 from telegraft.harness.run.tests.conclusion import idle_run
 from telegraft.harness.run.tests.sample_findings import PARAMS, findings
@@ -39,7 +38,6 @@ HISTORY = HistoryCheck(
     violations={"phantom": 2},
     summary=f"a read returned {ROW}",
     details="Nobody wrote that",
-    outlined_reason=f"a read returned {ROW}. Nobody wrote that",
 )
 
 LOSS = {"anomaly": "lost-write", "detail": ROW}
@@ -65,25 +63,15 @@ OTHERS = [
 
 
 def with_violations(*found):
-    """Put each into the field in which the released hooks find it."""
-    result = findings()
-    for violation in found:
-        text = ViolationText.of(violation)
-        if isinstance(violation, violations.Loss):
-            result.history_check = HISTORY
-            result.lost = text
-        elif isinstance(violation, violations.TwoLeaders):
-            result.split_terms = [text]
-        elif isinstance(violation, violations.FailedRestart):
-            result.failed_restarts = [text]
-        else:
-            result.workload_violations = {**result.workload_violations, violation.anomaly: text}
+    result = findings(violations=list(found))
+    if any(isinstance(violation, violations.Loss) for violation in found):
+        result.history_check = HISTORY
     return result
 
 
-def concluded(found, **extras):
+def concluded(found, **keys):
     """Return the result as a later command reads it."""
-    result = result_of(PARAMS, found, run_dir="x", replay="y", duration_s=1, extras=extras)
+    result = result_of(PARAMS, replace(found, **keys), run_dir="x", replay="y", duration_s=1)
     return Result.model_validate_json(json.dumps(result.record()))
 
 
@@ -146,84 +134,14 @@ def test_rewording_a_claim_adds_no_violation_to_an_earlier_run(monkeypatch):
     assert [violation.code for violation in result.coded_violations] == ["failed-restart"]
 
 
-def test_run_may_edit_or_remove_the_texts():
-    found = with_violations(*OTHERS[-2:], OTHERS[0], LOSSES[1])
-    found.lost = "mine"
-    found.history_check = replace(found.history_check, reason=f"{HISTORY.reason}. Too")
-    found.workload_violations = {"failed-check": f"{found.workload_violations['failed-check']}!", "own": "J. Smith"}
-    found.split_terms = []
-    found.failed_restarts = ["stuck"]
-    result = concluded(found)
-    assert result.reason == f"mine: {HISTORY.reason}. Too"
-    assert list(result.violations) == ["lost-write", "phantom", "failed-check", "own", "failed-restart"]
-    assert all(text in "\n".join(outputs(result)[:12]) for text in ("mine", "Too", f"{ROW}!", "J. Smith", "Stuck"))
-
-    found.history_check = replace(HISTORY, verdict="valid", core=[], violations={})
-    found.workload_violations = {}
-    found.failed_restarts = []
-    result = concluded(found)
-    assert (result.verdict, result.violations, result.coded_violations) == ("valid", {}, [])
-
-
-@pytest.mark.parametrize(
-    ("found", "extras", "first_line"),
-    [
-        (findings(), {"verdict": "invalid", "reason": ROW}, f"broken guarantee: {ROW}"),
-        (with_violations(OTHERS[-2]), {"reason": ROW}, f"two leaders in one term: {ROW}"),
-        (with_violations(LOSSES[1]), {"lost": "mine"}, "lost write: mine"),
-        (findings(history_check=HISTORY), {"anomaly": "own"}, "own in operations #3 and #9 of key J. Smith"),
-    ],
-)
-def test_keys_that_a_run_replaces_are_shown(found, extras, first_line):
-    assert violation_headline.opening(concluded(found, **extras), HARNESS_RUN)[0] == first_line
-
-
-@pytest.mark.parametrize(
-    ("found", "extras", "shown", "hidden"),
-    [
-        (findings(history_check=HISTORY), {"lost": "mine"}, "Mine.", "Lost write"),
-        (with_violations(LOSSES[1]), {"reason": "mine"}, "2 of 9 acknowledged", "Nobody wrote"),
-        (findings(history_check=HISTORY), {"core": [4, 5]}, "#4 and #5", "#3"),
-        (with_violations(OTHERS[0], OTHERS[-1]), {"failed_restarts": ["stuck"]}, "Stuck.", "kill -9"),
-        (findings(), {"verdict": "invalid", "reason": "mine", "class": "own"}, "Own: mine", "guarantee"),
-        (findings(failed_restarts=["stuck after a kill"]), {}, "INVALID  Stuck after a kill", "power loss"),
-    ],
-)
-def test_screen_follows_the_edits_of_a_run(found, extras, shown, hidden):
-    screen = "\n".join(outputs(concluded(found, **extras))).partition("Next:")[0]
-    assert shown in screen
-    assert hidden not in screen
-
-
-def test_violation_that_a_run_excuses_leaves_the_screen():
-    console = Console(file=io.StringIO())
-    show(concluded(findings(history_check=replace(HISTORY, verdict="valid"))), HARNESS_RUN, console)
-    assert console.file.getvalue().startswith("VALID")
-    assert "contradiction" not in console.file.getvalue()
-
-
 def test_reason_names_every_term_with_two_leaders():
-    assert concluded(findings(split_terms=["one", "two"])).reason.endswith("one; two")
+    found = with_violations(*(violations.TwoLeaders(term=term, nodes=[1, 2]) for term in (4, 6)))
+    assert concluded(found).reason.endswith("led term 4; nodes 1 and 2 both led term 6")
 
 
-def test_run_finds_and_edits_the_evidence_in_the_history_check():
-    found = merge(findings(), [OTHERS[0].model_copy(update={"faults": ["kill"]})])
-    assert (found.history_check.anomaly, found.history_check.evidence) == ("failed-check", [ROW])
-
-    found.workload_violations = {"failed-check": "reworded"}
-    result = concluded(found)
-    assert (result.evidence, result.active_faults) == ([ROW], ["kill"])
-
-    found.workload_violations = {"own": "mine"}
-    found.history_check = replace(found.history_check, anomaly="own", evidence=["row 1"])
-    result = concluded(found)
-    assert (result.violation_class, result.evidence) == ("own", ["row 1"])
-
-
-def test_run_may_save_the_texts(tmp_path):
-    texts = with_violations(OTHERS[-1]).failed_restarts
-    RunFolder(tmp_path, tmp_path).write_json(tmp_path / "own.json", texts)
-    assert json.loads((tmp_path / "own.json").read_text()) == texts
+def test_violation_of_a_check_gives_the_result_its_evidence_and_its_faults():
+    result = concluded(merge(findings(), [OTHERS[0].model_copy(update={"faults": ["kill"]})]))
+    assert (result.violation_class, result.evidence, result.active_faults) == ("failed-check", [ROW], ["kill"])
 
 
 def test_new_kind_needs_only_its_class(monkeypatch):
@@ -263,7 +181,7 @@ def test_violation_of_a_later_release_is_still_one():
 def test_advice_about_fsync_needs_a_power_loss_as_the_only_crash_at_that_time(losses, kills_s, is_advised):
     found = findings(history_check=replace(HISTORY, since_s=4, at_s=8), kills_s=kills_s)
     found.power_losses = [PowerLoss(*loss) for loss in losses]
-    result = concluded(found, unsynced_writes_lost=3)
+    result = concluded(found, power_loss_keys=PowerLossKeys(unsynced_writes_lost=3))
     assert ("fsync" in headline_text(result, HARNESS_RUN)) == is_advised
 
 
@@ -303,7 +221,7 @@ def test_screen_states_the_damage_of_a_crash_image_once():
     finding = CrashFinding(anomaly="lost-write", reason="3 of 9 adds are missing", state="kill", calls=["a"] * 3)
     finding.contradiction = ["a call"] * 30
     images = {"states": ["kill"], "findings": [finding.record()]}
-    result = concluded(with_violations(finding.violation), crash_images=images)
+    result = concluded(with_violations(finding.violation), system_keys=SystemKeys(crash_images=images))
     console = Console(file=io.StringIO(), width=100)
     show(result, HARNESS_RUN, console)
     assert console.file.getvalue().count("3 of 9") == 1

@@ -9,8 +9,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-from telegraft.impl.runtime.extras import import_problem
-
 VERSION = re.compile(r"\d+(?:\.\d+)+")
 
 VERSION_TIMEOUT_S = 10.0
@@ -20,12 +18,6 @@ def find(program: str, *folders: str) -> str:
     """Return a program's path, or "". Searches PATH, this Python's folder, and then ``folders``."""
     places = [os.environ.get("PATH", os.defpath), str(Path(sys.executable).parent), *folders]
     return shutil.which(program, path=os.pathsep.join(places)) or ""
-
-
-def missing_library(module: str, package: str) -> str:
-    """Return how to install ``package`` if its ``module`` cannot be imported, or "". Users' adapters call this."""
-    problem = import_problem(module)
-    return f"{problem}: `python -m pip install {package}`" if problem else ""
 
 
 def version(*command: str) -> str:

@@ -20,7 +20,6 @@ import trio
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.systems.adapters import executables, sql
 from telegraft.harness.systems.adapters.initialized_node import InitializedNode
-from telegraft.harness.systems.adapters.sql import ISOLATION_LEVELS as ISOLATION_LEVELS  # a released name
 from telegraft.harness.systems.system import HOST, Site, System
 from telegraft.impl.runtime.extras import missing_extra
 

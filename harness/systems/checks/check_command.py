@@ -336,7 +336,7 @@ class CheckCommand(ServiceCheck):
             findings.cover(self._reason)
             findings.not_checked += self._gaps
 
-        is_excused = self.verdict == "invalid" and FAILED_CHECK not in findings.workload_violations
+        is_excused = self.verdict == "invalid" and not findings.has_anomaly(FAILED_CHECK)
         complaint = self._complaint
         keys.check = CheckOutcome(
             verdict="unknown" if is_excused else self.verdict,

@@ -16,7 +16,6 @@ from telegraft.harness.report.remarks import HARNESS_RUN
 from telegraft.harness.report.result_keys import SystemKeys
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.follower_process import follow_in_subprocess
-from telegraft.harness.run.keyed_workload import KeyedWorkload
 from telegraft.harness.run.verdict import Findings
 from telegraft.harness.systems.checks.check import Check, Context, Found
 from telegraft.harness.systems.checks.control import EVIDENCE, MAX_CALLS_PER_S
@@ -31,16 +30,12 @@ POLL_S = 0.1
 class FailFast(Check):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._may_end_run = False
         self._is_under_load = trio.Event()
         self._following = trio.CancelScope()
         self._began_s = 0.0
         self._earlier_calls = 0
         self._obstacle = ""
         self._violation: HistoryCheck | None = None  # the one at which it has ended the faults
-
-    async def before_clients(self, clients: KeyedWorkload) -> None:
-        self._may_end_run = True
 
     async def before_faults(self) -> None:
         self._began_s = trio.current_time()
@@ -57,9 +52,7 @@ class FailFast(Check):
 
         with self._following:
             await self._is_under_load.wait()
-            if not self._may_end_run:
-                self._give_up("the system's own `Run` judges the history")
-            elif not self.params.has_load:
+            if not self.params.has_load:
                 await self._follow()
             elif isinstance(self.system, DescribedService) and not self.system.description.check_always:
                 self._give_up("`check` runs only after the workload, unless the file has `check_always`")

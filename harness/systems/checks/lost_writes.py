@@ -24,7 +24,7 @@ from telegraft.harness.cluster.topology import FRONT, short_name
 from telegraft.harness.faults.tier_links import worker_nodes
 from telegraft.harness.report.hints import JobsNotArrived, ProcessingStopped
 from telegraft.harness.report.result_keys import SystemKeys
-from telegraft.harness.report.violations import LOST_WRITE, Loss, LostWrites, MissingJobs, ViolationText, node_name
+from telegraft.harness.report.violations import LOST_WRITE, Loss, LostWrites, MissingJobs, node_name
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.params import Params
 from telegraft.harness.run.verdict import Findings
@@ -346,9 +346,9 @@ class Losses(Check):
         keys.lost = loss.summary if loss else ""
         keys.faults_at_loss = loss.faults if loss else []
         if loss and _comes_first(loss, history):
-            findings.lost = ViolationText.of(loss)
+            findings.violations.append(loss)
         elif loss:
-            findings.later_loss = loss.model_copy(update={"is_first": False})
+            findings.violations.append(loss.model_copy(update={"is_first": False}))
 
     def _with_fate(self, lost: LostWrites | None, findings: Findings) -> Loss | None:
         """Add a hint on what happened to the missing jobs, and return the description with it."""

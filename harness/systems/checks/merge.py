@@ -8,8 +8,8 @@ from typing import NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from telegraft.harness.report import doubts
-from telegraft.harness.report.remarks import KINDS, Doubt, DoubtText, PossibleCause, Problem, Suspicion, doubt_of
-from telegraft.harness.report.violations import Violation, ViolationText, ranked
+from telegraft.harness.report.remarks import KINDS, Doubt, PossibleCause, Problem, Suspicion
+from telegraft.harness.report.violations import Violation, ranked
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.verdict import Findings
 
@@ -90,7 +90,6 @@ def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
     """Return the run's own ``findings`` with what its checks have ``found``."""
     excuses = [excuse for excuse in found if isinstance(excuse, Excuse)]
     history, used = _without_excused(findings.history_check, excuses)
-    stands = history.verdict == "invalid"
     if not used:
         comments = [comment for comment in found if isinstance(comment, Comment)]
         for comment in sorted(comments, key=lambda comment: (comment.remark, comment)):
@@ -100,27 +99,22 @@ def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
     if findings.history_check.verdict != "invalid" or any(not excuse.reason for excuse in used):
         remarks = [remark for remark in remarks if not isinstance(remark, PossibleCause)]
 
-    violations = dict(findings.workload_violations)
+    violations: dict[str, Violation] = {}  # the first of each anomaly
     for violation in ranked(violation for violation in found if isinstance(violation, Violation)):
         if any(excuse.only and excuse.covers(violation.anomaly, violation.follows_fault) for excuse in excuses):
             remarks.append(violation.undecided())
-            continue
-        if not stands and not any(violations.values()):  # a user's ``Run`` finds the leading evidence there
-            history = replace(
-                history,
-                anomaly=violation.anomaly,
-                evidence=violation.evidence,
-                active_faults=violation.faults,
-                fault_context=violation.fault_context,
-            )
-        violations.setdefault(violation.anomaly, ViolationText.of(violation))
+        else:
+            violations.setdefault(violation.anomaly, violation)
 
-    problems = dict.fromkeys(DoubtText.of(remark) for remark in remarks if isinstance(remark, Doubt))
+    new_doubts: list[Doubt] = []
+    for remark in remarks:
+        if isinstance(remark, Doubt) and remark not in new_doubts:
+            new_doubts.append(remark)
     return replace(
         findings,
         history_check=history,
-        workload_violations=violations,
-        problems=sorted([*findings.problems, *problems], key=_rank),
+        violations=[*findings.violations, *violations.values()],
+        doubts=sorted([*findings.doubts, *new_doubts], key=_rank),
         warnings=sorted((w for w in remarks if isinstance(w, Suspicion)), key=lambda w: list(KINDS).index(w.code)),
     )
 
@@ -143,14 +137,13 @@ def _without_excused(check: HistoryCheck, excuses: Sequence[Excuse]) -> tuple[Hi
     used = [excuse for excuse in excuses if any(excuse.explains(candidate) for candidate in candidates)]
     if all(excuse.reason for excuse in used):
         reason = min(excuse.reason for excuse in used)
-        return replace(
-            check, verdict="unknown", reason=reason, core=[], sources=[], violations={}, examples=examples
-        ), used
+        undecided = replace(check, verdict="unknown", reason=reason, summary="", details="")
+        return replace(undecided, core=[], sources=[], violations={}, examples=examples), used
 
     reason = f"the history has a violation, which the set-up may have caused: {check.reason}"
     return HistoryCheck("unknown", reason, check.check_s, check.operations), used
 
 
-def _rank(problem: str) -> int:
-    kind = type(doubt_of(problem))
+def _rank(doubt: Doubt) -> int:
+    kind = type(doubt)
     return RANKS.index(kind if kind in RANKS else Problem)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from telegraft.harness.message import as_message, joined
 from telegraft.harness.report import doubts, hints
-from telegraft.harness.report.remarks import NO_COMMAND, Hint, doubt_of
+from telegraft.harness.report.remarks import NO_COMMAND, Hint
 from telegraft.harness.report.result_keys import SmokeTest, SystemKeys
 from telegraft.harness.run.params import DEFAULT_NODES, RUNS, SYSTEM_FILES
 from telegraft.harness.run.recorder import Tally
@@ -31,7 +31,7 @@ class Smoke(Check):
 
         tallies = findings.operations
         # A slow worker is no fault of the set-up.
-        problems = [text for text in findings.problems if not isinstance(doubt_of(text), doubts.StillCatchingUp)]
+        problems = [doubt for doubt in findings.doubts if not isinstance(doubt, doubts.StillCatchingUp)]
         works = not (findings.crashes or problems or findings.liveness or findings.history_check.is_unreadable)
         works &= all(kind in tallies and tallies[kind].ok for kind in self.params.kinds)
         found: list[Hint] = [hints.AdapterWorks(detail=format_successes(tallies))] if works else []
@@ -43,7 +43,7 @@ class Smoke(Check):
         if findings.history_check.verdict == "invalid":
             found.append(hints.AdapterSuspected(is_toml_file=self.params.adapter.endswith(".toml")))
             headline = ""
-        elif any(findings.workload_violations.values()):
+        elif findings.violations:
             headline = ""
         elif not works:
             headline = f"{self.words.name} does not work yet"

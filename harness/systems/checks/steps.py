@@ -29,7 +29,7 @@ from telegraft.harness.systems.system import Site
 from telegraft.impl.runtime.supervisor import TimeLimit
 
 IN_BLOCKS = f"{FILE} grew in blocks, as with a buffer, which delays and loses lines"
-BUFFERED = f"{IN_BLOCKS}. Flush each line at once"
+FLUSH = "Flush each line at once"
 
 
 class StepRequest(msgspec.Struct):
@@ -59,8 +59,7 @@ async def check_steps(
     """Check the log of a cluster that has stopped."""
     if damage := log.finish():
         advice = 'Each node must only append to $steps, as with the mode "a", O_APPEND or >>'
-        cause = f"{FILE} was {damage}"
-        return StepCheck("unknown", f"{cause}. {advice}", summary=cause)
+        return _unknown(f"{FILE} was {damage}", advice)
 
     labels = {number: node.label for number, node in cluster.nodes.items()}
     identities = identities_of([cluster.all_sites[number] for number, node in cluster.nodes.items() if node.step_log])
@@ -69,16 +68,19 @@ async def check_steps(
     check = await run_checker(arguments, StepCheck, deadline_s, move_on_after, msgspec.json.encode(request))
     if log.is_cut and check.verdict != "invalid":
         cause = f"{FILE} grew beyond {MAX_BYTES // 2**20} MiB, and lost its later steps"
-        return StepCheck("unknown", f"{cause}. Log fewer steps, or use a shorter run", steps=check.steps, summary=cause)
+        return _unknown(cause, "Log fewer steps, or use a shorter run", check.steps)
     if not log.seems_buffered:
         return check
     if check.verdict == "invalid":
-        reason = f"{BUFFERED}. That may explain the step {check.reason}"
-        return StepCheck("unknown", reason, steps=check.steps, summary=IN_BLOCKS)
+        return _unknown(IN_BLOCKS, f"{FLUSH}. That may explain the step {check.reason}", check.steps)
     if check.verdict == "valid":  # a lost line may be the impossible one
-        return StepCheck("unknown", BUFFERED, steps=check.steps, summary=IN_BLOCKS)
-    check.warnings = [*check.warnings, BUFFERED]
+        return _unknown(IN_BLOCKS, FLUSH, check.steps)
+    check.warnings = [*check.warnings, f"{IN_BLOCKS}. {FLUSH}"]
     return check
+
+
+def _unknown(cause: str, advice: str, steps: int = 0) -> StepCheck:
+    return StepCheck("unknown", f"{cause}. {advice}", steps=steps, summary=cause, details=advice)
 
 
 def identities_of(writers: Sequence[Site]) -> dict[int, list[int | str]]:
@@ -127,7 +129,7 @@ class Steps(ServiceCheck):
         check = self._result
         if check.verdict == "valid":
             findings.cover(check.reason)
-        elif check.verdict == "invalid" and IMPOSSIBLE_STEP not in findings.workload_violations:
+        elif check.verdict == "invalid" and not findings.has_anomaly(IMPOSSIBLE_STEP):
             check = msgspec.structs.replace(check, verdict="unknown", reason=_violation(check).excused)
 
         if self._log:

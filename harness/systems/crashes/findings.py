@@ -128,7 +128,7 @@ def describe(failures: Sequence[Trial], trials: Trials, loss: str = "") -> Crash
         subject = trials.recovery.subject(outcome.symptom)
         reason = f"{subject} cannot {outcome.symptom.verb}. Its error: {outcome.symptom.error}"
         logged = exception_line(outcome.log)
-        if logged not in reason:  # a client gets only the beginning of a long error
+        if logged not in outcome.symptom.error:  # a client gets only the beginning of a long error
             reason += f". Its log: {logged}"
     elif anomaly == FAILED_CHECK and outcome.symptom:
         reason = f"`check` {outcome.symptom.error}"

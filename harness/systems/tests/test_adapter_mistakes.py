@@ -117,7 +117,7 @@ def test_a_set_that_is_not_read_as_a_list_gets_an_explained_verdict(reply, expec
     run.folder.history.write_bytes(history.getvalue())
 
     findings = run.findings(check_history(run.folder.history, 60, "set", "key"))
-    assert expected in (findings.lost or findings.history_check.reason)
+    assert expected in (findings.system_keys.lost or findings.history_check.reason)
 
 
 def test_numbers_and_paths_in_a_command_line_become_strings(tmp_path):

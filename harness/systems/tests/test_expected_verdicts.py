@@ -66,7 +66,7 @@ def test_terminal_and_report_open_with_the_loss(tmp_path):
     run = SystemRun(params, schedule, folder, recorder, Display())
     run.system.uncut = ("votes",)
     found = run.findings(check_history(folder.history, 60, "set", "key"))
-    record = verdict_record(params, found, run_dir="x", replay="y", duration_s=5) | run.verdict_extras()
+    record = verdict_record(params, found, run_dir="x", replay="y", duration_s=5)
     terminal = io.StringIO()
     show(record, Console(file=terminal, width=300))
     assert terminal.getvalue().startswith("INVALID  Lost write: 1 of 2 acknowledged adds is missing;")

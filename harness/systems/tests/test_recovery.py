@@ -250,6 +250,7 @@ def test_lose_unsynced_without_any_write_is_unknown(tmp_path):
     links = SimpleNamespace(bypasses=set(), has_client_traffic=True)
     node = SimpleNamespace(journal=None, traced_disk=TracedDisk(TracerSettings(tmp_path, tmp_path / "disk")))
     node.shutdowns = []
+    node.restart_policy = None
     node.crashed = ""
     node.refusal = lambda: ""
     run.cluster = SimpleNamespace(nodes={1: node}, sites={}, links=links)

@@ -14,6 +14,7 @@ from telegraft.harness.faults.tests.support import target
 from telegraft.harness.report import contradiction_text, write_report
 from telegraft.harness.report.hints import TryCrashImages
 from telegraft.harness.report.recorded_run import read_run
+from telegraft.harness.report.remarks import Problem
 from telegraft.harness.report.result import Result
 from telegraft.harness.report.tests.fixtures import History
 from telegraft.harness.run.checker_process import check_history
@@ -121,8 +122,8 @@ def test_a_valid_run_with_ordinary_faults_names_crash_images_as_a_next_step(chan
     hints = [hint for hint in run.findings(VALID).hints if isinstance(hint, TryCrashImages)]
     assert len(hints) == bool(options)
 
-    for problems in ([], ["a doubt"]) if options else ():
-        found = findings(hints=hints, problems=problems)
+    for problems in ([], [Problem(detail="a doubt")]) if options else ():
+        found = findings(hints=hints, doubts=problems)
         record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
         history = History()
         history.send(1, 2, 0, "hello", 1)

@@ -25,7 +25,6 @@ from telegraft.harness.cli import harness_app
 from telegraft.harness.faults.adapter_fault import AdapterFault
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.report import write_report
-from telegraft.harness.report.remarks import doubt_of
 from telegraft.harness.run.built_in_workloads import MIXES
 from telegraft.harness.run.checker_process import HistoryCheck, check_history
 from telegraft.harness.run.display import Display
@@ -33,7 +32,7 @@ from telegraft.harness.run.keyed_workload import KeyedWorkload
 from telegraft.harness.run.params import DEFAULT_FAULTS
 from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.run.run_folder import create, load_params
-from telegraft.harness.run.tests.records import show, verdict_record
+from telegraft.harness.run.tests.records import sentences, show, verdict_record
 from telegraft.harness.run.user_code import CodeFinder
 from telegraft.harness.simulation.core.seed_search import seeds_from
 from telegraft.harness.systems import NotDone, System, socket_owners
@@ -153,7 +152,7 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
         schedule = draw_schedule(params)
         folder = create(tmp_path, params, schedule)
         run = SystemRun(params, schedule, folder, Recorder(io.BytesIO(), lanes=8), Display())
-        assert run.verdict_extras()["system"]["name"] == name
+        assert run._system_keys().system.name == name
 
 
 @pytest.mark.parametrize(
@@ -260,7 +259,7 @@ def test_run_without_faults_confirms_the_adapter_and_prints_the_next_step(make_r
     for f, outcome in (("read", "ok"), ("write", "ok"), ("write", "fail")):
         ask(run, f, outcome)
     found = run.findings(RIGHT)
-    record = verdict_record(run.params, found, run_dir="x", replay="y", duration_s=5) | run.verdict_extras()
+    record = verdict_record(run.params, found, run_dir="x", replay="y", duration_s=5)
     go_on = f"telegraft harness run --system ./small_system.py --out {tmp_path}"
     assert record["adapter"] == {
         "works": True,
@@ -288,7 +287,7 @@ def test_replies_that_could_not_be_checked_are_not_called_right(make_run):
     ask(run, "read", "ok")
     ask(run, "write", "ok")
     found = run.findings(HistoryCheck("unknown", "the checker did not end"))
-    record = verdict_record(run.params, found, run_dir="x", replay="y", duration_s=5) | run.verdict_extras()
+    record = verdict_record(run.params, found, run_dir="x", replay="y", duration_s=5)
     assert (record["verdict"], record["reason"]) == ("unknown", "the checker did not end")
     assert record["adapter"]["headline"] == "the adapter works, but its replies could not be checked"
 
@@ -299,12 +298,12 @@ def test_an_operation_that_never_succeeds_is_reported_with_its_most_common_error
     for detail in ("no connection", "KeyError: 1", "KeyError: 2"):
         ask(run, "write", "fail", detail=detail)
     found = run.findings(RIGHT)
-    assert found.problems == [
+    assert sentences(found.doubts) == [
         "no write succeeded: 2 of 3 ended with KeyError: 1; "
         "it came from `ask` of the adapter, so check that and the nodes' logs"
     ]
-    assert doubt_of(found.problems[0]).code == "never-succeeded"
-    told = run.verdict_extras()["adapter"]
+    assert found.doubts[0].code == "never-succeeded"
+    told = found.system_keys.adapter.record()
     assert (told["works"], told["headline"], told["go_on"]) == (False, "the adapter does not work yet", "")
 
 
@@ -312,8 +311,8 @@ def test_wrong_answers_without_faults_point_to_the_adapter(make_run):
     run = make_run()
     ask(run, "read", "ok")
     ask(run, "write", "ok")
-    run.findings(HistoryCheck("invalid", "a stale read"))
-    assert "first check that `ask` returns" in run.verdict_extras()["adapter"]["hints"][-1]
+    found = run.findings(HistoryCheck("invalid", "a stale read"))
+    assert "first check that `ask` returns" in found.system_keys.adapter.hints[-1]
 
 
 def test_a_run_names_its_adapters_restart_as_a_possible_cause_of_lost_writes(make_run):
@@ -326,7 +325,8 @@ def test_a_run_names_its_adapters_restart_as_a_possible_cause_of_lost_writes(mak
         recorder.nemesis("reinstall", {"phase": "start", "description": "reinstall on node 1"})
         recorder.invoke(0, "read", {"key": "a"})
         recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
-    assert ", before: reinstall on node 1" in run.findings(HistoryCheck("invalid", "a lost write")).lost
+    [loss] = run.findings(HistoryCheck("invalid", "a lost write")).violations
+    assert ", before: reinstall on node 1" in loss.claim
 
 
 def test_dropped_replies_are_a_possible_cause_of_lost_writes(make_run):

@@ -81,8 +81,9 @@ def checked_day(
         PhaseOutcome(name="grow", begin_s=0, duration_s=30, passed=True),
         PhaseOutcome(name="shrink", begin_s=30, duration_s=10, passed=True),
     ]
-    word, reason = decide(run.findings(HistoryCheck("valid", "all is explained")), [])
-    return run.verdict_extras(), word, reason
+    found = run.findings(HistoryCheck("valid", "all is explained"))
+    word, reason = decide(found, [])
+    return found.scenario_keys.record(), word, reason
 
 
 def test_day_with_continuous_writes_is_valid(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from telegraft.harness.cluster.tracer.file_tree import PAGE_BYTES
 from telegraft.harness.cluster.tracer.tests.traced_programs import proceed
-from telegraft.harness.run.disk_findings import power_loss_record, problems
+from telegraft.harness.run.disk_findings import power_loss_keys, problems
 
 OLD = b"defaults"
 
@@ -20,7 +20,7 @@ CHANGES = {
 
 
 def record(status):
-    return power_loss_record({1: SimpleNamespace(status=status, unjudged=[])})
+    return power_loss_keys({1: SimpleNamespace(status=status, unjudged=[])}).record()
 
 
 @pytest.mark.parametrize("change", CHANGES)

@@ -7,7 +7,6 @@ from types import SimpleNamespace
 
 import trio
 
-from telegraft.harness.report.remarks import doubt_of
 from telegraft.harness.report.result_keys import SystemKeys
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.recorder import Recorder
@@ -55,7 +54,7 @@ def merged(check, history, *more):
 def outcome(check, history, *more):
     """Return the verdict, followed by the codes of the doubts and warnings."""
     findings = merged(check, history, *more)
-    remarks = [*map(doubt_of, findings.problems), *findings.warnings]
+    remarks = [*findings.doubts, *findings.warnings]
     return " ".join([decide(findings, [])[0], *(remark.code for remark in remarks)])
 
 

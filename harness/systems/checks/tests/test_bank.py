@@ -3,7 +3,6 @@
 import pytest
 
 from linearizability.models.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
-from telegraft.harness.report.remarks import doubt_of
 from telegraft.harness.run.recorded_calls import SetUpFailed
 from telegraft.harness.systems.checks.bank import Bank
 from telegraft.harness.systems.checks.tests.support import (
@@ -32,7 +31,7 @@ def test_bank_is_paged_if_new_accounts_only_replace_others(tmp_path, is_toml, la
     record(check, tmp_path, [("read", None, None, dict.fromkeys(accounts, 1)) for accounts in ("ab", later)])
     history = invalid(UNEXPECTED_ACCOUNT, others=others)
     assert outcome(check, history) == expected
-    assert all(doubt_of(problem).size == 2 for problem in merged(check, history).problems)
+    assert all(doubt.size == 2 for doubt in merged(check, history).doubts)
     assert outcome(check, invalid()) == "invalid"
 
 

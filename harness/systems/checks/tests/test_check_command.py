@@ -339,7 +339,7 @@ async def test_violation_has_both_streams_and_its_faults(prepared, autojump_cloc
     check = await prepared()
     answering(check, (1, "row", "why"))
     await check.after_final_reads()
-    found = merged(check, VALID).workload_violations["failed-check"].violation
+    [found] = merged(check, VALID).violations
     assert found.evidence == ["`check` exited with status 1", "stdout: row", "stderr: why"]
     assert found.faults == ["pause node 1"]
     keys = SystemKeys()

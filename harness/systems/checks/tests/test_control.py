@@ -276,17 +276,16 @@ async def test_calls_do_not_count_toward_the_required_operations_and_updates(tmp
     assert run.recorder.ledger.updates == 0
 
 
-@pytest.mark.parametrize(("hook", "starts"), [("verdict_extras", False), ("check", True), ("findings", True)])
-async def test_run_that_judges_the_history_itself_is_not_ended(tmp_path, autojump_clock, hook, starts):
+async def test_failed_control_keeps_the_clients_from_starting(tmp_path, autojump_clock):
     system = MemoryStore(flaw=lambda apply, *call: 7, delay_s=0.25)
-    run = idle_run(type("OwnRun", (SystemRun,), {hook: lambda *arguments: None}), check_of(Control).params, tmp_path)
+    run = idle_run(SystemRun, check_of(Control).params, tmp_path)
     run.system = system
     record(SimpleNamespace(run=run), tmp_path)
-    run._unstarted_clients = KeyedWorkload(
+    run._clients = KeyedWorkload(
         run.params, run.recorder, lambda lane: SystemCaller(system, SITES, lane), system.workload()
     )
-    assert await run._may_start_clients() == starts
-    assert bool(system.asked) != starts
+    assert not await run._may_start_clients()
+    assert system.asked
 
 
 @pytest.mark.parametrize(("default", "fails"), [(-7, False), (None, True)])

@@ -7,6 +7,7 @@ import pytest
 
 from telegraft.harness.report.remarks import HARNESS_RUN
 from telegraft.harness.report.result_keys import CheckOutcome, SystemKeys
+from telegraft.harness.run.tests.records import sentences
 from telegraft.harness.run.verdict import Findings
 from telegraft.harness.systems.checks.doubled_requests import DoubledRequests
 from telegraft.harness.systems.checks.tests.support import VALID, check_of, merged, outcome, service
@@ -50,7 +51,7 @@ def test_missed_traffic_is_a_doubt_and_ignored_traffic_is_only_named(tmp_path):
 
     check.context.copier.missed_traffic = ["HTTP/2"]
     assert outcome(check, VALID) == "unknown requests-not-copied"
-    assert "HTTP/2" in merged(check, VALID).problems[0]
+    assert "HTTP/2" in sentences(merged(check, VALID).doubts)[0]
 
 
 def test_valid_run_counts_the_copies_of_each_route(tmp_path):

@@ -29,13 +29,11 @@ def new_check(system=None, **params):
     return check
 
 
-async def ended_after_s(check, calls_per_s=1000, *, judges_itself=False, meanwhile=None):
+async def ended_after_s(check, calls_per_s=1000, *, meanwhile=None):
     """Run faults of a minute, and return when the check ended them, or None."""
     context = check.context
     recorder = check.run.recorder
     began_s = trio.current_time()
-    if not judges_itself:
-        await check.before_clients(None)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(check.during_workload)
         with trio.move_on_after(60) as faults:
@@ -84,12 +82,6 @@ async def test_run_goes_on_and_says_so_if_the_follower_gives_up(autojump_clock, 
     follower.return_value = HistoryCheck("unknown", "the checker crashed")
     check = new_check()
     assert await ended_after_s(check) is None
-    assert outcome(check, VALID) == "valid run-not-shortened"
-
-
-async def test_run_that_judges_the_history_itself_is_not_ended(autojump_clock, follower):
-    check = new_check()
-    assert await ended_after_s(check, judges_itself=True) is None
     assert outcome(check, VALID) == "valid run-not-shortened"
 
 

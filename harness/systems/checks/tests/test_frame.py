@@ -27,9 +27,9 @@ from telegraft.harness.systems.tests.scripted_system import SITES
 from telegraft.harness.systems.tests.table_system import Table
 
 
-def run_of(folder, system=None, kind=SystemRun, succeeded=("read", "write"), **params):
+def run_of(folder, system=None, succeeded=("read", "write"), **params):
     check = check_of(Check, system=system, **params)
-    run = idle_run(kind, check.params, folder, succeeded)
+    run = idle_run(SystemRun, check.params, folder, succeeded)
     run.system = check.system
     return run
 
@@ -73,17 +73,10 @@ def test_every_fifth_seed_is_untraced_unless_its_faults_need_the_tracer(tmp_path
     assert watches or not any(run.cluster_options.values())
 
 
-class EditingRun(SystemRun):
-    def verdict_extras(self):
-        extras = super().verdict_extras()
-        return extras | {"warnings": ["own", *extras["warnings"][1:]]}
-
-
-@pytest.mark.parametrize(("kind", "code", "text"), [(SystemRun, "about-history", "a"), (EditingRun, "warning", "own")])
-def test_each_warning_has_its_code(tmp_path, kind, code, text):
-    _, result = concluded(run_of(tmp_path, kind=kind), HistoryCheck("valid", "", warnings=["a", "b"]))
-    assert result["warnings"] == [text, "b"]
-    assert result["coded_warnings"] == [{"code": code, "detail": text}, {"code": "about-history", "detail": "b"}]
+def test_each_warning_has_its_code(tmp_path):
+    _, result = concluded(run_of(tmp_path), HistoryCheck("valid", "", warnings=["a", "b"]))
+    assert result["warnings"] == ["a", "b"]
+    assert result["coded_warnings"] == [{"code": "about-history", "detail": text} for text in "ab"]
 
 
 @pytest.mark.parametrize("succeeded", [(), ("read", "write")])

@@ -34,7 +34,9 @@ def test_loss_is_shown_unless_another_violation_precedes_it(tmp_path, history, i
     record(
         check, tmp_path, [("add", "a", 1, None), ("add", "a", 2, None), ("read", "a", None, [1]), ("add", "a", 3, None)]
     )
-    assert merged(check, history).lost.split(";")[0] == ("1 of 3 acknowledged adds is missing" if is_shown else "")
+    assert [loss.claim.split(";")[0] for loss in merged(check, history).violations if loss.is_first] == (
+        ["1 of 3 acknowledged adds is missing"] if is_shown else []
+    )
 
 
 @pytest.mark.parametrize(("later_s", "node", "episodes"), [(2, 1, 1), (2.01, 1, 2), (1, 2, 2)])
@@ -48,7 +50,7 @@ def test_writes_that_may_still_arrive_are_not_counted(tmp_path, unsettled):
     check = check_of(Losses, system=Table("eventual-set"))
     check.context.need(LateUpdates).unsettled = unsettled
     record(check, tmp_path, [("add", "a", 1, None), ("read", "a", None, [])])
-    assert bool(merged(check, invalid()).lost) != bool(unsettled)
+    assert bool(merged(check, invalid()).violations) != bool(unsettled)
 
 
 def write_history(folder, steps, update="add", read="read"):

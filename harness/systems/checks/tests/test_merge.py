@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from telegraft.harness.report import doubts, warnings
-from telegraft.harness.report.remarks import Doubt, doubt_of
-from telegraft.harness.report.violations import ImpossibleStep, Violation
+from telegraft.harness.report.remarks import Doubt, Problem
+from telegraft.harness.report.violations import ImpossibleStep, OtherViolation, Violation
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.found_violations import proof_in
 from telegraft.harness.run.verdict import Findings, decide, violations_in
@@ -28,6 +28,7 @@ CAUSES = [
 PLAIN = [warnings.RunNotShortened(detail="x"), warnings.AboutFile(detail="x")]
 POSSIBLE_CAUSE = warnings.NoPeerTraffic()
 STEP = ImpossibleStep(detail="why", evidence=["line 2"])
+OWN = Problem(detail="own")
 REMARKS = [*CAUSES, *PLAIN, POSSIBLE_CAUSE, STEP, Comment("a "), Comment("b ", " c")]
 
 subsets = st.sampled_from([(), ("lost-write",), ("phantom", "stale-read"), ("impossible-step",)])
@@ -61,7 +62,7 @@ def verdict(history, found):
 @quick
 @given(histories, combinations, st.data())
 def test_order_does_not_matter_and_inputs_are_not_changed(history, found, data):
-    own = run_with(history, problems=["own"], warnings=PLAIN[:1])
+    own = run_with(history, doubts=[OWN], warnings=PLAIN[:1])
     before = deepcopy((own, found))
     assert merge(own, found) == merge(own, data.draw(st.permutations(found))) == merge(own, found[::-1])
     assert (own, found) == before
@@ -86,7 +87,7 @@ def test_excused_violation_is_unknown_and_names_its_excuse(history, found):
     result = merge(run_with(history), [*found, Excuse(doubts.AmountIgnored())])
     assert (result.history_check.verdict, result.history_check.violations) == ("unknown", {})
     assert result.history_check.reason.endswith(history.reason)
-    assert doubts.AmountIgnored() in map(doubt_of, result.problems)
+    assert doubts.AmountIgnored() in result.doubts
     assert POSSIBLE_CAUSE not in result.warnings
 
 
@@ -94,14 +95,16 @@ def test_excused_violation_is_unknown_and_names_its_excuse(history, found):
 @given(histories, combinations)
 def test_no_doubt_plain_warning_or_violation_is_lost(history, found):
     own = warnings.OtherWarning(detail="own")
-    result = merge(run_with(history, problems=["z", "a"], warnings=[own], workload_violations={"own": "x"}), found)
-    kept = [*map(doubt_of, result.problems), *result.warnings]
+    violation = OtherViolation(anomaly="impossible-step", detail="x")
+    in_order = [Problem(detail="z"), Problem(detail="a")]
+    result = merge(run_with(history, doubts=in_order, warnings=[own], violations=[violation]), found)
+    kept = [*result.doubts, *result.warnings]
     assert all(one in kept for one in found if one in CAUSES + PLAIN)
     assert own in kept
-    assert result.workload_violations["own"] == "x"
-    assert result.problems.index("z") < result.problems.index("a")
-    assert len(set(result.problems)) == len(result.problems)
-    assert (STEP.undecided() in kept) + ("impossible-step" in result.workload_violations) == (STEP in found)
+    assert violation in result.violations
+    assert [doubt for doubt in result.doubts if doubt in in_order] == in_order
+    assert all(result.doubts.count(doubt) == 1 for doubt in result.doubts)
+    assert (STEP.undecided() in kept) + (STEP in result.violations) == (STEP in found)
 
 
 @quick
@@ -119,8 +122,7 @@ def test_violation_outside_the_history_needs_an_excuse_that_names_it(only, expec
 
 
 def test_causes_precede_their_effects():
-    problems = merge(run_with(VALID, problems=["own"]), CAUSES[::-1]).problems
-    assert list(map(doubt_of, problems)) == [*CAUSES[:3], doubt_of("own"), CAUSES[3]]
+    assert merge(run_with(VALID, doubts=[OWN]), CAUSES[::-1]).doubts == [*CAUSES[:3], OWN, CAUSES[3]]
 
 
 @pytest.mark.parametrize(("history", "evidence"), [(VALID, ["line 2"]), (invalid(evidence=["a read"]), ["a read"])])
@@ -136,6 +138,4 @@ def test_violation_without_a_name_has_the_class_that_was_counted(anomaly, expect
 
 def test_doubt_about_images_precedes_that_of_an_unused_directory():
     causes = [doubts.ImagesUndecided(detail="the data is elsewhere"), doubts.DiskNotTracked(detail="no write")]
-    own = run_with(VALID)
-    own.add_doubts(causes[1:])
-    assert list(map(doubt_of, merge(own, causes[:1]).problems)) == causes
+    assert merge(run_with(VALID, doubts=causes[1:]), causes[:1]).doubts == causes

@@ -12,7 +12,6 @@ from telegraft.harness.campaign.real.suspects import read_timeline
 from telegraft.harness.faults.tests.support import plan, system
 from telegraft.harness.report.next_steps import next_steps
 from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.report.result_keys import SystemKeys
 from telegraft.harness.run.backlog import Shortfall
 from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.run.summary import headline_text
@@ -72,8 +71,8 @@ def result_after(folder, steps, model="eventual-set", anomaly=""):
         write_history(stream, steps, is_counter)
 
     findings = Findings(invalid(anomaly or ("undercount" if is_counter else "lost-write")), {}, {}, 0)
-    check.describe(findings, keys := SystemKeys())
-    return result_of(check.params, findings, run_dir="run", replay="", duration_s=1, extras=keys.record())
+    check.describe(findings, findings.system_keys)
+    return result_of(check.params, findings, run_dir="run", replay="", duration_s=1)
 
 
 @pytest.mark.parametrize(("model", "anomaly"), [("eventual-set", "lost-write"), ("eventual-counter", "undercount")])

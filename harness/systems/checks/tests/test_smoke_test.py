@@ -3,6 +3,7 @@
 import pytest
 
 from telegraft.harness.report import doubts
+from telegraft.harness.report.doubts import NodeCrashed
 from telegraft.harness.report.result_keys import SystemKeys
 from telegraft.harness.run.recorder import Tally
 from telegraft.harness.run.verdict import Findings
@@ -22,13 +23,13 @@ def test_one_success_of_each_operation_is_enough(tmp_path, writes, found, works)
     check = check_of(Smoke, faults=())
     record(check, tmp_path)
     findings = Findings(VALID, {"read": Tally(ok=1), "write": Tally(ok=writes, fail=1)}, {}, 0)
-    findings.add_doubts(found)
+    findings.doubts += found
     keys = SystemKeys()
     check.describe(findings, keys)
     assert keys.adapter.works == bool(keys.adapter.go_on) == works
 
 
-@pytest.mark.parametrize("failure", [{"liveness": "no progress"}, {"crashes": ["node 1 exited"]}])
+@pytest.mark.parametrize("failure", [{"liveness": "no progress"}, {"crashes": [NodeCrashed(detail="node 1 exited")]}])
 def test_set_up_does_not_work_if_a_node_fails(tmp_path, failure):
     check = check_of(Smoke, faults=(), operations=())
     record(check, tmp_path)

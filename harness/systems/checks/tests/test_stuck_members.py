@@ -110,7 +110,7 @@ async def blamed(check):
     nodes = dict(check.cluster.nodes)
     await check.before_stop()
     assert check.cluster.nodes == nodes
-    return [text.violation.node for text in check.run.restarts.found]
+    return [restart.node for restart in check.run.restarts.found]
 
 
 @pytest.mark.parametrize("hangs", [False, True])
@@ -119,7 +119,7 @@ async def test_a_stuck_member_is_named_with_its_log_and_keeps_its_files(hangs, c
     check.system.hangs = hangs
     check.run.time_scale = 0.01
     assert await blamed(check) == [3]
-    violation = check.run.restarts.found[0].violation
+    violation = check.run.restarts.found[0]
     assert (violation.cannot, violation.error) == ("rejoin", "ERROR the mark exists")
     assert ("timed out" if hangs else "status 503") in violation.answer
     assert (tmp_path / "3/mark").exists()
@@ -128,7 +128,7 @@ async def test_a_stuck_member_is_named_with_its_log_and_keeps_its_files(hangs, c
 async def test_the_report_names_the_member_and_where_to_look(crashed, tmp_path, autojump_clock):
     check = await crashed()
     await check.before_stop()
-    found = findings(failed_restarts=check.run.restarts.found)
+    found = findings(violations=check.run.restarts.found)
     verdict = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
     history = History()
     history.send(1, 2, 0, "hello", 1)

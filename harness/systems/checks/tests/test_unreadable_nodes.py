@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from telegraft.harness.run.runner import WARM_UP_S, Run
+from telegraft.harness.run.tests.records import sentences
 from telegraft.harness.run.workload import Request
 from telegraft.harness.systems.checks import unreadable_nodes
 from telegraft.harness.systems.checks.tests.support import check_of, cluster_of, record
@@ -70,7 +71,7 @@ async def test_errors_must_begin_with_a_crash_and_last(name, tmp_path, recovery)
     steps, found = HISTORIES[name]
     check = check_after(steps, tmp_path, recovery)
     await check.before_stop()
-    assert check.run.restarts.found == found
+    assert sentences(check.run.restarts.found) == found
 
 
 @pytest.mark.parametrize(
@@ -101,7 +102,7 @@ async def test_node_that_exited_is_tried_with_requests_and_a_control(excuse, tmp
     recovery.control.return_value = UNREADABLE if excuse == "control" else None
     await check.before_workload(1, None)
     await check.run.restarts.try_requests(check.cluster.nodes[1])
-    assert check.run.restarts.found == ([] if excuse else FOUND)
+    assert sentences(check.run.restarts.found) == ([] if excuse else FOUND)
 
 
 async def test_campaign_stops_waiting_for_successes_that_never_come(autojump_clock):

@@ -6,6 +6,7 @@ from itertools import product
 import pytest
 
 from telegraft.harness.report.result_keys import CrashFinding
+from telegraft.harness.run.tests.records import sentences
 from telegraft.harness.systems.checks import crash_images
 from telegraft.harness.systems.checks.tests.support import VALID, merged, outcome
 from telegraft.harness.systems.crashes import search, trials
@@ -74,7 +75,7 @@ async def test_image_that_the_search_skips_is_never_claimed(tmp_path, autojump_c
         assert "one was tried" not in merged(check, VALID).also_covered
     else:
         assert outcome(check, VALID) == UNDECIDED
-        assert "1 of 4 places" in merged(check, VALID).problems[0]
+        assert "1 of 4 places" in sentences(merged(check, VALID).doubts)[0]
 
 
 async def test_failure_that_becomes_no_finding_leaves_the_search_unknown(tmp_path, autojump_clock, monkeypatch):
@@ -92,7 +93,7 @@ async def test_slow_image_of_an_earlier_visit_is_not_forgotten(tmp_path, autojum
 async def test_second_start_that_works_only_when_it_is_repeated_is_a_doubt(tmp_path, autojump_clock):
     check = await searched(tmp_path, [take(kill=replace(GOOD, recovered=Files(exits=1)))])
     assert outcome(check, VALID) == UNDECIDED
-    assert "second kill, the node could not restart" in merged(check, VALID).problems[0]
+    assert "second kill, the node could not restart" in sentences(merged(check, VALID).doubts)[0]
 
 
 @pytest.mark.parametrize("has_read_everything", [False, True])
