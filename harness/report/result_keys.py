@@ -472,7 +472,7 @@ class SystemKeys(Keys):
     examples: list[Example] = []
     """One occurrence of each further class of anomaly."""
     warnings: list[str] = []
-    """Suspicions that do not change the verdict."""
+    """Suspicions that do not change the verdict. Any run with power loss has this key."""
     coded_warnings: list[Annotated[Suspicion, *CODED]] = []
     """The same warnings in the same order, each with its [code and fields](#warnings)."""
 

@@ -128,6 +128,13 @@ def test_a_crash_that_kept_a_node_from_starting_is_reported_once() -> None:
     assert record["coded_doubts"] == [{"code": "node-crashed", "node": 2, "detail": crash}]
 
 
+@pytest.mark.parametrize("loses_power", [False, True])
+def test_a_run_with_power_loss_has_warnings_even_if_they_are_empty(loses_power: bool) -> None:
+    params = ChatParams(seed=1, lose_unsynced=loses_power)
+    record = verdict_record(params, findings(), run_dir="x", replay="y", duration_s=1)
+    assert record.get("warnings") == record.get("coded_warnings") == ([] if loses_power else None)
+
+
 def test_a_crash_that_a_check_reports_is_stored_as_a_problem() -> None:
     found = findings(crashes=[NodeCrashed(detail="of the run")], doubts=[NodeCrashed(detail="of a check")])
     record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)

@@ -24,9 +24,11 @@ from telegraft.harness import cli
 from telegraft.harness.report import write_report
 from telegraft.harness.run import checker_process, runner, summary
 from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.systems.registry import load
 from telegraft.harness.systems.run_setup import run_class
 
 folder = Path(sys.argv[1])
+load("etcd")
 run_class(SystemParams(seed=1, adapter="etcd", model="register", operations=("read", "write")))
 assert checker_process.check_history(folder / "history.jsonl", 60, "register", "key").verdict == "valid"
 write_report(folder)
