@@ -9,7 +9,8 @@ from typing import Self
 from pydantic import model_validator
 
 from telegraft.harness.message import Message, as_message
-from telegraft.harness.report import doubts, earlier, hints, warnings
+from telegraft.harness.report import doubts, hints, warnings
+from telegraft.harness.report import upgrade as earlier
 from telegraft.harness.report.hints import ProcessingStopped
 from telegraft.harness.report.remarks import Command, Hint, Problem
 from telegraft.harness.report.result_keys import (

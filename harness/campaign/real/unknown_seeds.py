@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 
 from telegraft.harness.campaign.seeds import SeedWithoutResult
-from telegraft.harness.report import earlier
+from telegraft.harness.report import upgrade as earlier
 from telegraft.harness.report.result import Result
 
 _INCIDENTAL_NUMBER = re.compile(r"(?<![\d.,])\b(?![45]\d\d\b(?![.,]\d))\d+([.,]\d+)*")

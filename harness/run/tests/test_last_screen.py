@@ -13,7 +13,7 @@ from rich.console import Console
 
 from linearizability.checker import _valid_reason
 from telegraft.harness.cli import recorded_result
-from telegraft.harness.report.earlier import first_sentence
+from telegraft.harness.report.upgrade import first_sentence
 from telegraft.harness.report.remarks import HARNESS_RUN
 from telegraft.harness.report.result import Result
 from telegraft.harness.report.scope import scope_of
