@@ -23,6 +23,7 @@ import typer
 from linearizability.display.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 from telegraft.harness.faults.family import TARGETS
+from telegraft.harness.run.defaults import DEFAULT_CLIENTS, MAX_CLIENTS, RUNS
 from telegraft.harness.run.options import (
     campaign_command,
     parse_fault_duration,
@@ -36,15 +37,12 @@ from telegraft.harness.run.options import (
 from telegraft.harness.run.params import (
     ALL_FAULTS,
     DEFAULT_CHATS,
-    DEFAULT_CLIENTS,
     DEFAULT_FAULTS,
     DEFAULT_RATE,
-    MAX_CLIENTS,
     MAX_DURATION_S,
     MAX_NODES,
     MIN_DURATION_S,
     OPTIONAL_FAULTS,
-    RUNS,
     Params,
 )
 from telegraft.harness.shape import Shape, part_name
@@ -432,19 +430,24 @@ def run_command(
     fault_names = split_names(faults)
     families, adapter_faults = parse_faults(fault_names, has_adapter=bool(system))
     named_families = tuple(family for family in families if family in fault_names)
-    needs_sessions = sessions or secured or bug in IN_SESSIONS
-    load = {"clients": clients, "chats": chats, "rate_per_client": rate}
+    load = {"clients": clients, "rate_per_client": rate}
     given_load: dict[str, Any] = {field: value for field, value in load.items() if value is not None}
-    subject: dict[str, Any] = {"kind": "run"}
+    subject: dict[str, Any] = {
+        "kind": "run",
+        "bug": validate_bug(bug),
+        "sessions": sessions or secured or bug in IN_SESSIONS,
+        "secured": secured,
+    }
+    if chats is not None:
+        subject["chats"] = chats
     if state_machine is not None:
-        subject = {"kind": "state-machine", "state_machine": str(state_machine.resolve())}
+        subject |= {"kind": "state-machine", "state_machine": str(state_machine.resolve())}
     if system:
         subject = {"kind": "system", "adapter": system, "model": model, "operations": ()}
     params = validated_params(
         **subject,
         name=name,
         seed=choose_seed(seed),
-        bug=validate_bug(bug),
         duration_s=duration,
         nodes=nodes,
         **given_load,
@@ -458,8 +461,6 @@ def run_command(
         unsynced_loss=unsynced_loss or "all",
         file_system=file_system,
         trace=trace,
-        sessions=needs_sessions,
-        secured=secured,
     )
     if system:
         params = with_system(params, system, model, option or [], adapter_faults)
@@ -681,7 +682,7 @@ def recorded_result(run_dir: Path) -> Result | None:
     from telegraft.harness.report.recorded_run import read_verdict
 
     try:
-        return read_verdict(run_dir / "verdict.json")
+        return read_verdict(run_dir)
     except ReportError:
         return None
 

@@ -20,6 +20,7 @@ from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
 from telegraft.harness.campaign.processes import NoResult, P, R, Results, RunnerError
 from telegraft.harness.message import Message, as_message, beginning_with, joined, prefixed, suffixed
+from telegraft.harness.report import upgrade
 from telegraft.harness.run.run_folder import NotARunFolder, RunFolder
 
 MAX_FAILURES_PER_PROPERTY = 100
@@ -166,7 +167,7 @@ def load_summary(folder: Path, kind: type[S]) -> S:
     """Load a campaign's verdict.json. Raises ``NotARunFolder``."""
     file = RunFolder(folder, folder).verdict
     try:
-        return msgspec.convert(json.loads(file.read_bytes()), kind, str_keys=True)
+        return msgspec.convert(upgrade.campaign(json.loads(file.read_bytes())), kind, str_keys=True)
     except FileNotFoundError:
         raise NotARunFolder(f"{folder} has no {file.name}; `telegraft harness replay` of a plan writes one") from None
     except (OSError, ValueError, RecursionError) as error:

@@ -15,9 +15,8 @@ from typing import Any, Unpack
 
 from telegraft.harness.campaign.flags import RunFlags, SimulationFlags
 from telegraft.harness.report.counts import restart_counts
-from telegraft.harness.run.wrappers import Wrapper, import_path, is_installed, write_wrapper
+from telegraft.harness.run.wrappers import Wrapper, import_file, import_path, is_installed, write_wrapper
 from telegraft.harness.simulation.service.definition import Service
-from telegraft.harness.simulation.service.loading import import_file
 from telegraft.impl.runtime.output import ERROR_PREFIX, EXIT_USAGE
 from telegraft.impl.runtime.shutdown import parent_death_hook
 
@@ -144,7 +143,7 @@ def _run_campaign(arguments: list[str], flags: Mapping[str, object]) -> dict[str
 
 
 def _write_adapter(system: type, folder: Path) -> Path:
-    """Write a file that imports the class, for other processes and for later replays."""
+    """Write a file that names the class, for other processes and for later replays."""
     if system.__module__ == "__main__" or system.__qualname__ != system.__name__:
         raise ValueError(f"{system.__qualname__} cannot be imported; define it at the top level of a module")
 
@@ -154,16 +153,17 @@ def _write_adapter(system: type, folder: Path) -> Path:
 
 
 def _write_service_adapter(service: Service, caller: Mapping[str, Any], folder: Path) -> Path:
-    """Write a file that imports the calling module, given by its globals, and finds or rebuilds the service."""
+    """Write a file that names the calling module, given by its globals, and names or holds the service."""
     if caller["__name__"] == "__main__" or "__file__" not in caller:
         raise ValueError("a service in the main program cannot be imported; pass the path of its file instead")
 
-    names = [name for name, value in caller.items() if value is service]
+    variable = next((name for name, value in caller.items() if value is service), "")
     try:
-        expression = f"module.{names[0]}" if names else f"pickle.loads({pickle.dumps(service)!r})"
+        pickled = b"" if variable else pickle.dumps(service)
     except (pickle.PicklingError, AttributeError, TypeError) as error:
         advice = "Define the Service, or else each of its classes and functions, at the top level of a module"
         raise ValueError(f"the service cannot be passed to another process: {error}. {advice}") from None
 
     file = os.path.realpath(caller["__file__"])
-    return write_wrapper(Wrapper("simulated_service", caller["__name__"], file, import_path(), expression), folder)
+    wrapper = Wrapper("simulated_service", caller["__name__"], file, import_path(), variable, pickled)
+    return write_wrapper(wrapper, folder)

@@ -18,8 +18,6 @@ FILE = "the file "
 
 def differences(there: Mapping[str, str], here: Mapping[str, str]) -> list[str]:
     """Describe each version that differs between another installation and this one."""
-    # Up to version 0.5.0, a saved run named the user's file by its absolute path.
-    there = {FILE + Path(name).name if name.startswith(f"{FILE}/") else name: value for name, value in there.items()}
     return [
         f"{name} is {there.get(name)} there and {ours} here" for name, ours in here.items() if there.get(name) != ours
     ]

@@ -11,9 +11,9 @@ from pydantic import Field, model_validator
 
 from telegraft.harness.cluster.network.wire import Distance
 from telegraft.harness.faults.schedule import FAULT_S
+from telegraft.harness.run.defaults import DEFAULT_CLIENTS
 from telegraft.harness.run.params import (
     DEFAULT_CHATS,
-    DEFAULT_CLIENTS,
     DEFAULT_FAULTS,
     DEFAULT_NODES,
     DEFAULT_RATE,

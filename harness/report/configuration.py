@@ -38,7 +38,7 @@ def _adapter(run: RecordedRun) -> str:
         with (run.folder / ADAPTER_COPY).open(encoding="utf-8", errors="replace") as file:
             text = file.read(MAX_CHARACTERS)
             rest = note(f"The rest is in {ADAPTER_COPY} in the run folder.") if file.read(1) else ""
-    except OSError:  # an installed adapter, or a run of an earlier release
+    except OSError:  # the folder has no copy, as with an installed adapter
         return f'<p class="reason">The run used the adapter <code>{escaped(name)}</code>.</p>'
     return (
         f'<p class="reason">The run used <code>{escaped(name)}</code>.</p>'

@@ -109,7 +109,7 @@ class ShownFinding(msgspec.Struct, kw_only=True):
         """Return the lines of evidence, by label."""
         first_call = -BRIEF_LINES if is_brief else 0
         calls = self._calls(first_call) if self.place_node is None else self._calls_of_members(first_call)
-        lost = list(filter(None, self.lost_files or [self.lost]))  # campaigns of 0.9.0 have only the text
+        lost = list(self.lost_files)
         if is_brief and len(lost) > BRIEF_LINES:
             lost[BRIEF_LINES - 1 :] = ["and more files"]
         listings = {

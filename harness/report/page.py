@@ -12,7 +12,6 @@ from linearizability.report.chart_data import pack
 from linearizability.report.contradiction import Row, contradiction_lines, labeled
 from linearizability.report.cycle import cycle_lines
 from linearizability.report.formatting import count, duration, escaped, plural
-from linearizability.report.headline import faults_at
 from linearizability.report.history_view import DISPLAY_OUTCOMES
 from linearizability.report.html_document import Column, Html, note, section, sentence, table
 from linearizability.report.outcome_symbols import DisplayOutcome
@@ -38,7 +37,6 @@ from telegraft.harness.report.node_logs import node_logs
 from telegraft.harness.report.protocol_steps import protocol_steps
 from telegraft.harness.report.recorded_run import RecordedRun, as_text
 from telegraft.harness.report.remarks import NO_COMMAND
-from telegraft.harness.report.result import Result
 from telegraft.harness.report.result_keys import OperationCounts
 from telegraft.harness.report.scope import has_history
 from telegraft.harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
@@ -93,7 +91,7 @@ def headline(run: RecordedRun) -> str:
         return f"{run.verdict.verdict.capitalize()}: {smoke_test.headline}."
     match run.verdict.verdict:
         case "valid":
-            tested = _with_faults(run).fault_totals["tested"]
+            tested = run.verdict.fault_totals["tested"]
             despite = f", despite {plural(tested, 'fault')}" if tested else ""
             if images := run.verdict.crash_images:
                 if images.nodes > 1:
@@ -111,13 +109,6 @@ def headline(run: RecordedRun) -> str:
             return "Unknown: the run was inconclusive."
 
 
-def _with_faults(run: RecordedRun) -> Result:
-    """Return the result with the faults active at the violation, which earlier releases did not store."""
-    context = faults_at(run.faults, run.core, run.origin).sentence if run.core else run.verdict.fault_context
-    fired = run.verdict.faults or Counter(fault.family for fault in run.faults)
-    return run.verdict.model_copy(update={"fault_context": context, "faults": fired})
-
-
 def _operation_counts(run: RecordedRun) -> list[OperationCounts]:
     """Return ``operations`` as in verdict.json, but from the history, which prevails if a file was modified."""
     counts: dict[str, Counter[str]] = defaultdict(Counter)
@@ -131,7 +122,7 @@ def banner(run: RecordedRun) -> str:
     totals = operation_totals(_operation_counts(run))
     facts = [("operations", count(totals["all"]))]
     facts += [(label, count(totals[key])) for key, label in OPERATION_LABELS.items()]
-    faults = real_fault_totals(verdict) if verdict.crash_images else _with_faults(run).fault_totals
+    faults = real_fault_totals(verdict) if verdict.crash_images else run.verdict.fault_totals
     clients = {run.lane_of[op.process] for op in run.operations}
     facts.append(("clients", count(len(clients))))
     if verdict.crash_images:
@@ -165,28 +156,27 @@ def banner(run: RecordedRun) -> str:
         next_run = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
         replay = f"{sections.statement('Next, run with the default faults')}{next_run}{replay}"
     sentences = [run.with_names(text) for text in statements(run)]
-    ignored = [f"this report ignores `{key}` of verdict.json, which has another type" for key in verdict.foreign_keys]
-    return sections.banner(verdict.verdict, headline(run), sentences, facts, replay, [*verdict.warnings, *ignored])
+    return sections.banner(verdict.verdict, headline(run), sentences, facts, replay, verdict.warnings)
 
 
 def statements(run: RecordedRun) -> list[str]:
-    """Return the explanatory messages of verdict.json, omitting any that an earlier message already contains."""
+    """Return the explanatory messages of verdict.json, each once."""
     verdict = run.verdict
-    kept: list[str] = []
     # The page does not know which command its reader has run, so its advice names the command.
     is_invalid = verdict.verdict == "invalid"
-    texts = (
-        violation_headline.statements(_with_faults(run), NO_COMMAND) if is_invalid else [verdict.reason_for(NO_COMMAND)]
-    )
-    texts.append(verdict.failed_control)
+    texts = violation_headline.statements(run.verdict, NO_COMMAND) if is_invalid else [verdict.reason_for(NO_COMMAND)]
+    if not is_invalid:  # a violation's statements have it
+        texts.append(verdict.failed_control)
     texts += verdict.hint_sentences(NO_COMMAND, RequestsDoubled, FaultsNotTried)
     texts += verdict.adapter.hints if verdict.adapter else []
     if verdict.verdict == "unknown":
         texts += verdict.hint_sentences(NO_COMMAND, FaultsEndedEarly, MachineBusy)
-    for text in (*texts, verdict.liveness, *verdict.crashes, *verdict.problems, verdict.progress):
-        if text and not any(text in earlier for earlier in kept):
-            kept.append(text)
-    return kept
+
+    # The reason of an unknown run is its first doubt, with the texts in that doubt's fields.
+    in_reason = [verdict.reason, *(value for doubt in verdict.coded_doubts[:1] for _, value in doubt)]
+    others = [verdict.liveness, *verdict.crashes, *verdict.problems, verdict.progress]
+    texts += [text for text in others if text not in in_reason]
+    return list(dict.fromkeys(filter(None, texts)))
 
 
 def contradictions(run: RecordedRun) -> str:
@@ -195,7 +185,7 @@ def contradictions(run: RecordedRun) -> str:
         return section("control", "The calls of the lone client", _code_list(run.verdict.contradiction))
     if not run.core:
         return ""
-    details = violation_headline.details(_with_faults(run))
+    details = violation_headline.details(run.verdict)
     verdict = run.verdict
     return sections.contradiction(
         run, contradiction_rows(run), run.with_names(details), "", verdict.cycle, verdict.cases, verdict.guarantee

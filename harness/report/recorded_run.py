@@ -26,6 +26,7 @@ from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
+from telegraft.harness.report import upgrade
 from telegraft.harness.report.result import Result
 
 RUN_CLASSES = {
@@ -47,7 +48,7 @@ class WallClock:
     """Converts the monotonic times of a history to the time of day, which the nodes' logs use.
 
     ``steps`` has a pair for each change in the offset between the two clocks: the history time in ns, and the implied
-    start of the run in µs since 1970. It is empty for histories of earlier releases, which have no time of day.
+    start of the run in µs since 1970. It is empty if the history has no times of day.
     """
 
     def __init__(self) -> None:
@@ -220,12 +221,13 @@ def read_run(run_dir: Path) -> RecordedRun:
             problem = "does not exist"
         raise ReportError(f"{run_dir} {problem}: expected a run folder, for example runs/latest.")
 
-    verdict = read_verdict(run_dir / "verdict.json")
+    verdict = read_verdict(run_dir)
     params = _read_params(run_dir / "params.json")
     history, ends, wall_clock = _read_history(run_dir)
     name = None if verdict.system else RUN_CLASSES.get(str(params.get("model", "chat")))
     run_class: type[RecordedRun] = resolve_name(name) if name else RecordedRun
     run = run_class(run_dir, history, ends, verdict, params, wall_clock)
+    run.verdict = upgrade.with_history(verdict, params, run, run.core)
 
     missing = set(verdict.core) - {op.index for op in run.operations} if verdict.verdict == "invalid" else set()
     if missing:
@@ -257,12 +259,14 @@ def _read_history(run_dir: Path) -> tuple[History, dict[int, Record], WallClock]
     return reader.history(), ends, wall_clock
 
 
-def read_verdict(path: Path) -> Result:
+def read_verdict(run_dir: Path) -> Result:
     """Read a run's verdict.json. Raises ``ReportError``."""
-    command = shlex.join(["telegraft", "check", str(path.parent)])
+    path = run_dir / "verdict.json"
+    params = _read_params(run_dir / "params.json")
+    command = shlex.join(["telegraft", "check", str(run_dir)])
     advice = f"It is written at the end of a run; to check the history, run `{command}`."
     try:
-        return Result.model_validate_json(path.read_bytes())
+        return upgrade.result(path.read_bytes(), params)
     except FileNotFoundError:
         raise ReportError(f"{path} does not exist: a report needs a verdict. {advice}") from None
     except OSError as error:
@@ -276,10 +280,14 @@ def read_verdict(path: Path) -> Result:
 
 def _read_params(path: Path) -> Mapping[str, Any]:
     try:
-        return msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        params = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        upgrade.format_of(params)
     except FileNotFoundError:
         return {}
     except OSError as error:
         raise ReportError(f"{path} cannot be read: {error.strerror}.") from error
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise ReportError(f"{path}: {error}. Fix or remove the file; it is optional.") from error
+    except ValueError as error:
+        raise ReportError(f"{path} cannot be read: {error}.") from error
+    return params

@@ -102,7 +102,7 @@ def _read(value: Any, unknown: Callable[..., Remark]) -> Remark:
         raise ValueError("expected an object with a code")
     if kind := KINDS.get(value["code"]):
         return kind.model_validate(value)
-    return unknown(detail=value["code"])  # from a later release
+    return unknown(detail=value["code"])  # a code that this release lacks
 
 
 def coded(unknown: Callable[..., Remark]) -> tuple[PlainValidator, PlainSerializer]:

@@ -1,4 +1,4 @@
-"""Defines ``Result``: what a run writes to verdict.json, and what every output reads, from any release."""
+"""Defines ``Result``: what a run writes to verdict.json, and what every output reads."""
 
 from __future__ import annotations
 
@@ -9,17 +9,11 @@ from typing import Self
 from pydantic import model_validator
 
 from telegraft.harness.message import Message, as_message
-from telegraft.harness.report import doubts, hints, warnings
-from telegraft.harness.report import upgrade as earlier
+from telegraft.harness.report import doubts, hints
 from telegraft.harness.report.hints import ProcessingStopped
-from telegraft.harness.report.remarks import Command, Hint, Problem
+from telegraft.harness.report.remarks import Command, Hint
 from telegraft.harness.report.result_keys import (
-    CommonKeys,
-    Outline,
-    PowerLossKeys,
-    ReportKeys,
-    ScenarioKeys,
-    SystemKeys,
+    ResultKeys,
 )
 from telegraft.harness.report.violations import FAILED_RESTART, CrashImage, Violation
 
@@ -34,37 +28,18 @@ def without_images(faults: Mapping[str, int]) -> dict[str, int]:
     return {family: times for family, times in faults.items() if family not in IMAGE_FAMILIES}
 
 
-class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
+class Result(ResultKeys):
     """The result of a run."""
-
-    _faults_noted_as_missed: int = 0
 
     @model_validator(mode="after")
     def _complete(self) -> Self:
-        if "outlines" not in self.model_fields_set:
-            earlier.upgrade(self)
-            self._faults_noted_as_missed = earlier.missed_faults(self.fault_notes)
         if self.verdict == "invalid" and not self.coded_violations:
-            self.coded_violations = earlier.violations(self)
-            self.suspect_syncs()  # those releases did not store when power was lost
-        for position, (text, warning) in enumerate(zip(self.warnings, self.coded_warnings, strict=False)):
-            if warning.code == Problem.code:  # its code is that of another release
-                self.coded_warnings[position] = warnings.OtherWarning(detail=text)
+            raise ValueError("an invalid run needs `coded_violations`")
         self.coded_hints = [*self.coded_hints, *(hint for hint in self._hints() if hint not in self.coded_hints)]
         return self
 
-    @model_validator(mode="after")
-    def _adopt_replaced_reason(self) -> Self:
-        """Up to 0.10.0, an adapter could replace the reason. Enter it where the outputs look for one."""
-        if self.verdict == "valid" and all(outline.text != self.reason for outline in self.outlines):
-            self.outlines = [*self.outlines, Outline(text=self.reason, details=self.reason)]
-        if self.verdict == "unknown" and self.coded_doubts and self.reason and self.reason not in self.doubts:
-            self.doubts = [self.reason, *self.doubts]
-            self.coded_doubts = [Problem(detail=self.reason), *self.coded_doubts]
-        return self
-
     def _hints(self) -> Iterator[Hint]:
-        """Yield the hints that follow from the other keys, so that the runs of earlier releases get them too."""
+        """Yield the hints that follow from the other keys."""
         if self.machine.busy:
             yield hints.MachineBusy(slowdown=self.machine.slowdown, detail=self.machine.busy)
         if self.rate.harness_limit:
@@ -81,7 +56,7 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
 
         if self.startup_names_lost:
             yield hints.StartupNamesLost(paths=self.startup_names_lost)
-        if self.unsynced_writes_lost and self.beyond_ext4 is not None:  # which early releases did not record
+        if self.unsynced_writes_lost and self.beyond_ext4 is not None:
             yield hints.FilesLost(files=self.files_lost, beyond_ext4=self.beyond_ext4)
 
     @property
@@ -151,13 +126,6 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
     def fault_totals(self) -> Counter[str]:
         """The number of faults by outcome (see ``telegraft.harness.faults.ledger``), and under ``all`` their sum."""
         totals = Counter(all=sum(self.faults.values()))
-        if self.fault_outcomes:
-            for row in self.fault_outcomes.values():
-                totals.update(row)
-            return totals
-
-        # Early releases recorded only notes on missed faults, and the families whose faults were all missed.
-        noted = self._faults_noted_as_missed
-        totals["missed"] = max(noted, sum(self.faults.get(family, 0) for family in self.faults_missed))
-        totals["tested"] = totals["all"] - totals["missed"]
+        for row in self.fault_outcomes.values():
+            totals.update(row)
         return totals

@@ -1,15 +1,15 @@
 """The keys of a run's verdict.json, in the groups in which runs write them. The manual is generated from this file.
 
-The defaults are for reading: earlier releases wrote fewer keys. Only what was set is written.
+Only the keys that were set are written, and the others are read as their defaults.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Literal, Self, TypeAlias
+from typing import Annotated, Any, Literal, TypeAlias
 
 import msgspec
-from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, ValidationError, model_validator
+from pydantic import BaseModel, ConfigDict, Field
 
 from linearizability.verdict import Case, Dependency
 from telegraft.harness.report.remarks import CODED, Doubt, Hint, Suspicion, coded
@@ -19,32 +19,9 @@ VerdictName: TypeAlias = Literal["valid", "invalid", "unknown"]
 
 
 class Keys(BaseModel):
-    """An object in verdict.json.
-
-    A saved run may have further keys, or one of ours with another type, as in ``{"progress": 0.8}``. That must not
-    cost the verdict. Such a key is kept as it was given, and is in ``model_extra``; its field has the default.
-    """
+    """An object in verdict.json."""
 
     model_config = ConfigDict(extra="allow", validate_by_name=True, serialize_by_alias=True, defer_build=True)
-
-    @model_validator(mode="wrap")
-    @classmethod
-    def _set_foreign_keys_aside(cls, keys: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
-        try:
-            return validate(keys)
-        except ValidationError as invalid:
-            foreign = {error["loc"][0] for error in invalid.errors() if error["loc"]}
-            if not foreign or foreign & {"verdict", "core"}:  # no output can do without these
-                raise
-        model = validate({name: value for name, value in keys.items() if name not in foreign})
-        assert model.model_extra is not None
-        model.model_extra.update((name, value) for name, value in keys.items() if name in foreign)
-        return model
-
-    @property
-    def foreign_keys(self) -> list[str]:
-        """The keys of ours that have another type."""
-        return [name for name in self.model_extra or () if name in type(self).model_fields]
 
     def record(self) -> dict[str, Any]:
         """Return the keys that were set, as ``json.load`` would."""
@@ -400,7 +377,7 @@ class StartFaults(Keys):
     injected: int = 0
     """Those that it has hit, with a verdict. For the others, the time ended, or the call did not come again."""
     calls: int = 0
-    """How many calls of those kinds it has hit, each in a start of its own. It is 0 in runs before 0.11."""
+    """How many calls of those kinds it has hit, each in a start of its own."""
 
 
 class CrashOutcome(Keys):
@@ -542,3 +519,7 @@ class ScenarioKeys(Keys):
     """Whether all phases ran and passed."""
     programs_killed: int = 0
     """How many processes of the state machine were killed."""
+
+
+class ResultKeys(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
+    """All keys together."""

@@ -166,7 +166,12 @@ def load_model(
     from linearizability import models
     from linearizability.model import initial_operations
     from linearizability.models.keyed import Keyed
+    from linearizability.saved_runs.model_names import LOAD_MODEL
 
+    if name == LOAD_MODEL:
+        from telegraft.harness.run.load_workload import LoadCalls
+
+        return LoadCalls(), []
     if unknown := options.keys() - CHECK_OPTIONS:
         raise ValueError(f"unknown check option {min(unknown)!r}; expected any of {', '.join(CHECK_OPTIONS)}")
     model = models.find(name, **{option: value for option, value in options.items() if option != "initial"})

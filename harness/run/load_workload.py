@@ -7,6 +7,7 @@ from typing import Any
 
 from linearizability.history import Operation, Outcome
 from linearizability.model import Model
+from linearizability.saved_runs.model_names import LOAD_MODEL
 from linearizability.verdict import Decision, Verdict
 from telegraft.harness.run.workload import Client, Request, Workload
 
@@ -38,7 +39,7 @@ class LoadCalls(Model[None]):
 
 class LoadWorkload(Workload):
     operations = (LOAD,)
-    model = LoadCalls
+    model = LOAD_MODEL
     partition_by = ""
 
     def generate(self, client: Client) -> Request:

@@ -18,7 +18,8 @@ from telegraft.harness.faults.kill import Kill
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.start_errors import StartErrors
 from telegraft.harness.faults.tier_schedule import possible_victims
-from telegraft.harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, KINDS, RUNS, Params
+from telegraft.harness.run.defaults import RUNS
+from telegraft.harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, KINDS, Params
 from telegraft.harness.shape import Shape, part_name
 from telegraft.impl.cli.arguments import given_arguments
 from telegraft.impl.cli.portable_paths import portable

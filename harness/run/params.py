@@ -12,7 +12,6 @@ from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self
 
 import msgspec
@@ -26,9 +25,7 @@ from telegraft.harness.faults.family import Family, FaultPlan, target_names
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import FAULT_S
 from telegraft.harness.faults.timeline import fault_room_s
-from telegraft.harness.run.defaults import DEFAULT_CLIENTS as DEFAULT_CLIENTS
-from telegraft.harness.run.defaults import MAX_CLIENTS as MAX_CLIENTS
-from telegraft.harness.run.defaults import RUNS as RUNS
+from telegraft.harness.run.defaults import DEFAULT_CLIENTS, MAX_CLIENTS, RUNS
 from telegraft.harness.shape import Shape, format_parts
 from telegraft.impl.cli.portable_paths import portable, working_directory
 
@@ -141,7 +138,7 @@ class Params(BaseModel):
     lose_unsynced: bool = False  # a killed node loses the writes that it has not synced
     unsynced_loss: Literal["all", "random"] = "all"  # which of those writes it loses
     file_system: Literal["posix", "ext4"] = "posix"  # whose guarantees a power loss respects
-    first_start: Literal["last-loss", "kept", "ordinary"] = "last-loss"  # the others replay runs from before 0.11
+    first_start: Literal["last-loss", "kept", "ordinary"] = "last-loss"  # only a replay can have the others
     targets: tuple[str, ...] = ()  # of ``target_names``; empty lets each family choose
     fault_duration_s: tuple[float, float] | None = None  # the shortest and the longest fault of every family
     fault_ports: tuple[str, ...] = ()  # the adapter's ports that link faults affect; empty for all
@@ -420,14 +417,3 @@ class Params(BaseModel):
 
     def _out_option(self, out: Path) -> list[str]:
         return [] if out == RUNS else ["--out", portable(out, self.workdir)]
-
-
-if not TYPE_CHECKING:  # a type checker would accept any name
-    _RELEASED = {"RunParams": "run", "CustomParams": "state-machine", "SystemParams": "system"}
-    __all__ = [name for name in (*globals(), *_RELEASED) if not name.startswith("_")]
-
-    def __getattr__(name: str) -> type[Params]:
-        """Return a class that was released in this module, and now lives with its subject."""
-        if name not in _RELEASED:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return resolve_name(KINDS[_RELEASED[name]])

@@ -6,7 +6,7 @@
         latest -> 20260801T120000Z-7
         20260801T120000Z-7/
           replay.txt      the replay command, on the first line
-          params.json     parameters and software versions
+          params.json     the folder's format, the parameters and software versions
           code.json       with a user's adapter or plug-in: how to find it
           adapter.txt     a copy of the user's adapter or TOML file
           client.log      what the adapter and its client library have logged, if anything
@@ -40,8 +40,9 @@ from typing import Any
 
 import msgspec
 
-from linearizability.saved_runs.folders import LOAD_MODEL
+from linearizability.saved_runs.model_names import LOAD_MODEL
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.report import upgrade
 from telegraft.harness.report.configuration import ADAPTER_COPY
 from telegraft.harness.run.params import KINDS, Params
 from telegraft.harness.run.user_code import save_code
@@ -76,7 +77,7 @@ class RunFolder:
     def write_json(self, path: Path, value: Any) -> None:
         """Atomically write an indented JSON file."""
         unfinished = path.with_name(path.name + ".unfinished")
-        content = msgspec.json.format(msgspec.json.encode(value, enc_hook=_plain_text), indent=2)
+        content = msgspec.json.format(msgspec.json.encode(value), indent=2)
         try:
             unfinished.write_bytes(content + b"\n")
             unfinished.replace(path)
@@ -100,13 +101,6 @@ def saving_evidence(path: Path) -> Iterator[None]:
         print_error(f"{path} cannot be written: {error.strerror or error}")
 
 
-def _plain_text(value: object) -> str:
-    """A user's ``Run`` may save the texts of its findings, and msgspec refuses subclasses of ``str``."""
-    if not isinstance(value, str):
-        raise TypeError(f"an object of type {type(value).__name__} cannot be written as JSON")
-    return str(value)
-
-
 class NotARunFolder(ValueError):
     """The path is not a run folder, or cannot be read."""
 
@@ -122,7 +116,7 @@ def create(out: Path, params: Params, schedule: Schedule, now: datetime | None =
         "system": f"{platform.system()} {platform.release()} {platform.machine()}",
         "started": datetime.now(UTC).isoformat(timespec="seconds"),
     }
-    folder.write_json(folder.params, params.saved() | environment)
+    folder.write_json(folder.params, {"format": upgrade.FORMAT} | params.saved() | environment)
     save_code(path, params.user_file, params.workdir, params.subject.options.values())
     if params.subject.has_adapter and os.path.isfile(params.user_file):
         shutil.copyfile(params.user_file, path / ADAPTER_COPY)
@@ -143,7 +137,7 @@ def save_schedule(folder: RunFolder, params: Params, schedule: Schedule) -> None
     model = portable(params.model_name, params.workdir)
     again = f"To check the recorded history again: telegraft check {shlex.quote(history)} "
     again += f"--model {shlex.quote(model)}{partition}{options}"
-    if model.endswith(LOAD_MODEL):
+    if model == LOAD_MODEL:
         again = "The verdict rests on `check`, which only such a run can repeat."
     (folder.path / "replay.txt").write_text(
         f"{replay}\n\n"
@@ -210,16 +204,12 @@ def load_params(path: Path) -> Params:
     """Load params.json as the ``Params`` class that its ``kind`` field names. Raises ``NotARunFolder``."""
     file = path / "params.json"
     try:
-        values = msgspec.json.decode(file.read_bytes(), type=dict[str, Any])
-        # Older folders of scripted days have ``duration_scale`` but no ``kind``.
-        name = values.get("kind", "day" if "duration_scale" in values else "run")
-        if name not in KINDS:
+        values = upgrade.params(msgspec.json.decode(file.read_bytes(), type=dict[str, Any]))
+        name = values.get("kind")
+        if not isinstance(name, str) or name not in KINDS:
             raise ValueError(f"unknown run kind {name!r}; expected one of {', '.join(KINDS)}")
         kind: type[Params] = resolve_name(KINDS[name])
-        params = kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
-        if "first_start" not in values and params.loses_power:  # until 0.10, even seeds kept its unsynced files
-            return params.model_copy(update={"first_start": "ordinary" if params.seed % 2 else "kept"})
-        return params
+        return kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
     except (FileNotFoundError, NotADirectoryError):
         if path.is_dir():
             problem = "has no params.json"
@@ -233,7 +223,7 @@ def load_params(path: Path) -> Params:
 
 
 def load_schedule(path: Path, params: Params) -> Schedule:
-    """Load a run's recorded fault schedule, since another release may generate a different one from the same seed.
+    """Load a run's recorded fault schedule, since the same seed need not give the same one again.
 
     Generate a new one if the file is missing or does not match an edited params.json. Raises ``NotARunFolder``.
     """

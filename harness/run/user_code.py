@@ -3,8 +3,8 @@
 In memory, these paths are absolute, because workers have other working directories. Saved files have them relative to
 the working directory. code.json adds the way from the run folder, for a replay that starts somewhere else.
 
-A saved path is absolute if the file is outside the project, or if version 0.5.0 or earlier saved it. The project's root
-is then unknown, so a file matches if its path in a checkout is the end of the saved one.
+If a saved path is absolute, the project's root is unknown, so a file matches if its path in a checkout is the end of
+the saved one.
 """
 
 from __future__ import annotations
@@ -16,11 +16,12 @@ import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
+from telegraft.harness.report import upgrade
 from telegraft.harness.run.defaults import RUNS
 from telegraft.harness.run.wrappers import Wrapper, is_wrapper_path, read_wrapper, write_wrapper
 from telegraft.impl.cli.portable_paths import portable
@@ -99,7 +100,8 @@ class CodeFinder:
         self._move = _Move(Path(), self._chosen if self._chosen and self._chosen.is_dir() else Path.cwd())
         self._code = SavedCode()
         with suppress(OSError, ValueError):  # a plan alone has none
-            self._code = msgspec.json.decode((self._folder / CODE_FILE).read_bytes(), type=SavedCode)
+            stored = msgspec.json.decode((self._folder / CODE_FILE).read_bytes(), type=dict[str, dict[str, Any]])
+            self._code = msgspec.convert(upgrade.code(stored), SavedCode)
 
     def file(self, saved: str) -> str:
         """Return the absolute path of the file to run for a saved path, or "" for "". Raises ``CodeNotFound``."""
@@ -157,7 +159,7 @@ class CodeFinder:
         if wrapper is None or wrapper.file:
             return wrapper
 
-        # Released wrappers of adapters name only the module. Its file is the one whose path fits best.
+        # The wrapper names only the module. Its file is the one whose path fits best.
         stem = wrapper.module.replace(".", "/")
         files = [Path(folder, stem + ending) for folder in wrapper.paths for ending in (".py", "/__init__.py")]
         fits = [

@@ -1,8 +1,10 @@
-"""Writes and reads wrappers: files that let another process import a test's own adapter class or service."""
+"""Writes and reads wrappers: files that tell another process where a test's own adapter class or service is.
+
+A wrapper stands in for a Python file wherever a command takes one, but it is never run. Its first line describes it.
+"""
 
 from __future__ import annotations
 
-import ast
 import os
 import re
 import sys
@@ -17,41 +19,17 @@ from types import ModuleType
 import msgspec
 
 from linearizability.python_file import run_file
+from telegraft.harness.report import upgrade
 from telegraft.impl.cli.portable_paths import portable
 
 FOLDER = "adapters"
-
-HEADER = """# {description}
-import os
-import pickle
-import sys
-
-here = os.path.dirname(os.path.realpath(__file__))
-paths = [os.path.normpath(os.path.join(here, path)) for path in {paths!r}]
-sys.path[:0] = [path for path in paths if path not in sys.path]
-"""
-
-SYSTEM = """from telegraft.harness.run.wrappers import import_module_at
-
-Base = import_module_at(os.path.normpath(os.path.join(here, {file!r})), {module!r}).{name}
-
-
-class {name}(Base):
-    pass
-"""
-
-SERVICE = """from telegraft.harness.simulation.service.loading import import_file
-
-module = import_file(os.path.normpath(os.path.join(here, {file!r})), {module!r})
-service = {expression}
-"""
 
 LIBRARIES = re.compile(r"/lib(64)?/python3[.\d]*t?(/|\.zip$|$)")
 """Matches the standard library and the installed packages of any Python."""
 
 
 class Wrapper(msgspec.Struct, frozen=True):
-    """What a wrapper imports: the class ``name`` of a module or, with ``expression``, a service."""
+    """What a wrapper stands for: the class ``name`` of a module, or a service."""
 
     name: str
     module: str
@@ -59,7 +37,10 @@ class Wrapper(msgspec.Struct, frozen=True):
     """The module's file, or "" if that is installed or was not recorded."""
     paths: tuple[str, ...]
     """The test's import path."""
-    expression: str = ""
+    variable: str = ""
+    """The module's variable that holds the service."""
+    pickled: bytes = b""
+    """The service, if no variable holds it."""
 
     def with_paths(self, convert: Callable[[str], str]) -> Wrapper:
         file = convert(self.file) if self.file else ""
@@ -72,16 +53,18 @@ def is_installed(path: str) -> bool:
 
 
 def _has_telegraft(folder: str) -> bool:
-    """Return whether a folder is of a checkout of Telegraft, which a replay's subprocesses must not switch to."""
-    return any(
-        os.path.isfile(Path(folder, inside, "telegraft", "embedded.py")) for inside in ("", "src", "impl/library")
-    )
+    """Return whether a folder has our packages. A replay's subprocesses must not switch to another copy of them."""
+    return any(os.path.isfile(Path(folder, package, "__init__.py")) for package in ("telegraft", "linearizability"))
 
 
 def import_path() -> tuple[str, ...]:
     """Return the part of this process's import path that a wrapper must restore."""
     paths = [path for path in sys.path if not is_installed(path) and not _has_telegraft(path)]
     return tuple(map(os.path.realpath, paths))
+
+
+def restore_import_path(wrapper: Wrapper) -> None:
+    sys.path[:0] = [path for path in wrapper.paths if path not in sys.path]
 
 
 def import_module_at(file: str, name: str) -> ModuleType:
@@ -114,13 +97,7 @@ def write_wrapper(wrapper: Wrapper, out: Path) -> Path:
         is_outside = os.path.isabs(portable(path)) or os.path.isabs(portable(home))
         return path if is_outside else os.path.join(os.pardir, os.path.relpath(path, home))
 
-    relative = wrapper.with_paths(from_wrapper)
-    template = HEADER + (SERVICE if wrapper.expression else SYSTEM)
-    content = template.format(
-        description=msgspec.json.encode(relative).decode(),
-        **msgspec.structs.asdict(relative),
-    ).encode()
-
+    content = b"# " + msgspec.json.encode(wrapper.with_paths(from_wrapper)) + b"\n"
     path = home / _digest(content) / f"{wrapper.name}.py"
     path.parent.mkdir(parents=True, exist_ok=True)
     unfinished = path.with_suffix(f".{os.getpid()}")
@@ -136,10 +113,10 @@ def read_wrapper(file: Path) -> Wrapper | None:
     if file.parent.name != _digest(content):
         return None
 
-    if not content.startswith(b"#"):
-        return _parse_released(file.stem, content.decode())
-    wrapper = msgspec.json.decode(content.splitlines()[0].removeprefix(b"#"), type=Wrapper)
-    return wrapper.with_paths(lambda path: os.path.normpath(file.resolve().parent / path))
+    wrapper = msgspec.convert(upgrade.wrapper_file(file.stem, content.decode()), Wrapper)
+    wrapper = wrapper.with_paths(lambda path: os.path.normpath(file.resolve().parent / path))
+    paths = [path for path in wrapper.paths if not LIBRARIES.search(path) and not _has_telegraft(path)]
+    return msgspec.structs.replace(wrapper, paths=tuple(paths))
 
 
 def is_wrapper_path(file: Path) -> bool:
@@ -148,15 +125,3 @@ def is_wrapper_path(file: Path) -> bool:
 
 def _digest(content: bytes) -> str:
     return blake2b(content, digest_size=6).hexdigest()
-
-
-def _parse_released(name: str, text: str) -> Wrapper:
-    """Parse a wrapper of version 0.5.0 or earlier, which has no description."""
-    [listed] = re.findall(r"for path in (\[.*\]) if", text)
-    paths = tuple(path for path in ast.literal_eval(listed) if not LIBRARIES.search(path) and not _has_telegraft(path))
-    if service := re.search(r"^module = import_file(.*)\nservice = (.*)", text, re.MULTILINE):
-        file, module = ast.literal_eval(service[1])
-        return Wrapper(name, module, file, paths, expression=service[2])
-
-    [module] = re.findall(r"^from (\S+) import", text, re.MULTILINE)
-    return Wrapper(name, module, "", paths)

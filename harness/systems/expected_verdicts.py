@@ -28,7 +28,7 @@ from linearizability.verdict import ExitCode
 from telegraft.harness.faults.schedule import GAP_S
 from telegraft.harness.faults.timeline import LEAD_IN_S, LEAD_OUT_S
 from telegraft.harness.report.result import Result
-from telegraft.harness.run.params import RUNS
+from telegraft.harness.run.defaults import RUNS
 from telegraft.harness.systems import registry
 from telegraft.harness.systems.bug_catalog import load_catalog
 from telegraft.harness.systems.harness_process import NO_VERDICT, run_harness

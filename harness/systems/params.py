@@ -11,6 +11,7 @@ from typing import Any, ClassVar, Self
 import pydantic
 
 from linearizability.history import CheckError
+from linearizability.saved_runs.model_names import stable_name
 from telegraft.harness.faults.adapter_fault import AdapterFault
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.rolling_restart import RollingRestart
@@ -19,12 +20,11 @@ from telegraft.harness.randomness import substream
 from telegraft.harness.run.adapter_error import AdapterError, call_method
 from telegraft.harness.run.built_in_workloads import WORKLOADS
 from telegraft.harness.run.checker_process import load_model
+from telegraft.harness.run.defaults import DEFAULT_CLIENTS
 from telegraft.harness.run.load_workload import LOAD, LOAD_WEIGHT
 from telegraft.harness.run.options import describe_invalid_part
 from telegraft.harness.run.params import (
     ALL_FAULTS,
-    DEFAULT_CHATS,
-    DEFAULT_CLIENTS,
     DEFAULT_FAULTS,
     DEFAULT_RATE,
     OPTIONAL_FAULTS,
@@ -72,27 +72,22 @@ class SystemParams(Params):
     model: str
     options: dict[str, str] = pydantic.Field(default_factory=dict)
     drawn_options: dict[str, str] = pydantic.Field(default_factory=dict)  # from the seed; ``options`` take precedence
-    checker: Checker | None = None  # how to check the history; None in folders of earlier releases
+    # How to check the history. ``with_seed`` replaces the default by what the workload says.
+    checker: Checker = pydantic.Field(default_factory=lambda fields: Checker(model=fields["model"], partition_by="key"))
     adapter_faults: tuple[AdapterFault, ...] = ()  # all that the adapter declares; ``faults`` has the selected ones
     operations: tuple[str, ...]  # the operation types that clients use
     fault_s: tuple[float, float] = FAULT_S
     has_leader: bool = True
     tiers: dict[str, int] = pydantic.Field(default_factory=dict)  # the size of each
     faults: tuple[str, ...] = SYSTEM_FAULTS
-    is_rate_fixed: bool = True  # by the user, or by the release that saved the run
-
-    # These have no effect. They are released arguments, and keys of params.json.
-    chats: int = DEFAULT_CHATS
-    sessions: bool = False
-    secured: bool = False
-    bug: str = ""
+    is_rate_fixed: bool = True  # else the clients slow down while the workers lag
 
     @property
     def subject(self) -> Subject:
         built_in = TIER_FAULTS if self.tiers else SYSTEM_FAULTS
         return Subject(
             system=self.adapter,
-            checker=self.checker or Checker(model=self.model, partition_by="" if self.model == "kv" else "key"),
+            checker=self.checker,
             operations=self.operations,
             default_faults=(*built_in, *(fault.name for fault in self.adapter_faults if fault.by_default)),
             fault_s=self.fault_s,
@@ -136,8 +131,6 @@ class SystemParams(Params):
         ``ALL_FAULTS`` among the names selects the adapter's default faults.
         """
         taken = {*FAMILIES, ALL_FAULTS, "none"}
-        # A released adapter's fault replaces a later built-in family.
-        taken -= {"rollback", "disk-failing", "power-loss", "crash-images", "start-errors", "double-request"}
         for fault in declared:
             if not isinstance(fault, AdapterFault):
                 raise ValueError(f"`faults` of the adapter must list AdapterFault objects, but has {fault!r}")
@@ -202,7 +195,7 @@ class SystemParams(Params):
         params = self.model_copy(update={"adapter": file or self.adapter, "options": options})
         if list(_tiers(params.adapter).items()) != list(self.tiers.items()):
             raise SystemUnusable(f"the tiers of {params.adapter} have changed, so the run's faults do not fit them")
-        if self.checker is None or not (".py:" in self.checker.model or self.checker.model.endswith(".py")):
+        if not (".py:" in self.checker.model or self.checker.model.endswith(".py")):
             return params
 
         system = create(params.adapter, params.model, params.all_options)
@@ -212,8 +205,7 @@ class SystemParams(Params):
 
     def saved(self) -> dict[str, Any]:
         fields = super().saved() | {"adapter": portable(self.adapter, self.workdir)}
-        if self.checker:
-            fields["checker"]["model"] = portable(self.checker.model, self.workdir)
+        fields["checker"]["model"] = portable(self.checker.model, self.workdir)
         return fields
 
     def command_options(self, faults: Sequence[str], out: Path) -> list[str]:
@@ -265,7 +257,8 @@ def params_for(
     if tiers and ALL_FAULTS in adapter_faults:
         faults = tuple(name for name in FAMILIES if name in (*faults, *TIER_FAULTS))
 
-    fields = params.model_dump() | {"adapter": system, "model": model, "options": chosen, "operations": ()}
+    fields = params.model_dump(include=set(Params.model_fields))
+    fields |= {"adapter": system, "model": model, "options": chosen, "operations": ()}
     fields |= {"faults": faults, "fault_s": adapter.fault_s, "has_leader": adapter.has_leader, "tiers": tiers}
     if "operation_timeout_s" not in params.model_fields_set:
         fields["operation_timeout_s"] = adapter.operation_timeout_s
@@ -331,9 +324,6 @@ def _supported_faults(adapter: type[System], params: Params, *, chose_faults: bo
         name for name, family in FAMILIES.items() if family.requires != "disk" or adapter.capabilities.disk_faults
     ]
     named = params.faults if chose_faults else params.named_faults
-    if not chose_faults and set(named).issuperset(DEFAULT_FAULTS) and not adapter.capabilities.disk_faults:
-        named = ()  # the commands of earlier releases spell out `all`
-
     if unsupported := [name for name in named if name not in possible]:
         message = f"this system does not support {', '.join(unsupported)}; expected any of {', '.join(possible)}"
         raise SystemUnusable(message, "--faults")
@@ -369,4 +359,4 @@ def _checker(workload: Workload, chosen: Mapping[str, str]) -> Checker:
         module = sys.modules[model.__module__]
         model = f"{module.__name__ if module.__package__ else module.__file__}:{model.__name__}"
     options = {name: chosen.get(name, default) for name, default in workload.check_options.items()}
-    return Checker(model=model, partition_by=workload.partition_by, options=options)
+    return Checker(model=stable_name(model), partition_by=workload.partition_by, options=options)

@@ -16,6 +16,7 @@ from pathlib import Path
 from linearizability.python_file import Neighbors, run_file, subclasses_in
 from telegraft.harness.run.adapter_error import MODULE, AdapterError, call_method, is_interruption
 from telegraft.harness.run.params import SYSTEM_FILES
+from telegraft.harness.run.wrappers import import_module_at, read_wrapper, restore_import_path
 from telegraft.harness.systems import attributes
 from telegraft.harness.systems.adapter_calls import describe_error
 from telegraft.harness.systems.system import System
@@ -121,16 +122,24 @@ def _from_description(path: Path) -> type[System]:
 
 def _from_file(path: Path) -> type[System]:
     with reporting_errors(f"{path} cannot be loaded"):
-        _NEIGHBORS.add(path)
-        module = run_file(path, MODULE + path.stem)
+        adapters = _adapters_in(path)
 
-    adapters: list[type[System]] = subclasses_in(module, System)
     if len(adapters) != 1:
         listed = ", ".join(cls.__name__ for cls in adapters) or "none"
         raise SystemUnusable(f"{path} needs one subclass of telegraft.harness.systems.System, and has {listed}")
     if unfinished := sorted(adapters[0].__abstractmethods__):
         raise SystemUnusable(f"{path}: {adapters[0].__name__} lacks {', '.join(unfinished)}")
     return adapters[0]
+
+
+def _adapters_in(path: Path) -> list[type[System]]:
+    if wrapper := read_wrapper(path):
+        restore_import_path(wrapper)
+        adapter = getattr(import_module_at(wrapper.file, wrapper.module), wrapper.name)
+        return [adapter] if issubclass(adapter, System) else []
+
+    _NEIGHBORS.add(path)
+    return subclasses_in(run_file(path, MODULE + path.stem), System)
 
 
 def display_name(system: str) -> str:

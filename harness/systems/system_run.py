@@ -40,11 +40,12 @@ from telegraft.harness.run.backlog import Backlog
 from telegraft.harness.run.built_in_workloads import Mix
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.client_log import logging_to
+from telegraft.harness.run.defaults import DEFAULT_CLIENTS
 from telegraft.harness.run.display import CRASH_COLOR
 from telegraft.harness.run.job_flow import JobFlow
 from telegraft.harness.run.keyed_workload import BacklogWait, KeyedWorkload
 from telegraft.harness.run.node_status import StatusObserver
-from telegraft.harness.run.params import DEFAULT_CLIENTS, Params
+from telegraft.harness.run.params import Params
 from telegraft.harness.run.recorded_calls import PINNED_WRITERS, Caller, SetUpFailed
 from telegraft.harness.run.runner import Run
 from telegraft.harness.run.verdict import Findings

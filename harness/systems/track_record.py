@@ -8,7 +8,6 @@ A campaign or a control that is the same for several bugs runs only once.
 
 from __future__ import annotations
 
-import json
 import os
 import shlex
 import sys
@@ -22,9 +21,9 @@ from typing import Any, NamedTuple
 
 from linearizability.report.formatting import plural
 from linearizability.verdict import ExitCode
-from telegraft.harness.report.result import Result as RunResult
+from telegraft.harness.report.hints import ProcessingStopped
+from telegraft.harness.report.recorded_run import read_verdict
 from telegraft.harness.report.result_keys import CrashFinding
-from telegraft.harness.run.run_folder import RunFolder
 from telegraft.harness.systems import registry
 from telegraft.harness.systems.bug_catalog import Bug, Catalog, Control
 from telegraft.harness.systems.harness_process import NO_VERDICT, run_harness
@@ -34,7 +33,6 @@ HEADER = "| bug | version | found | median time | misses | control | its verdict
 SEQUENTIAL = "with one client and no faults"
 """Marks a violation at the start of a run. It may be the expected one, but a broken set-up looks the same."""
 
-PROCESSING_STOPPED = "processing-stopped"
 """The code of a hint, which ``anomalies`` may name. A hang and single lost jobs are both a ``lost-write``."""
 
 
@@ -135,14 +133,11 @@ def _describe_miss(record: dict[str, Any]) -> str:
 
 def _anomalies(failure: dict[str, Any]) -> set[str]:
     """Return all that an invalid run found. Its campaign names only one anomaly."""
-    folder = Path(failure["folder"])
-    stored = RunFolder(folder, folder).verdict.read_bytes()
-    result = RunResult.model_validate_json(stored)
+    result = read_verdict(Path(failure["folder"]))
     crashes = result.crash_images.findings if result.crash_images else []
 
     # Without a time, processing never began, which suggests a broken set-up.
-    hints = json.loads(stored).get("coded_hints", [])
-    hangs = [hint["code"] for hint in hints if hint["code"] == PROCESSING_STOPPED and hint["at_s"] is not None]
+    hangs = [] if result.processing_stopped_s is None else [ProcessingStopped.code]
     return {*result.violations, *hangs, *map(_describe_crash, crashes)}
 
 

@@ -1,11 +1,17 @@
 """Finds and unpacks the data in ``released/``, and compares it with what the code gives today."""
 
+import json
 import tarfile
 from functools import cache, partial
 from pathlib import Path
 
 FOLDER = Path(__file__).with_name("released")
 RELEASED = sorted(FOLDER.glob("format_*"))
+
+NOT_PARAMETERS = ("format", "telegraft", "python", "system", "started")
+"""The keys of params.json that say where and when a run took place."""
+
+UNUSED_WITH_SYSTEM = ("chats", "sessions", "secured", "bug")
 
 EMPTY_BLOCK = bytes(64 * 1024)
 
@@ -47,3 +53,10 @@ def includes(found, wanted) -> bool:
     if isinstance(found, list) and isinstance(wanted, list):
         return len(found) == len(wanted) and all(map(includes, found, wanted))
     return found == wanted
+
+
+def recorded_parameters(run: Path) -> dict:
+    """Return those keys of a run's params.json that had an effect on the run."""
+    stored = json.loads((run / "params.json").read_text(encoding="utf-8"))
+    left_out = (*NOT_PARAMETERS, *UNUSED_WITH_SYSTEM) if "adapter" in stored else NOT_PARAMETERS
+    return {key: value for key, value in stored.items() if key not in left_out}

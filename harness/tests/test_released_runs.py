@@ -2,7 +2,8 @@
 
 ``format_1/run`` has traces of a cluster in virtual time, and each ``run.tar.xz`` is a ``--sessions --trace`` run of
 real processes. ``telegraft.harness.tools.released_data`` has recorded each ``runs-VERSION.tar.xz``, which holds a
-project with a valid run of the chat and an invalid run of a service. The nodes' data directories are left out.
+project with a valid run of the chat and an invalid run of a service, and since 0.10.0 a run with ``load``.
+The nodes' data directories are left out.
 """
 
 import json
@@ -18,7 +19,7 @@ from typer.testing import CliRunner
 
 from telegraft.harness.cluster.machines import private_network
 from telegraft.harness.tests.local_cluster import PATIENCE_S
-from telegraft.harness.tests.released_folders import FOLDER, RELEASED, format_of, includes, unpack
+from telegraft.harness.tests.released_folders import FOLDER, RELEASED, format_of, includes, recorded_parameters, unpack
 from telegraft.impl.cli.app import build
 
 pytestmark = pytest.mark.long
@@ -38,10 +39,6 @@ main()
 """The ``telegraft`` command, with runs that write their plan and then end."""
 
 
-ENVIRONMENT = ("telegraft", "python", "system", "started")
-"""The keys of params.json that say where and when a run took place."""
-
-
 class SavedRun(NamedTuple):
     source: Path
     pattern: str  # finds the run folder in the unpacked source
@@ -51,17 +48,25 @@ class SavedRun(NamedTuple):
         return f"{self.source.parent.name}/{self.source.name}/{self.verdict}"
 
 
+def version(archive: Path) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", archive.name)))
+
+
 TRACED = [
     SavedRun(FOLDER / "format_1" / "run", "run", "unknown"),  # too short for a verdict
     SavedRun(FOLDER / "format_2_70af380" / "run.tar.xz", "run", "valid"),
     SavedRun(FOLDER / "format_3" / "run.tar.xz", "run", "unknown"),
 ]
-PROJECTS = [archive for folder in sorted(RELEASED, key=format_of) for archive in sorted(folder.glob("runs-*"))]
+PROJECTS = [
+    archive for folder in sorted(RELEASED, key=format_of) for archive in sorted(folder.glob("runs-*"), key=version)
+]
 RUNS = [
     *TRACED,
     *(SavedRun(archive, "project/runs/chat/*", "valid") for archive in PROJECTS),
     *(SavedRun(archive, "project/runs/service/*", "invalid") for archive in PROJECTS),
 ]
+
+WITH_LOAD = [SavedRun(archive, "project/runs/load/*", "valid") for archive in PROJECTS if version(archive) >= (0, 10)]
 
 oldest_and_newest = pytest.mark.nightly_except("format_1/", PROJECTS[-1].name)
 
@@ -112,7 +117,7 @@ def test_the_report_shows_the_recorded_verdict_and_leaves_it_unchanged(run: Save
 @pytest.mark.nightly_except(PROJECTS[-1].name)
 @pytest.mark.parametrize("run", RUNS, ids=str)
 def test_a_replay_has_the_recorded_parameters_and_schedule(run: SavedRun, folder: Path, tmp_path: Path):
-    params = {key: value for key, value in read(folder / "params.json").items() if key not in ENVIRONMENT}
+    params = recorded_parameters(folder)
     if "adapter" in params and (obstacle := private_network.describe_obstacle()):
         pytest.skip(obstacle)
     out = tmp_path / "replays"
@@ -142,3 +147,18 @@ def test_a_replay_has_the_recorded_parameters_and_schedule(run: SavedRun, folder
 def test_the_traces_and_the_history_alone_are_valid(folder: Path):
     assert result_of("check", folder / "history.jsonl", "--model", "chat")["verdict"] == "valid"
     assert result_of("model", "trace", folder)["verdict"] == "valid"
+
+
+@pytest.mark.nightly_except(PROJECTS[-1].name)
+@pytest.mark.parametrize("run", WITH_LOAD, ids=str)
+def test_a_run_with_load_replays_to_its_verdict_and_has_none_from_its_history(run, folder: Path, tmp_path: Path):
+    assert result_of("check", folder, exit_code=3)["verdict"] == "unknown"
+    if obstacle := private_network.describe_obstacle():
+        pytest.skip(obstacle)
+
+    command = [sys.executable, "-P", "-m", "telegraft.impl", "harness", "replay", folder, "--json", "--no-report"]
+    done = subprocess.run(command, cwd=tmp_path / "project", capture_output=True, timeout=PATIENCE_S, check=False)
+
+    assert json.loads(done.stdout)["verdict"] == run.verdict, done.stderr
+    params = read(tmp_path / "project/runs/latest/params.json")
+    assert (params["format"], params["checker"]["model"]) == (2, "load-calls")

@@ -22,7 +22,7 @@ from pathlib import Path
 import trio
 
 from telegraft.harness.mutation.__main__ import FOLDERS
-from telegraft.harness.run.params import RUNS
+from telegraft.harness.run.defaults import RUNS
 from telegraft.harness.systems import registry
 from telegraft.harness.verify import checks
 from telegraft.harness.verify.runner import Check, Results

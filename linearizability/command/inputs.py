@@ -15,7 +15,8 @@ from linearizability.misreading.key_shapes import Evidence, find_keys, sample_of
 from linearizability.misreading.misread_warnings import REGISTERS
 from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_options
 from linearizability.saved_runs.evident_model import NO_MODEL
-from linearizability.saved_runs.folders import LOAD_MODEL, history_files, locate, reject_outdated, run_of
+from linearizability.saved_runs.folders import history_files, locate, reject_outdated, run_of
+from linearizability.saved_runs.model_names import LOAD_MODEL, stable_name
 from linearizability.verdict import Result
 
 if TYPE_CHECKING:
@@ -94,7 +95,7 @@ def _shows_keys(moved: History) -> bool:
 def _refuse_load(model: str, run: SavedRun | None) -> None:
     """Raise ``NothingRecorded`` for the history of a run with ``load``, unless the user has a model for its calls."""
     is_own_model = run is not None and run.has_load and model in ("", "load")
-    if not is_own_model and not model.endswith(LOAD_MODEL):
+    if not is_own_model and stable_name(model) != LOAD_MODEL:
         return
 
     sentences = ["the history has only calls of `load`, and the `check` that judges them needs running nodes"]

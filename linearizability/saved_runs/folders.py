@@ -29,9 +29,6 @@ REPLAY = "replay.txt"
 VERDICT = "verdict.json"
 PARAMS = "params.json"
 
-LOAD_MODEL = ".run.load_workload:LoadCalls"
-"""Ends the name of the model in a Telegraft run with ``load``. It accepts every history, and so is no check."""
-
 HISTORIES = ("history.jsonl", "history.edn", "history.json", "history.txt", LOG)
 """The files that hold a run's operations, best first. The last two have neither times nor ``:final?``."""
 

@@ -16,7 +16,6 @@ from linearizability.formats.files import HEAD_BYTES, open_history
 from linearizability.formats.reader import END_OF_RUN, read_stream
 from linearizability.history import PENDING, History, HistoryError, Outcome
 from linearizability.saved_runs.folders import (
-    LOAD_MODEL,
     LOG,
     PARAMS,
     REPLAY,
@@ -28,6 +27,7 @@ from linearizability.saved_runs.folders import (
 )
 from linearizability.saved_runs.jepsen_settings import Settings, read_settings
 from linearizability.saved_runs.maelstrom import WORKLOADS, with_final_reads
+from linearizability.saved_runs.model_names import LOAD_MODEL, stable_name
 from linearizability.verdict import Verdict
 
 CHECK_COMMAND = "telegraft check "
@@ -85,7 +85,7 @@ def read_run(
     run = SavedRun(folder, History(str(files[0]), ()), notes=location.notes)
     if replay := saved_file(folder, REPLAY):
         run = replace(run, options=_check_options(replay), notes=(*run.notes, ONLY_HISTORY))
-        run = replace(run, has_load=_model_name(run).endswith(LOAD_MODEL))
+        run = replace(run, has_load=stable_name(_model_name(run)) == LOAD_MODEL)
         run = _with_own_verdict(run)
     if log := saved_file(folder, LOG):
         run = replace(run, settings=read_settings(log))
@@ -112,7 +112,8 @@ def _check_options(replay: Path) -> dict[str, str]:
         words = shlex.split(command)[1:]
     except ValueError:
         return {}
-    return {flag.removeprefix("--"): value for flag, value in zip(words[::2], words[1::2], strict=False)}
+    options = {flag.removeprefix("--"): value for flag, value in zip(words[::2], words[1::2], strict=False)}
+    return {name: stable_name(value) if name == "model" else value for name, value in options.items()}
 
 
 def _model_name(run: SavedRun) -> str:

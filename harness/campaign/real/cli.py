@@ -25,10 +25,9 @@ from telegraft.harness.campaign.real.pace import OVERHEAD_S, Pace
 from telegraft.harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
 from telegraft.harness.campaign.real.report import detail_lines, write_report
 from telegraft.harness.campaign.real.suspects import read_timeline
-from telegraft.harness.report.result import Result
+from telegraft.harness.report.recorded_run import ReportError, read_verdict
 from telegraft.harness.run.run_folder import (
     CAMPAIGN_FILE,
-    RunFolder,
     load_params,
     load_schedule,
     mark_latest,
@@ -100,11 +99,11 @@ def recorded_campaign(path: Path, finder: CodeFinder, shrink_s: float, *, report
         if params.crash_states:
             raise ValueError("each finding of crash images is a single crash, so there is nothing to remove")
         params = params.with_schedule(load_schedule(path, params).faults)
-        outcome = RunOutcome(path.resolve(), Result.model_validate_json(RunFolder(path, path).verdict.read_bytes()))
+        outcome = RunOutcome(path.resolve(), read_verdict(path))
         if not outcome.violations:
             raise ValueError(f"its verdict is {outcome.result.verdict}, not invalid")
         read_timeline(params, outcome)
-    except (OSError, ValueError, KeyError, TypeError) as error:
+    except (OSError, ReportError, ValueError, KeyError, TypeError) as error:
         raise typer.BadParameter(f"{path} cannot be shrunk: {error}", param_hint="RUN_DIR") from None
 
     params = with_local_code(params, finder)

@@ -1,7 +1,7 @@
 """Collects the warnings of a campaign's runs, each kind once.
 
-A kind is a code. The catch-all codes hold several kinds, and releases up to 0.8.0 stored no codes. Such warnings are of
-one kind if they come from different runs, and differ only in numbers and in parentheses, which list examples.
+A kind is a code. The catch-all codes hold several kinds. Such warnings are of one kind if they come from different
+runs, and differ only in numbers and in parentheses, which list examples.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import msgspec
 
 from linearizability.report.formatting import plural
 from linearizability.report.html_document import sentence
-from telegraft.harness.report.remarks import Command, Suspicion
+from telegraft.harness.report.remarks import Command
 from telegraft.harness.report.result import Result
 from telegraft.harness.report.warnings import AboutFile, AboutHistory, AboutSteps, OtherWarning
 
@@ -41,12 +41,8 @@ class RunWarning(msgspec.Struct):
 
 def add_warnings(known: list[RunWarning], result: Result, seed: int, command: Command) -> None:
     """Add the warnings of a seed's run to ``known``, with advice for ``command``."""
-    coded = dict(zip(result.warnings, result.coded_warnings, strict=False))
     taken: list[RunWarning] = []  # the catch-all kinds that this run has matched
-    for text in dict.fromkeys(result.warnings):
-        remark = coded.get(text)
-        if not isinstance(remark, Suspicion):  # of an earlier or a later release
-            remark = OtherWarning(detail=text)
+    for remark in dict(zip(result.warnings, result.coded_warnings, strict=True)).values():
         new = RunWarning(remark.code, remark.sentence(command), [seed])
 
         kind = next((old for old in known if old.is_like(new) and old not in taken), new)

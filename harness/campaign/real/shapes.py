@@ -10,7 +10,8 @@ from collections.abc import Collection
 from pathlib import Path
 
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.params import DEFAULT_CLIENTS, DEFAULT_RATE, Params
+from telegraft.harness.run.defaults import DEFAULT_CLIENTS
+from telegraft.harness.run.params import DEFAULT_RATE, Params
 from telegraft.harness.shape import Shape
 from telegraft.harness.systems.run_setup import params_of_seed, shape_ranges
 

@@ -7,7 +7,6 @@ import re
 from collections.abc import Iterable
 
 from telegraft.harness.campaign.seeds import SeedWithoutResult
-from telegraft.harness.report import upgrade as earlier
 from telegraft.harness.report.result import Result
 
 _INCIDENTAL_NUMBER = re.compile(r"(?<![\d.,])\b(?![45]\d\d\b(?![.,]\d))\d+([.,]\d+)*")
@@ -28,7 +27,7 @@ def without_numbers(text: str) -> str:
 
 
 def grouped(seeds: Iterable[SeedWithoutResult]) -> list[list[SeedWithoutResult]]:
-    groups: dict[int | str, list[SeedWithoutResult]] = {}
+    groups: dict[int | None, list[SeedWithoutResult]] = {}
     for lost in seeds:
-        groups.setdefault(earlier.kind_of_reason(lost.reason) if lost.like is None else lost.like, []).append(lost)
+        groups.setdefault(lost.like, []).append(lost)
     return list(groups.values())

@@ -42,6 +42,7 @@ from telegraft.harness.campaign.simulated.counterexample import (
 from telegraft.harness.campaign.simulated.processes import Sandbox, run_plans
 from telegraft.harness.campaign.simulated.shrink import Shrinker
 from telegraft.harness.campaign.versions import differences, versions
+from telegraft.harness.report import upgrade
 from telegraft.harness.run.run_folder import NotARunFolder, RunFolder
 from telegraft.harness.run.user_code import CodeFinder
 from telegraft.harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
@@ -155,7 +156,7 @@ def describe_repetition(original: Path, expected: str, found: str, program: str)
     changed: list[str] = []
     with suppress(OSError, ValueError):
         recorded = msgspec.json.decode((original / VERSIONS_FILE).read_bytes(), type=dict[str, str])
-        changed = differences(recorded, versions(program))
+        changed = differences(upgrade.versions(recorded), versions(program))
     edited = "the plan or a file that your code imports" if program else "the plan"
     cause = "; ".join(changed) or f"{edited} was edited, or a run is not deterministic"
     return f"differs from the recorded run: {cause}"

@@ -8,7 +8,7 @@ from telegraft.harness.campaign.real.campaign import Campaign, CampaignRun
 from telegraft.harness.campaign.real.pace import OVERHEAD_S, Pace
 from telegraft.harness.campaign.real.processes import RunOutcome
 from telegraft.harness.campaign.real.shrink import faults_of
-from telegraft.harness.report.result import Result
+from telegraft.harness.report.tests.saved_results import saved_result
 from telegraft.harness.run.run_folder import new_folder
 from telegraft.harness.systems.params import SystemParams
 
@@ -48,7 +48,7 @@ class FakeSystem:
         violation, after = ("", None) if isinstance(result, str) else result
         events = [{"process": "cluster", "f": "leader", "value": {"node": 1}}]
         keys = self.keys_of(plan.params.seed)
-        has_faults = not Result.model_validate({"verdict": "unknown"} | keys).has_failed_control
+        has_faults = not saved_result({"verdict": "unknown"} | keys).has_failed_control
         for fault in faults_of(plan) if has_faults else ():
             value = {"phase": "start", "nodes": fault.order[: fault.count], "description": f"{fault.family} <b>"}
             start = {"process": "nemesis", "f": fault.family, "value": value, "time": STRETCH * fault.start_ms * 10**6}
@@ -67,7 +67,7 @@ class FakeSystem:
             "operations": {"add": {"ok": 5, "fail": 0, "unknown": 0}},
             "faults": {"kill": len(faults_of(plan))},
         }
-        return RunOutcome(folder.path, Result.model_validate(record | keys), elapsed_s)
+        return RunOutcome(folder.path, saved_result(record | keys), elapsed_s)
 
     def campaign(self, out, seeds, **options):
         """Run a campaign, and return its summary."""

@@ -17,10 +17,10 @@ from telegraft.harness.report.crash_findings import announcement, coverage
 from telegraft.harness.report.hints import SyncSuspected
 from telegraft.harness.report.recorded_run import read_run
 from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.report.result import Result
 from telegraft.harness.report.result_keys import CrashFinding, CrashOutcome
 from telegraft.harness.report.scope import CHECK_COMMAND
 from telegraft.harness.report.tests.fixtures import MS, History
+from telegraft.harness.report.tests.saved_results import saved_result
 from telegraft.harness.report.violations import OtherViolation, TwoLeaders
 from telegraft.harness.run.summary import details_text, headline_text, show
 
@@ -64,7 +64,7 @@ def every_output(folder, verdict, record):
     history.send(1, 2, 0, "hello", 1)
     history.add(90_000, "cluster", "info", "end-of-run", {})
     history.write(folder, verdict=verdict)
-    result = Result(verdict=verdict, **record)
+    result = saved_result(verdict=verdict, **record)
     (folder / "verdict.json").write_text(json.dumps(result.record()))
     page = write_report(folder).read_text()
     assert " <b> " not in page
@@ -131,20 +131,22 @@ def test_charts_end_before_the_search(tmp_path):
 
 
 def test_valid_verdict_claims_a_history_and_power_losses_only_if_it_has_checked_them():
-    assert "history" not in screen(Result(verdict="valid", guarantee=CHECK_COMMAND, **keys()))
+    assert "history" not in screen(saved_result(verdict="valid", guarantee=CHECK_COMMAND, **keys()))
     outcome = CrashOutcome(nodes=3, states=["kill", "ext4", "posix"], checked=2)
     assert "2 states of a power loss on all nodes" in coverage(outcome)
 
 
 def test_violation_of_the_real_kills_is_shown_beside_a_finding():
     found = [CrashFinding(**BROKEN).violation, TwoLeaders(term=4, nodes=[1, 2])]
-    assert "both led term 4" in screen(Result(verdict="invalid", **keys(BROKEN) | {"coded_violations": found}))
+    assert "both led term 4" in screen(saved_result(verdict="invalid", **keys(BROKEN) | {"coded_violations": found}))
 
 
 @pytest.mark.parametrize("record", [KILLS, keys()])
 def test_violation_of_the_real_kills_gets_their_hints_but_no_advice_to_shrink(record):
     found = [OtherViolation(anomaly="lost-write", detail="gone", at_s=1)]
-    result = Result(verdict="invalid", coded_violations=found, active_faults=["kill"], unsynced_writes_lost=1, **record)
+    result = saved_result(
+        verdict="invalid", coded_violations=found, active_faults=["kill"], unsynced_writes_lost=1, **record
+    )
     result.suspect_syncs()
     assert result.hint_sentences(HARNESS_RUN, SyncSuspected)
     assert "harness shrink" not in screen(result)
@@ -161,7 +163,9 @@ def test_campaign_merges_a_bug_whichever_member_it_broke(tmp_path):
     ]
     known = {}
     for seed, finding in enumerate(findings, 1):
-        add_findings(known, SimpleNamespace(result=Result(verdict="invalid", **keys(finding)), folder=tmp_path), seed)
+        add_findings(
+            known, SimpleNamespace(result=saved_result(verdict="invalid", **keys(finding)), folder=tmp_path), seed
+        )
     assert [finding.seeds for alike in known.values() for finding in alike] == [[1, 2, 3], [4], [5]]
 
 

@@ -10,7 +10,7 @@ from telegraft.harness.campaign.real import processes
 from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.seeds import BaseSummary, SeedWithoutResult, run_seeds
 from telegraft.harness.campaign.tests.fake_system import FakeSystem, params_of
-from telegraft.harness.report.result import Result
+from telegraft.harness.report.tests.saved_results import saved_result
 
 WAIT_S = 60
 
@@ -25,7 +25,7 @@ def supervised(monkeypatch, tmp_path):
     def supervise(keys, *, interrupted=False, deadline=math.inf):
         async def run(params, out, display, kind, *, report, deadline):
             display.expect_delay(WAIT_S)
-            result = Result.model_validate({"reason": "why", **keys})
+            result = saved_result({"reason": "why", **keys})
             return SimpleNamespace(folder=SimpleNamespace(path=tmp_path), result=result, interrupted=interrupted)
 
         monkeypatch.setattr(processes, "run", run)
@@ -70,7 +70,7 @@ class Reporting(FakeSystem):
         outcome = super()._record(plan, result, elapsed_s)
         if plan.params.seed != 2:
             return outcome
-        return RunOutcome(outcome.folder, Result.model_validate(outcome.result.record() | self.keys), elapsed_s)
+        return RunOutcome(outcome.folder, saved_result(outcome.result.record() | self.keys), elapsed_s)
 
 
 @pytest.mark.parametrize(

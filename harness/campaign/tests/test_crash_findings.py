@@ -16,8 +16,8 @@ from telegraft.harness.campaign.tests.test_run_evidence import LOST, outputs
 from telegraft.harness.report.crash_findings import shown_findings
 from telegraft.harness.report.crash_section import crash_section
 from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.report.result import Result
 from telegraft.harness.report.result_keys import CrashFinding
+from telegraft.harness.report.tests.saved_results import saved_result
 from telegraft.harness.run.summary import details_text, headline_text, show
 from telegraft.harness.systems.history_calls import contradiction_lines
 
@@ -45,7 +45,7 @@ def only_crash_images(monkeypatch):
 
 
 def test_run_shows_each_finding_in_every_output():
-    result = Result(verdict="invalid", reason="why", **keys(UNREADABLE, LOSS, checked=3))
+    result = saved_result(verdict="invalid", reason="why", **keys(UNREADABLE, LOSS, checked=3))
     console = Console(file=io.StringIO(), width=60)
     show(result, HARNESS_RUN, console)
     page = crash_section(shown_findings(result), [])
@@ -60,7 +60,7 @@ def test_run_shows_each_finding_in_every_output():
 
 
 def test_page_offers_no_start_on_a_removed_image(tmp_path):
-    assert START not in crash_section(shown_findings(Result(verdict="invalid", **keys(LOSS)), tmp_path), [])
+    assert START not in crash_section(shown_findings(saved_result(verdict="invalid", **keys(LOSS)), tmp_path), [])
 
 
 def test_campaign_shows_each_finding_once_and_keeps_its_image(tmp_path):
@@ -117,19 +117,21 @@ def test_valid_campaign_counts_its_failed_calls_and_claims_no_crashes(tmp_path):
 
 def test_remote_images_keep_their_empty_folders(tmp_path):
     (tmp_path / "there/crash-images/1/data/wal").mkdir(parents=True)
-    RunOutcome(tmp_path / "here", Result(verdict="invalid"), crash_images=pack_images(tmp_path / "there")).unpack()
+    RunOutcome(
+        tmp_path / "here", saved_result(verdict="invalid"), crash_images=pack_images(tmp_path / "there")
+    ).unpack()
     assert (tmp_path / "here/crash-images/1/data/wal").is_dir()
 
 
 def test_power_loss_names_what_was_lost():
     lost = "snap was gone (4 bytes before, absent after)"
     finding = CrashFinding(state="posix", calls=["write wal (9 times)"], next_call="write wal", lost=lost, reason="x")
-    claim = Result(verdict="invalid", **keys(finding)).violation.claim
+    claim = saved_result(verdict="invalid", **keys(finding)).violation.claim
     assert claim == "after a power loss between two calls of `write wal` (snap was gone), x"
 
 
 def test_failed_restart_quotes_its_log():
-    result = Result(verdict="invalid", **keys(UNREADABLE | {"log": ["in <module>"]}))
+    result = saved_result(verdict="invalid", **keys(UNREADABLE | {"log": ["in <module>"]}))
     assert "in <module>" in details_text(result)
     assert "in &lt;module&gt;" in crash_section(shown_findings(result), [])
 
@@ -158,5 +160,7 @@ def test_one_error_is_a_finding_for_each_place_of_a_kill(tmp_path, state, seeds)
     known = {}
     for seed, file in enumerate(["log-1", "index", "log-2"], 1):
         finding = UNREADABLE | {"state": state, "calls": [f"openat {file}"], "next_call": f"write {file}"}
-        add_findings(known, SimpleNamespace(result=Result(verdict="invalid", **keys(finding)), folder=tmp_path), seed)
+        add_findings(
+            known, SimpleNamespace(result=saved_result(verdict="invalid", **keys(finding)), folder=tmp_path), seed
+        )
     assert [finding.seeds for alike in known.values() for finding in alike] == seeds

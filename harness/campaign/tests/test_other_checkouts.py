@@ -4,12 +4,14 @@ import json
 import pickle
 import shutil
 import sys
+from dataclasses import replace
 from hashlib import blake2b
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
+from linearizability.models.register import CasRegister
 from telegraft.harness import cli
 from telegraft.harness.campaign.simulated.campaign import Campaign, run_campaign
 from telegraft.harness.campaign.simulated.replay import load_campaign
@@ -19,6 +21,7 @@ from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.run.run_folder import create, new_folder
 from telegraft.harness.run.user_code import CodeFinder, CodeNotFound, save_code
 from telegraft.harness.run.wrappers import Wrapper, read_wrapper, write_wrapper
+from telegraft.harness.simulation.service.definition import Service
 from telegraft.harness.simulation.service.loading import load_service
 from telegraft.harness.systems.params import params_for
 from telegraft.harness.systems.registry import load
@@ -173,7 +176,7 @@ def test_downloaded_simulation_has_no_absolute_path_and_gets_the_local_file(ci, 
 
 @pytest.mark.long
 def test_service_of_a_test_is_imported_from_the_local_checkout(ci, laptop, monkeypatch):
-    described = Wrapper("wrapped", "shop_test", str(ci / FILE), (str(ci / "src"),), "module.service")
+    described = Wrapper("wrapped", "shop_test", str(ci / FILE), (str(ci / "src"),), "service")
     wrapper = write_wrapper(described, ci / "runs")
     run = shutil.copytree(simulated(service=str(wrapper)), laptop / "run")
     assert files_that_name(ci, ci / "runs") == []
@@ -220,6 +223,37 @@ def test_released_wrapper_imports_from_the_local_checkout(ci, laptop, monkeypatc
 
     wrapper = read_wrapper(Path(CodeFinder(laptop / RUN).file(str(file))))
     assert (wrapper.file, wrapper.paths) == (str(laptop / FILE), (str(laptop), str(laptop / "checks")))
+
+
+def wrapper_of_format_1(ci, **description):
+    """Its code imports a module that no longer exists."""
+    fields = {"module": "shop_test", "file": str(ci / FILE), "paths": [], "expression": ""} | description
+    text = f"# {json.dumps(fields)}\nfrom harness.run.wrappers import import_module_at\n"
+    file = ci / "runs/adapters" / blake2b(text.encode(), digest_size=6).hexdigest() / f"{fields['name']}.py"
+    file.parent.mkdir(parents=True)
+    file.write_text(text)
+    return str(file)
+
+
+def test_wrapper_of_format_1_can_be_given_to_a_command(ci, request):
+    request.addfinalizer(lambda: sys.modules.pop("shop_test", None))
+    assert load(wrapper_of_format_1(ci, name="Shop")).workload.__code__.co_filename == str(ci / FILE)
+
+    service = load_service(wrapper_of_format_1(ci, name="wrapped", expression="module.service"))
+    assert service.operations.__code__.co_filename == str(ci / FILE)
+
+
+def test_pickled_service_outlives_the_modules_of_our_classes(ci, request):
+    request.addfinalizer(lambda: sys.modules.pop("shop_test", None))
+    original = load_service(wrapper_of_format_1(ci, name="wrapped", expression="module.service"))
+    pickled = pickle.dumps(replace(original, model=CasRegister()), protocol=0)
+    pickled = pickled.replace(Service.__module__.encode(), b"harness.simulation.service.definition")
+    pickled = pickled.replace(CasRegister.__module__.encode(), b"linearizability.models.cas_register")
+    wrapper = wrapper_of_format_1(ci, name="wrapped", expression=f"pickle.loads({pickled!r})")
+
+    for file in (wrapper, CodeFinder(ci / RUN).file(wrapper)):
+        service = load_service(file)
+        assert (type(service.model), service.operations.__name__) == (CasRegister, "order")
 
 
 @pytest.fixture

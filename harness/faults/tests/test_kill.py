@@ -17,7 +17,7 @@ from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
 from telegraft.harness.faults.tests.support import observed, plan, system, target
-from telegraft.harness.run.params import RUNS
+from telegraft.harness.run.defaults import RUNS
 from telegraft.harness.run.recorder import Recorder
 
 BOTH = ("kill", "power-loss")

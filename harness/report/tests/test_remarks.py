@@ -10,6 +10,7 @@ import typer.main
 from telegraft.harness.report.hints import FaultsNotTried, TryAgain
 from telegraft.harness.report.remarks import HARNESS_RUN, KINDS, Command, Doubt, Hint, Remark, Suspicion
 from telegraft.harness.report.result import Result
+from telegraft.harness.report.tests.saved_results import saved_result
 from telegraft.harness.report.violations import Violation
 from telegraft.impl.cli.app import build
 
@@ -104,11 +105,11 @@ LOSS = {"unsynced_writes_lost": 4, "beyond_ext4": [], "startup_names_lost": ["wa
         ("valid", {"rate": {"harness_limit": "it was saturated"}}, ["rate-limited"]),
         ("valid", SYSTEM | LOSS | {"faults_not_tried": ["pause"]}, ["faults-not-tried", "cover-more"]),
         ("valid", SYSTEM | {"adapter": {"works": True}}, []),
-        ("invalid", SYSTEM | LOSS, ["sync-suspected", "startup-names-lost", "files-lost"]),
+        ("invalid", SYSTEM | LOSS, ["startup-names-lost", "files-lost", "sync-suspected"]),
         ("invalid", LOSS | {"anomaly": "failed-restart"}, ["startup-names-lost", "files-lost"]),
     ],
 )
 def test_hints_follow_from_the_keys_and_are_not_repeated_by_reading(verdict, keys, codes):
-    record = Result.model_validate({"verdict": verdict} | keys).record()
+    record = saved_result({"verdict": verdict} | keys).record()
     assert [hint["code"] for hint in record["coded_hints"]] == codes
     assert Result.model_validate(record).record() == record

@@ -4,7 +4,7 @@ import pytest
 
 from telegraft.harness.report.doubts import FaultsMissed, NoProgress
 from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.report.result import Result
+from telegraft.harness.report.tests.saved_results import saved_result
 
 STUCK = NoProgress(detail="no write")
 MISSED = FaultsMissed(
@@ -22,7 +22,10 @@ MISSED = FaultsMissed(
     ],
 )
 def test_a_reason_is_reworded_only_if_it_came_from_a_code(keys, shown):
-    assert Result(reason="linearizable; stored", history_reason="linearizable", **keys).reason_for(HARNESS_RUN) == shown
+    assert (
+        saved_result(reason="linearizable; stored", history_reason="linearizable", **keys).reason_for(HARNESS_RUN)
+        == shown
+    )
 
 
 @pytest.mark.parametrize(
@@ -30,16 +33,16 @@ def test_a_reason_is_reworded_only_if_it_came_from_a_code(keys, shown):
     [({"lost": "2 are missing"}, "why"), ({"lost": "2 are missing", "history_reason": "own"}, "own"), ({}, "")],
 )
 def test_only_an_old_result_gets_keys_from_its_sentences(keys, history_reason):
-    assert Result(verdict="invalid", reason="2 are missing: why", **keys).history_reason == history_reason
+    assert saved_result(verdict="invalid", reason="2 are missing: why", **keys).history_reason == history_reason
 
 
-@pytest.mark.parametrize(("lost", "hints"), [(0, []), (1, ["sync-suspected", "files-lost"])])
+@pytest.mark.parametrize(("lost", "hints"), [(0, []), (1, ["files-lost", "sync-suspected"])])
 def test_a_power_loss_is_suspected_only_if_it_lost_something(lost, hints):
-    result = Result(verdict="invalid", unsynced_writes_lost=lost, beyond_ext4=[])
+    result = saved_result(verdict="invalid", unsynced_writes_lost=lost, beyond_ext4=[])
     assert [hint.code for hint in result.coded_hints] == hints
 
 
 def test_a_saved_warning_whose_code_is_gone_keeps_its_text():
     coded = [{"code": "tiers-idle", "tiers": ["db"], "detail": "idle"}, {"code": "about-file", "detail": "a typo"}]
-    result = Result.model_validate({"verdict": "valid", "warnings": ["idle", "a typo"], "coded_warnings": coded})
+    result = saved_result({"verdict": "valid", "warnings": ["idle", "a typo"], "coded_warnings": coded})
     assert result.record()["coded_warnings"] == [{"code": "warning", "detail": "idle"}, coded[1]]

@@ -1,7 +1,7 @@
 """Writes and renders the content of a verdict.json, which tests vary key by key."""
 
 from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.report.result import Result
+from telegraft.harness.report.tests.saved_results import saved_result
 from telegraft.harness.run import summary
 from telegraft.harness.run.verdict import result_of
 
@@ -15,12 +15,12 @@ def sentences(remarks):
 
 
 def headline(record):
-    return summary.headline(Result.model_validate(record), HARNESS_RUN)
+    return summary.headline(saved_result(record), HARNESS_RUN)
 
 
 def headline_text(record):
-    return summary.headline_text(Result.model_validate(record), HARNESS_RUN)
+    return summary.headline_text(saved_result(record), HARNESS_RUN)
 
 
 def show(record, console):
-    summary.show(Result.model_validate(record), HARNESS_RUN, console)
+    summary.show(saved_result(record), HARNESS_RUN, console)

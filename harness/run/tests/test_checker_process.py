@@ -69,7 +69,7 @@ def test_the_words_of_a_model_reach_the_run_as_plain_text(tmp_path, monkeypatch)
 
 def test_a_run_without_a_verdict_is_advised_to_check_its_folder(tmp_path):
     with pytest.raises(ReportError, match=f"run `telegraft check {tmp_path}`"):
-        read_verdict(tmp_path / "verdict.json")
+        read_verdict(tmp_path)
 
 
 def test_a_read_of_a_failed_transaction_is_invalid_at_its_level(tmp_path):

@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.run.defaults import RUNS
 from telegraft.harness.run.job_flow import JobFlow
-from telegraft.harness.run.params import RUNS
 from telegraft.harness.run.workload import Request
 from telegraft.harness.systems.params import params_for
 

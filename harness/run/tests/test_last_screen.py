@@ -13,10 +13,11 @@ from rich.console import Console
 
 from linearizability.checker import _valid_reason
 from telegraft.harness.cli import recorded_result
-from telegraft.harness.report.upgrade import first_sentence
 from telegraft.harness.report.remarks import HARNESS_RUN
 from telegraft.harness.report.result import Result
 from telegraft.harness.report.scope import scope_of
+from telegraft.harness.report.tests.saved_results import saved_result
+from telegraft.harness.report.upgrade import first_sentence
 from telegraft.harness.run.summary import details_text, headline_text, show
 from telegraft.harness.systems.adapter_calls import describe_error
 from telegraft.harness.systems.system import NotConnected, NotDone, UnknownOutcome
@@ -27,7 +28,7 @@ each_recording = pytest.mark.parametrize("name", sorted(folder.name for folder i
 
 
 def recorded(name: str, **changes: Any) -> Result:
-    return Result.model_validate(json.loads((RECORDINGS / name / "verdict.json").read_text()) | changes)
+    return saved_result(json.loads((RECORDINGS / name / "verdict.json").read_text()) | changes)
 
 
 def screen(result: Result, replayed: Result | None = None) -> list[str]:
@@ -118,7 +119,7 @@ def test_a_failed_check_has_its_time_and_no_count() -> None:
     reason = "after the workload, `check` exited with 1"
     check = {"verdict": "invalid", "reason": reason, "failed_ns": 5_200_000_000}
     keys = {"anomaly": "failed-check", "violations": {"failed-check": 1}, "reason": reason, "check": check}
-    lines = screen(Result.model_validate({"verdict": "invalid"} | keys))
+    lines = screen(saved_result({"verdict": "invalid"} | keys))
     assert lines[0] == f"INVALID  Failed check at 5.2 s: {reason}."
     assert "Found at least" not in "".join(lines)
 

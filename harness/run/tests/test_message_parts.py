@@ -12,6 +12,7 @@ from telegraft.harness.message import as_message, joined, prefixed, suffixed, wi
 from telegraft.harness.report import doubts, hints
 from telegraft.harness.report.remarks import HARNESS_RUN, KINDS, Doubt, Problem
 from telegraft.harness.report.result import Result
+from telegraft.harness.report.tests.saved_results import saved_result
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.summary import details_text, headline_text, show
 from telegraft.harness.run.tests.conclusion import concluded, idle_run
@@ -124,12 +125,12 @@ def test_a_valid_reason_is_shown_unless_its_maker_calls_it_usual(run):
 
 
 def test_a_reason_that_was_replaced_in_a_saved_run_is_shown(run):
-    valid = Result.model_validate(concluded(run, USUAL)[1] | {"reason": ROW})
+    valid = saved_result(concluded(run, USUAL)[1] | {"reason": ROW})
     assert screen(valid)[1].endswith(f"{ROW[1:]}.")
     assert headline_text(valid, HARNESS_RUN).count(ROW[1:]) == 1
 
     run.add_doubt(Problem(detail="no table"))
-    lines = screen(Result.model_validate(concluded(run, USUAL)[1] | {"reason": ROW}))
+    lines = screen(saved_result(concluded(run, USUAL)[1] | {"reason": ROW}))
     assert lines[0].endswith(f"{ROW}.")
     assert lines[1:3] == ["Other doubts:", "  - no table"]
 
@@ -149,6 +150,6 @@ def test_what_was_not_checked_is_data(run):
 def test_the_successes_of_a_stored_smoke_test_stay_hidden_after_rewording(run):
     adapter = {"works": True, "hints": ["as it was worded then", "no leader"]}
     keys = {"adapter": adapter, "coded_hints": [hints.AdapterWorks(detail="add 5")]}
-    lines = screen(Result.model_validate(concluded(run, USUAL)[1] | keys))
+    lines = screen(saved_result(concluded(run, USUAL)[1] | keys))
     assert "No leader." in lines
     assert "As it was worded then." not in lines

@@ -61,7 +61,7 @@ def test_replay_of_an_earlier_release_keeps_its_rule(seed, keeps, tmp_path):
     assert load_params(folder.path).first_start == params.first_start
 
     saved = json.loads(folder.params.read_text())
-    del saved["first_start"]
+    del saved["format"], saved["first_start"]
     folder.params.write_text(json.dumps(saved))
     replayed = load_params(folder.path)
     disk = disk_of(replayed, tmp_path, schedule.faults)

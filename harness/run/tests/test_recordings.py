@@ -18,10 +18,11 @@ from telegraft.harness.faults.outage import is_outage
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.report.counts import totals_sentence
 from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.report.result import Result
-from telegraft.harness.run.params import RUNS
+from telegraft.harness.report.tests.saved_results import saved_result
+from telegraft.harness.run.defaults import RUNS
 from telegraft.harness.run.run_folder import RunFolder, load_params, load_schedule, replay_command
 from telegraft.harness.run.summary import headline_text, show
+from telegraft.harness.tests.released_folders import recorded_parameters
 
 FOLDERS = sorted(Path(__file__).with_name("recordings").iterdir())
 
@@ -47,9 +48,7 @@ def test_fixed_seeds_give_the_recorded_schedules(folder):
 
 def test_the_parameters_are_saved_and_repeated_as_recorded(folder):
     params = load_params(folder)
-    environment = ("telegraft", "python", "system", "started")
-    recorded = {key: value for key, value in read(folder / "params.json").items() if key not in environment}
-    assert recorded.items() <= params.saved().items()
+    assert recorded_parameters(folder).items() <= params.saved().items()
 
     # A recording has a schedule only if its parameters do not give it, as when tiers add their links.
     schedule = load_schedule(folder, params) if (folder / "schedule.json").exists() else draw_schedule(params)
@@ -59,14 +58,14 @@ def test_the_parameters_are_saved_and_repeated_as_recorded(folder):
 
 def test_the_result_knows_every_recorded_key_and_writes_it_unchanged(folder):
     recorded = read(folder / "verdict.json")
-    result = Result.model_validate(recorded)
+    result = saved_result(recorded)
     assert not result.model_extra
     written = {key: value for key, value in result.record().items() if key in recorded}
     assert json.dumps(written, sort_keys=True) == json.dumps(recorded, sort_keys=True)  # which tells 8 from 8.0
 
 
 def test_the_verdict_gives_the_recorded_screen_and_ci_report(folder):
-    result = Result.model_validate(read(folder / "verdict.json"))
+    result = saved_result(read(folder / "verdict.json"))
     console = Console(file=io.StringIO(), width=100)
     show(result, HARNESS_RUN, console)
     lines = [line.rstrip() for line in console.file.getvalue().splitlines()]

@@ -51,6 +51,7 @@ def test_scripted_day_is_loaded_with_its_own_parameter_type(tmp_path: Path) -> N
     assert load_params(path) == params
     written = json.loads((path / "params.json").read_text())
     assert written.pop("kind") == "day"
+    del written["format"]
     (path / "params.json").write_text(json.dumps(written))  # as folders were before they had a kind
     assert load_params(path) == params
 

@@ -18,6 +18,7 @@ from telegraft.harness.report.hints import JobsNotArrived, ProcessingStopped
 from telegraft.harness.report.remarks import HARNESS_RUN, KINDS
 from telegraft.harness.report.result import Result
 from telegraft.harness.report.result_keys import CrashFinding, PowerLossKeys, SystemKeys
+from telegraft.harness.report.tests.saved_results import saved_result
 from telegraft.harness.report.violations import Violation
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.summary import headline_text, show
@@ -130,7 +131,7 @@ def test_rewording_a_claim_changes_nothing_else(violation, monkeypatch):
 def test_rewording_a_claim_adds_no_violation_to_an_earlier_run(monkeypatch):
     monkeypatch.setattr(violations.FailedRestart, "claim", "node 1 stays down")
     text = "node 1 cannot restart after kill -9. Its error: bad page"
-    result = Result.model_validate({"verdict": "invalid", "reason": text, "failed_restarts": [text]})
+    result = saved_result({"verdict": "invalid", "reason": text, "failed_restarts": [text]})
     assert [violation.code for violation in result.coded_violations] == ["failed-restart"]
 
 

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import inspect
+import io
+import pickle
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from telegraft.harness.run.wrappers import import_file as import_file  # saved wrappers import it from here
+from linearizability.models import BUILT_IN as BUILT_IN_MODELS
+from linearizability.models import OTHER_GUARANTEES, find
+from linearizability.saved_runs.model_names import stable_name
+from telegraft.harness.run.wrappers import import_file, read_wrapper, restore_import_path
 from telegraft.harness.simulation.service.definition import Service
 from telegraft.harness.simulation.service.diagnosis import ServiceUnusable, described
 from telegraft.impl.embedded.machine import DIGEST_ADVICE, has_digest
@@ -33,9 +38,9 @@ def load_service(reference: str) -> Service:
 
     file, name = split_reference(reference)
     with blaming(f"{file} cannot be loaded"):
-        module = import_file(file, f"_service_{Path(file).stem.replace('.', '_')}")
+        variables = _variables_of(file)
 
-    services = {key: value for key, value in vars(module).items() if isinstance(value, Service)}
+    services = {key: value for key, value in variables.items() if isinstance(value, Service)}
     if not services:
         raise ServiceUnusable(f"{file} has no `service = Service(...)`; see `telegraft manual embedding/simulation`")
     if not name and len(services) == 1:
@@ -48,6 +53,29 @@ def load_service(reference: str) -> Service:
     if service.upgrade is not None:
         _check_machine(service.upgrade)
     return service
+
+
+def _variables_of(file: str) -> dict[str, Any]:
+    wrapper = read_wrapper(Path(file))
+    if wrapper is None:
+        return vars(import_file(file, f"_service_{Path(file).stem.replace('.', '_')}"))
+
+    restore_import_path(wrapper)
+    module = import_file(wrapper.file, wrapper.module)
+    if wrapper.pickled:
+        return {"service": _Unpickler(io.BytesIO(wrapper.pickled)).load()}
+    return {"service": getattr(module, wrapper.variable)}
+
+
+class _Unpickler(pickle.Unpickler):
+    """Finds our classes by their names alone, because a saved run outlives the modules that define them."""
+
+    def find_class(self, module: str, name: str) -> Any:
+        if name == Service.__name__ and module.removeprefix("telegraft.").startswith("harness.simulation."):
+            return Service
+        if (model := stable_name(f"{module}:{name}")) in (*BUILT_IN_MODELS, *OTHER_GUARANTEES):
+            return type(find(model))
+        return super().find_class(module, name)
 
 
 @contextmanager

@@ -15,7 +15,8 @@ from telegraft.harness.message import as_message, joined
 from telegraft.harness.report import doubts, hints
 from telegraft.harness.report.remarks import NO_COMMAND, Hint
 from telegraft.harness.report.result_keys import SmokeTest, SystemKeys
-from telegraft.harness.run.params import DEFAULT_NODES, RUNS, SYSTEM_FILES
+from telegraft.harness.run.defaults import RUNS
+from telegraft.harness.run.params import DEFAULT_NODES, SYSTEM_FILES
 from telegraft.harness.run.recorder import Tally
 from telegraft.harness.run.verdict import Findings
 from telegraft.harness.systems.checks.check import Check

@@ -19,8 +19,8 @@ from telegraft.harness.cluster.restart_policy import RestartPolicy
 from telegraft.harness.cluster.topology import FRONT, host_names
 from telegraft.harness.run.adapter_error import AdapterError
 from telegraft.harness.run.built_in_workloads import WORKLOADS
+from telegraft.harness.run.defaults import DEFAULT_CLIENTS
 from telegraft.harness.run.load_workload import LOAD, LOAD_TIMEOUT_S, LoadWorkload
-from telegraft.harness.run.params import DEFAULT_CLIENTS
 from telegraft.harness.run.recorded_calls import PINNED_WRITERS
 from telegraft.harness.run.words import Words
 from telegraft.harness.run.workload import Workload

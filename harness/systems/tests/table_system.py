@@ -5,6 +5,7 @@ import trio
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.display import Display
+from telegraft.harness.run.params import Checker
 from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.run.run_folder import create
 from telegraft.harness.systems import System
@@ -57,7 +58,8 @@ class Table(System):
 
 def system_run(system, folder, history, **changes):
     params = SystemParams(seed=1, clients=4, adapter=str(SMALL), model="register", operations=("read", "write"))
-    params = params.model_copy(update=changes)
+    checker = Checker(model=changes.get("model", "register"), partition_by="key")
+    params = params.model_copy(update={"checker": checker} | changes)
     schedule = draw_schedule(params)
     run = SystemRun(params, schedule, create(folder, params, schedule), Recorder(history, lanes=4), Display())
     run.system = system

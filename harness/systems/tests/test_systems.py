@@ -29,7 +29,7 @@ from telegraft.harness.run.built_in_workloads import MIXES
 from telegraft.harness.run.checker_process import HistoryCheck, check_history
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.keyed_workload import KeyedWorkload
-from telegraft.harness.run.params import DEFAULT_FAULTS
+from telegraft.harness.run.params import Checker
 from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.run.run_folder import create, load_params
 from telegraft.harness.run.tests.records import sentences, show, verdict_record
@@ -120,10 +120,6 @@ def test_an_option_that_would_have_no_effect_is_refused(chosen, option, output, 
         (["--faults", "clock-step"], "ran with clock-step"),
         (["--faults", "kill,disk-slow,disk-failing"], "ran with kill, disk-slow, disk-failing"),
         (["--faults", "all,disk-hung"], "ran with kill, pause, partition, client-link, disk-hung"),
-        (
-            ["--faults", ",".join(DEFAULT_FAULTS)],
-            "ran with kill, pause, partition, client-link",
-        ),  # was the default once
         (["--faults", "disk-full,disk-slow"], "this system does not support disk-full"),
         (["--faults", "all,disk-full"], "this system does not support disk-full"),
     ],
@@ -317,7 +313,9 @@ def test_wrong_answers_without_faults_point_to_the_adapter(make_run):
 
 def test_a_run_names_its_adapters_restart_as_a_possible_cause_of_lost_writes(make_run):
     run, own = make_run(), (AdapterFault("reinstall", "wipe", restarts_node=True),)
-    run.params = run.params.model_copy(update={"model": "set", "checker": None, "adapter_faults": own})
+    run.params = run.params.model_copy(
+        update={"model": "set", "checker": Checker(model="set", partition_by="key"), "adapter_faults": own}
+    )
     with run.folder.history.open("wb") as stream:
         recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
         recorder.invoke(0, "add", request := {"key": "a", "value": 1})

@@ -19,6 +19,7 @@ from typer.testing import CliRunner
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cli import harness_app
 from telegraft.harness.report import write_report
+from telegraft.harness.report.tests.saved_results import saved_result
 from telegraft.harness.run.built_in_workloads import WORKLOADS
 from telegraft.harness.run.checker_process import check_history, check_in_subprocess
 from telegraft.harness.run.keyed_workload import KeyedWorkload
@@ -456,7 +457,7 @@ def test_the_level_to_check_is_an_option(tmp_path):
 )
 def test_an_expected_verdict_can_name_the_anomaly(expected, found, status):
     record = {"verdict": "invalid" if found else "valid", "core": [1, 2], "violations": dict.fromkeys(found, 1)}
-    assert expected_verdicts.status_of(record, expected) == status
+    assert expected_verdicts.status_of(saved_result(record).record(), expected) == status
 
 
 # --- runs ---

@@ -1,4 +1,4 @@
-"""Has a release record two short fault-injection runs: a valid one of the chat, and an invalid one of a service."""
+"""Has a release record short runs: a valid one of the chat, an invalid one of a service, and one with ``load``."""
 
 from __future__ import annotations
 
@@ -51,9 +51,22 @@ read.request = "GET /$key"
 healthy.request = "GET /"
 """
 
+CALL = """import os
+from urllib.request import urlopen
+
+urlopen(f"http://{os.environ['HOST']}:{os.environ['PORT']}/").close()
+"""
+
+APPLICATION = """command = "python3 $here/server.py"
+port = 8000
+load = "python3 $here/call.py"
+check = "python3 $here/call.py"
+"""
+
 RUNS = {
     "chat": ("--faults kill --duration 8 --clients 2 --chats 2 --rate 15", 0),
     "service": ("--faults pause --duration 6 --clients 3 --rate 10 --system service.toml", 1),
+    "load": ("--faults none --duration 2 --nodes 1 --clients 1 --rate 3 --system application.toml", 0),
 }
 """By the name of its folder, the options of each run and its exit code."""
 
@@ -73,6 +86,8 @@ def record(python: Path, project: Path) -> None:
     project.mkdir()
     (project / "server.py").write_text(SERVER, encoding="utf-8")
     (project / "service.toml").write_text(SERVICE, encoding="utf-8")
+    (project / "call.py").write_text(CALL, encoding="utf-8")
+    (project / "application.toml").write_text(APPLICATION, encoding="utf-8")
 
     for name, (options, exit_code) in RUNS.items():
         command = ["harness", "run", "--name", name, "--seed", "3", "--no-report", *options.split()]

@@ -300,7 +300,7 @@ def test_a_run_with_load_is_unknown_and_names_its_own_verdict(tmp_path, own, nam
     replay = folder.path / "replay.txt"
     assert "telegraft check" not in replay.read_text()
     if names_model:
-        replay.write_text(f"Again: telegraft check history.jsonl --model {params.model_name}\n")
+        replay.write_text("Again: telegraft check history.jsonl --model harness.run.load_workload:LoadCalls\n")
         folder.params.unlink()
     records = [{"process": 0, "type": kind, "f": "load", "value": 1} for kind in ("invoke", "ok")]
     records.append({"process": "cluster", "type": "info", "f": "end-of-run"})
@@ -314,7 +314,15 @@ def test_a_run_with_load_is_unknown_and_names_its_own_verdict(tmp_path, own, nam
         assert result["reason"].endswith(f"telegraft harness replay {folder.path}")
         assert (f"own verdict is {own} (rows)" in result["reason"]) == bool(own)
         assert "LoadCalls" not in result["reason"]
-    assert checked(folder.history, "--model", params.model_name)["code"] == 3
+    for model in (params.model_name, "telegraft.harness.run.load_workload:LoadCalls"):
+        assert checked(folder.history, "--model", model)["code"] == 3
+
+
+def test_a_built_in_model_is_found_although_the_module_that_a_run_names_has_moved(tmp_path):
+    result = checked(
+        telegraft_run(tmp_path, "--model linearizability.models.moved:Register --partition name --initial 5")
+    )
+    assert result["code"] == 0
 
 
 def test_code_that_a_run_names_is_not_loaded(tmp_path):
