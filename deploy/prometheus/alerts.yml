@@ -107,7 +107,8 @@ groups:
         annotations:
           summary: "{{ $labels.job }} refuses a process that claims to be node {{ $labels.peer }}"
           description: >-
-            Its data directory is not the one that the cluster knows. Stop that process, or replace the node
+            Its data directory is not the one that the cluster knows, or its version is older than 0.8.0. The log of the
+            other nodes says which. Stop that process, and replace or upgrade the node
             (see `telegraft manual operations/operating`).
 
       - alert: TelegraftAlarm
@@ -191,10 +192,10 @@ groups:
           description: The search index is too far behind. Check the node's CPU and free disk space.
 
       - alert: TelegraftFileQuotaNearLimit
-        # Version 0.6.0 reports only the configured quota. A low disk can reduce the effective one to 0.
+        # A low disk can reduce the effective quota to 0.
         expr: >-
           count by (job) (
-            telegraft_server_file_used_bytes >= 0.9 * (telegraft_server_file_effective_quota_bytes or telegraft_server_file_quota_bytes)
+            telegraft_server_file_used_bytes >= 0.9 * telegraft_server_file_effective_quota_bytes
             and telegraft_server_file_quota_bytes > 0
           )
         for: 5m

@@ -247,7 +247,8 @@ tests:
             exp_annotations:
               summary: telegraft refuses a process that claims to be node 2
               description: >-
-                Its data directory is not the one that the cluster knows. Stop that process, or replace the node
+                Its data directory is not the one that the cluster knows, or its version is older than 0.8.0. The log of the
+                other nodes says which. Stop that process, and replace or upgrade the node
                 (see `telegraft manual operations/operating`).
 
   - name: TelegraftAlarm, where the alarm of a lasts, that of b ends at once, and that of c recurs
@@ -679,6 +680,10 @@ tests:
         values: 850x40 950x40
       - series: telegraft_server_file_quota_bytes{job="telegraft", instance="a"}
         values: 1000x81
+      - series: telegraft_server_file_effective_quota_bytes{job="telegraft", instance="a"}
+        values: 1000x81
+      - series: telegraft_server_file_effective_quota_bytes{job="telegraft-2", instance="b"}
+        values: 0x81
       - series: telegraft_server_file_used_bytes{job="telegraft-2", instance="b"}
         values: 950x81
       - series: telegraft_server_file_quota_bytes{job="telegraft-2", instance="b"}

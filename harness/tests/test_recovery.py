@@ -18,7 +18,7 @@ from telegraft.impl.cli.backup import save
 from telegraft.impl.cli.init import format_node
 from telegraft.impl.cli.recover import recover
 from telegraft.impl.cli.restore import restore
-from telegraft.impl.node.tests.chatting import BEFORE_ADOPTION
+from telegraft.impl.node.tests.chatting import LAST_RELEASE
 from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, ask
 from telegraft.impl.storage.disk import RealDisk
 from telegraft.impl.storage.identity import read_identity
@@ -276,7 +276,7 @@ async def test_branches_of_one_history_are_distinguished_despite_overlapping_tim
 async def test_only_a_restored_cluster_has_files_that_earlier_releases_refuse(tmp_path, virtual_clock, is_restored):
     cluster = ClusterOnDisk(tmp_path / "old", 2)
     for machine in cluster.machines.values():
-        machine.release = BEFORE_ADOPTION
+        machine.release = LAST_RELEASE
     async with cluster.running():
         await Chat().create(cluster)
         backup = await cluster.back_up(1, "backup")

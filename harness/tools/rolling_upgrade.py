@@ -17,7 +17,6 @@ Exit codes: 0 valid, 1 invalid, 2 usage, 3 unknown.
 from __future__ import annotations
 
 import argparse
-import re
 import sys
 import threading
 import traceback
@@ -67,9 +66,6 @@ PHASE_TIMEOUT_S = 120.0
 MAX_LOAD_S = 3600.0
 POLL_S = 0.2
 SHOWN_VIOLATIONS = 10
-
-FEATURES_SINCE = (0, 6)
-"""The first version with everything that ``_use_features`` uses."""
 
 DIFFERENCES = frozenset({"diverged", "disputed"})
 FILE_CONTENT = Random(0).randbytes(600_000)
@@ -217,11 +213,8 @@ async def _inspect(
     if reported != versions:
         raise BenchmarkError(f"the nodes run {reported} instead of {versions}")
 
-    violations = []
-    oldest = min(tuple(map(int, re.findall(r"\d+", each))) for each in versions.values())
-    if oldest >= FEATURES_SINCE:
-        follower = apis[leader_id % len(apis) + 1]  # over the upgrade, each release follows each release
-        violations += await _use_features(follower.url, writer, token, f"newcomer-{new_run_id()}")
+    follower = apis[leader_id % len(apis) + 1]  # over the upgrade, each release follows each release
+    violations = await _use_features(follower.url, writer, token, f"newcomer-{new_run_id()}")
 
     violations += await _compare_states(apis[leader_id])
     for node_id, api in apis.items():

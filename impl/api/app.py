@@ -48,7 +48,6 @@ def create_app(
     environment = environment or Environment()
     subscriptions = getattr(service, "subscriptions", None)
     quotas = quotas or Quotas(0, environment.limits)
-    supports = getattr(service, "supports_schema", Context.supports_schema)
     context = Context(
         request_timeout_s,
         quotas,
@@ -56,7 +55,6 @@ def create_app(
         metrics,
         subscriptions,
         environment,
-        supports_schema=supports,
         cluster_time_ms=getattr(service, "cluster_time_ms", None),
         push=getattr(service, "push_settings", None),
         max_file_bytes=max_file_mib * 2**20,

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from telegraft.impl.chat.store.mentions import MAX_MENTIONS
+from telegraft.impl.chat.text import MAX_MENTIONS
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 BYTES_PER_UNIT = 1024

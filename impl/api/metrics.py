@@ -207,7 +207,7 @@ def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]
     dropped = {peer: link.dropped_messages for peer, link in links}
     counters = {
         "telegraft_network_refused_streams": (
-            "Streams rejected because the peer's data directory is not the known one: replace that peer.",
+            "Streams rejected because of the peer's data directory or its version. The log has the reason.",
             dict.fromkeys(network.links, 0) | node.peer_verifier.refused,
         ),
         "telegraft_network_peer_sent_bytes": ("Bytes sent to a peer.", sent),

@@ -16,8 +16,8 @@ from telegraft.impl.api.request_body import PATTERN_ERRORS
 from telegraft.impl.api.routing import Parameter
 from telegraft.impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
 from telegraft.impl.chat import commands
-from telegraft.impl.chat.search_index import MAX_WORDS, words_in
-from telegraft.impl.chat.text import clean_file_name
+from telegraft.impl.chat.search_index import MAX_WORDS
+from telegraft.impl.chat.text import clean_file_name, words_in
 from telegraft.impl.http import header_formats, limits, problems
 from telegraft.impl.http.client_address import client_address as address_of_client
 from telegraft.impl.http.downloads import ByteRange, requested_range

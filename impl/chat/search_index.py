@@ -45,7 +45,6 @@ from telegraft.impl.chat.store import message_details
 from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
 from telegraft.impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFIX, Connect, make_private
 from telegraft.impl.chat.text import has_terms, indexed_text
-from telegraft.impl.chat.text import words_in as words_in
 from telegraft.impl.runtime import formats
 from telegraft.impl.runtime.byte_limit import take_bytes
 from telegraft.impl.runtime.free_space import FreeBytes, real_free_bytes

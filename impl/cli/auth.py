@@ -464,7 +464,7 @@ def claim(
 def new_claim(
     data_dir: Annotated[Path, typer.Argument(metavar="DATA_DIR", help="The data directory of a running member.")],
     timeout_s: Annotated[
-        int, typer.Option("--deadline", "--timeout", metavar="SECONDS", min=1, help="How long to wait for the node.")
+        int, typer.Option("--deadline", metavar="SECONDS", min=1, help="How long to wait for the node.")
     ] = 30,
 ) -> None:
     """Have a node on this machine create a claim secret, if no administrator can log in. Needs no token.

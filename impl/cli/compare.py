@@ -23,8 +23,7 @@ async def request(api: NodeApi, timeout_s: float) -> Json:
         await api.status()  # a node that hangs must not take the whole time
         result = await api.request("POST", "/v1/cluster/comparisons", None, timeout_s=timeout_s)
     except OperatorError as error:
-        problem = f"{api.url} runs an earlier release: upgrade it" if error.status == 404 else str(error)
-        return {"verdict": "unknown", "index": None, "members": {}, "detail": problem}
+        return {"verdict": "unknown", "index": None, "members": {}, "detail": str(error)}
     confirmed = list(result["members"].values()).count("confirmed")
     return result | {"detail": f"{confirmed} of {len(result['members'])} states confirmed at entry {result['index']}"}
 

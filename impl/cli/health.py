@@ -1,8 +1,8 @@
 """``telegraft cluster health`` and ``member list``: finds out the state of each member, with or without a leader.
 
-The leader's view is the authority, and any node forwards the request for it. Without a leader, or with one of an
-earlier release, the command asks each node for its own status instead. That shows only what this machine can reach,
-and gives no time of last contact. The command also asks each member whose alarms may not have reached the leader.
+The leader's view is the authority, and any node forwards the request for it. Without a leader, the command asks each
+node for its own status instead. That shows only what this machine can reach, and gives no time of last contact. The
+command also asks each member whose alarms may not have reached the leader.
 """
 
 from __future__ import annotations
@@ -83,12 +83,7 @@ async def access_warnings(api: NodeApi, timeout_s: float = math.inf) -> list[str
 
 
 async def _public_view(api: NodeApi) -> Json:
-    try:
-        return await api.request("GET", "/v1/cluster/health", None)
-    except OperatorError as error:
-        if error.status != 404:
-            raise
-        return await api.cluster()  # an earlier release
+    return await api.request("GET", "/v1/cluster/health", None)
 
 
 async def _view(api: NodeApi, ask: Callable[[NodeApi], Awaitable[Json]], timeout_s: float) -> Json | OperatorError:
@@ -115,19 +110,15 @@ async def _complete(
     view["members"] = [UNKNOWN_HEALTH | member for member in view["members"]]
     unknown = [member for member in view["members"] if member["state"] == "unknown"]
     unheard = [member for member in view["members"] if _may_hide_alarms(member)]
-    is_view_complete = not statuses and not unknown
-    if (unknown or unheard) and not statuses:
-        urls = [member["url"] for member in (*unknown, *unheard)]
-        await _survey(api, urls if all(urls) and not unheard else [*urls, *api.urls], statuses, step_s)
-    if is_view_complete:  # the leader already says who is down, and its URLs need not work from this machine
+    if unheard and not statuses:
+        await _survey(api, [*(member["url"] for member in unheard), *api.urls], statuses, step_s)
+        # The leader already says who is down, and its URLs need not work from this machine.
         statuses = {url: status for url, status in statuses.items() if isinstance(status, NodeStatus)}
 
     for member in unheard:
         member |= _alarms_from(statuses, member)
     for member in unknown:
         member |= _health_from(statuses, member, view)
-        if member["behind"] == 0 and member["state"] in ("unreachable", "no-leader"):
-            member["behind"] = 1  # as a leader of this release reports it
     return view | {"status": _verdict(view, silent), "detail": _detail(view, statuses, silent)}
 
 

@@ -3,8 +3,7 @@
 A command's docstring is its description. A paragraph that consists of a title with a colon and indented lines is a
 section: ``Examples:`` has one command per line, and any other has a term and its meaning, separated by two spaces.
 
-The first name of an option is the canonical one; the others are aliases from earlier releases. The help is plain text,
-because importing ``rich`` would double the time that ``--help`` takes.
+The help is plain text, because importing ``rich`` would double the time that ``--help`` takes.
 """
 
 from __future__ import annotations

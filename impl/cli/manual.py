@@ -47,8 +47,7 @@ def matching_names(reference: str) -> list[str]:
     if is_section(reference):
         return []
 
-    # A link within a section has no folder, and a node of an earlier release may cite a page that has moved.
-    return [name for name in names if Path(name).name == Path(path).name]
+    return [name for name in names if Path(name).name == path]  # a link within a section has no folder
 
 
 def suggestions(reference: str) -> list[str]:

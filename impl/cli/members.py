@@ -11,6 +11,7 @@ two in one change. Adding an existing member only updates its address.
 from __future__ import annotations
 
 import math
+import re
 import shlex
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
@@ -23,6 +24,7 @@ from telegraft.impl.client.connections import describe_tls_failure
 from telegraft.impl.client.operator import LEADER_TIMEOUT_S, POLL_S, Json, NodeApi, OperatorError
 from telegraft.impl.node.alarms import FENCED
 from telegraft.impl.node.service import NodeStatus
+from telegraft.impl.runtime.formats import OLDEST_PEER_VERSION
 from telegraft.impl.runtime.stall import run_until_stalled
 from telegraft.impl.storage.incarnation_file import is_same_directory
 
@@ -286,7 +288,7 @@ class ClusterAdmin:
                     "expected_term": group["configuration_term"],
                     "members": [{field: member[field] for field in MEMBER_FIELDS} for member in members],
                     "voters": sorted(voters),
-                    **({"force": True} if self.force else {}),  # earlier releases reject the field
+                    "force": self.force,
                 },
             )
         except OperatorError as error:
@@ -319,10 +321,6 @@ class ClusterAdmin:
             )
 
 
-Group = ClusterAdmin
-"""The released name."""
-
-
 def new_member(status: NodeStatus, cluster: str, url: str) -> Json:
     """Build a member record from a new node's status. Raises ``OperatorError`` if the node cannot join."""
     if status.cluster != cluster:
@@ -330,12 +328,21 @@ def new_member(status: NodeStatus, cluster: str, url: str) -> Json:
             f"the node at {url} belongs to cluster {status.cluster!r}, and this is {cluster!r}: format its data "
             "directory with the right cluster name (telegraft init --join)"
         )
+    if status.version and _numbers_of(status.version) < _numbers_of(OLDEST_PEER_VERSION):
+        raise OperatorError(
+            f"the node at {url} runs version {status.version}, and members refuse any before {OLDEST_PEER_VERSION}: "
+            "start it with the cluster's version"
+        )
     if status.membership in ("removed", "superseded"):
         raise OperatorError(
             f"the node at {url} was a member once, with the same data directory: stop it, move the directory away, "
             "format a new one (telegraft init --join), start it and add it again"
         )
     return {"node_id": status.node_id, "incarnation": str(status.incarnation), "peer": status.peer, "url": url}
+
+
+def _numbers_of(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)]
 
 
 def runs_as(status: NodeStatus, member: Json) -> bool:
@@ -366,7 +373,7 @@ def voters_of(group: Json) -> list[int]:
 def has_or_awaits_vote(group: Json, node_id: int) -> bool:
     """Return whether a node votes, or is a learner only until its repair has ended."""
     member = member_of(group, node_id) or {}
-    return node_id in voters_of(group) or member.get("awaits_vote", False)  # earlier releases omit the field
+    return node_id in voters_of(group) or member.get("awaits_vote", False)
 
 
 def table(group: Json) -> str:

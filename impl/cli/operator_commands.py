@@ -193,9 +193,7 @@ def check_health(
     as_json: JsonOption = False,
     timeout_s: Annotated[
         float,
-        typer.Option(
-            "--deadline", "--timeout", metavar="SECONDS", min=1, max=3600, help="The time limit of one check."
-        ),
+        typer.Option("--deadline", metavar="SECONDS", min=1, max=3600, help="The time limit of one check."),
     ] = 12,
     wait_s: Annotated[
         float, typer.Option("--wait", metavar="SECONDS", min=0, help="Repeat the check this long, until healthy.")
@@ -225,9 +223,7 @@ def compare_states(
     as_json: JsonOption = False,
     timeout_s: Annotated[
         int,
-        typer.Option(
-            "--deadline", "--timeout", metavar="SECONDS", min=1, max=86400, help="How long to wait for the result."
-        ),
+        typer.Option("--deadline", metavar="SECONDS", min=1, max=86400, help="How long to wait for the result."),
     ] = 3600,
 ) -> None:
     """Compare the members' states now. Each node reads all of its data.
@@ -275,7 +271,6 @@ RetryOption = Annotated[
     float | None,
     typer.Option(
         "--deadline",
-        "--timeout",
         metavar="SECONDS",
         callback=_positive,
         help="How long to retry a request. Default: 10, or more on a slow link.",

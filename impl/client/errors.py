@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import trio
-
 from telegraft.impl.chat.commands import Rejected
 from telegraft.impl.client.credentials import redacted
 from telegraft.impl.node import service
@@ -107,10 +105,8 @@ class CertificateUnusable(TelegraftError, certificates.CertificateUnusable):
     """A file that ``TELEGRAFT_CA`` or ``TELEGRAFT_CLIENT_CERTIFICATE`` names cannot be loaded."""
 
 
-class ClientClosed(TelegraftError, trio.RunFinishedError):
+class ClientClosed(TelegraftError):
     """The client or subscription was used after it was closed."""
-
-    # The second base, a ``RuntimeError``, is what earlier releases raised.
 
 
 def _redacted_json(value: Any) -> Any:

@@ -9,9 +9,6 @@ from msgspec.structs import replace
 
 from telegraft.impl.chat.commands import Message
 
-MessageAbout = Message
-"""The name under which versions 0.3.0 to 0.5.0 pickled a message that refers to another."""
-
 
 def as_logged(message: Message) -> Message:
     """Return a message from the client in the form that the log and the specification have."""

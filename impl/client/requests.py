@@ -19,12 +19,12 @@ import msgspec
 
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import Command
-from telegraft.impl.client.errors import Unsendable as Unsendable
+from telegraft.impl.client.errors import Unsendable
 from telegraft.impl.client.exchange import HttpResponse
 from telegraft.impl.http import header_formats
 from telegraft.impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from telegraft.impl.node.service import Consistency
-from telegraft.impl.runtime.formats import CHAT_VERSIONS
+from telegraft.impl.runtime.formats import CHAT_VERSIONS, OLDEST_PEER_FORMAT
 
 _TXN_ID = re.compile(header_formats.TXN_ID_PATTERN)
 _BATCH_BODY = b'{"messages":[%b]}'
@@ -32,8 +32,8 @@ _BATCH_BODY = b'{"messages":[%b]}'
 Decode: TypeAlias = Callable[[bytes], Any]
 """Decodes the body of a 2xx response. Raises ``ValueError`` or ``msgspec.MsgspecError``."""
 
-NEW_ROUTES_SINCE = CHAT_VERSIONS[9].commands
-"""The last released schema version that added routes."""
+NEW_ROUTES_SINCE = CHAT_VERSIONS[OLDEST_PEER_FORMAT].commands + 1
+"""The first schema version whose routes some member of a cluster may lack."""
 
 
 class Request(NamedTuple):
@@ -231,7 +231,7 @@ def _object_of(kind: Any) -> Any:
         return _object_of(get_args(kind)[0]) | None
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         fields = [
-            # Nodes of an earlier release omit fields that have a default.
+            # A response may omit a field that has a default.
             (field.name, _object_of(field.type), *([] if field.required else [field.default]))
             for field in msgspec.structs.fields(kind)
         ]
@@ -391,24 +391,6 @@ def _timeline(body: bytes) -> commands.Timeline:
     return commands.Timeline(page.items, page.as_of, page.position, page.previous or 0, page.next or 0)
 
 
-_decode_own_chat = decoder(commands.OwnChat)
-_decode_own_chats = decoder(commands.OwnChats)
-
-
-def _own_chat(body: bytes) -> commands.OwnChat:
-    return _with_level(_decode_own_chat(body))
-
-
-def _own_chats(body: bytes) -> commands.OwnChats:
-    page = _decode_own_chats(body)
-    return commands.OwnChats(tuple(map(_with_level, page.items)), page.as_of)
-
-
-def _with_level(chat: commands.OwnChat) -> commands.OwnChat:
-    """A node of an earlier release reports only whether a chat is muted."""
-    return msgspec.structs.replace(chat, notify="none") if chat.muted else chat
-
-
 def plugin_reply(body: bytes) -> Any:
     """Decode the JSON value that the plug-in state machine returned."""
     response = json.loads(body)
@@ -434,8 +416,6 @@ _DECODERS: dict[tuple[type, ...], Decode] = {
     (commands.ChatCreated, commands.ChatFound): _either("created", commands.ChatCreated, commands.ChatFound),
     (commands.Messages,): messages,
     (commands.Missed,): missed_of,
-    (commands.OwnChat,): _own_chat,
-    (commands.OwnChats,): _own_chats,
     (commands.Roles,): _roles,
     (commands.Timeline,): _timeline,
     (commands.FoundMessages,): found_messages,

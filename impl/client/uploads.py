@@ -203,12 +203,7 @@ class FileSender:
         """
         self._failed_runs += 1
         self._short_runs_left = math.inf if isinstance(error, RequestInvalid) else SHORT_RUNS**self._failed_runs
-
-        is_earlier_release = (
-            isinstance(error, RequestInvalid) and error.problem.get("limit_bytes") == commands.CHUNK_BYTES
-        )
-        max_chunks = 1 if is_earlier_release else failed_chunks // 2
-        self._max_run_bytes = max_chunks * commands.CHUNK_BYTES
+        self._max_run_bytes = failed_chunks // 2 * commands.CHUNK_BYTES
         self._run_bytes = commands.CHUNK_BYTES
 
     async def _put_run(self, file_id: int, number: int, data: bytes) -> bool:

@@ -15,12 +15,11 @@ from msgspec.structs import replace
 from telegraft.impl.embedded.config import EmbeddedConfig
 from telegraft.impl.embedded.confirmation import Confirmation
 from telegraft.impl.embedded.log_time import LogTime
-from telegraft.impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Request, Response
+from telegraft.impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Response
 from telegraft.impl.embedded.replica import Answer, Replica
 from telegraft.impl.embedded.responses import anonymous_caller
 from telegraft.impl.embedded.snapshot_replay import replay
 from telegraft.impl.embedded.state_hashes import StateHashes
-from telegraft.impl.embedded.values import fingerprint
 from telegraft.impl.node import reasons
 from telegraft.impl.node.alarms import DIVERGED
 from telegraft.impl.node.disk.data_directory import OpenDirectory
@@ -30,7 +29,6 @@ from telegraft.impl.node.node import Node
 from telegraft.impl.node.replication.futures import LeaderChanged
 from telegraft.impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from telegraft.impl.node.state_machine import Application
-from telegraft.impl.runtime.formats import FORMAT_7, FORMAT_9
 from telegraft.impl.storage.peer_pins import PeerVersion
 from telegraft.impl.transport.framing import Hello
 from telegraft.impl.transport.peer_tls import PeerSecurity
@@ -41,7 +39,7 @@ HAND_OVER_ELECTION_TIMEOUTS = 3
 
 def version_of(peer: PeerVersion | Hello) -> int:
     """Return the version of a peer's state machine, which it announces as the schema of its commands."""
-    return peer.schema if peer.format >= FORMAT_7 else FIRST_VERSION
+    return peer.schema if peer.format else FIRST_VERSION  # a record without a format has only assumed its schema
 
 
 class EmbeddedMember:
@@ -183,24 +181,23 @@ class EmbeddedMember:
         """Return the payload of a log entry that every member can read. Raises ``NotDone``."""
         if isinstance(call, Receipt):
             return msgpack.encode(call)
-        request = call.request_id, call.command, call.seen_index, call.keep_responses
         peers = self.raft.versions.members()
         if not self.replica.is_versioned:
-            # A crash in a first handshake leaves a peer's release unknown, which must not deny a new cluster its time.
+            # A crash in a first handshake leaves a peer's release unknown, which must not lower the first version.
             peers = tuple(peer for peer in peers if peer.revision != ASSUMED)
-            if any(peer.format < FORMAT_7 for peer in peers):
-                return msgpack.encode(Request(*request))
 
         self._confirmation.check_room()
         command = Command(
-            *request,
-            fingerprint=call.fingerprint or fingerprint(msgpack.decode(call.command)),
+            request_id=call.request_id,
+            command=call.command,
+            seen_index=call.seen_index,
+            keep_responses=call.keep_responses,
+            fingerprint=call.fingerprint,
             keep_response_bytes=self.config.keep_response_bytes,
             time_ms=self._time.stamp_ms(),
             version=min([self.config.version, *map(version_of, peers)]),
             needs_receipt=self.config.check_results,
-            # An earlier release would ignore it, and then have other snapshots.
-            finished_index=call.finished_index if self.raft.versions.supports(FORMAT_9) else 0,
+            finished_index=call.finished_index,
             asks_for_hash=self._confirmation.marks_entry(),
         )
         return msgpack.encode(command)

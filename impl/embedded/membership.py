@@ -19,11 +19,12 @@ from msgspec.structs import replace
 from telegraft.impl.embedded.member import EmbeddedMember, version_of
 from telegraft.impl.node import reasons
 from telegraft.impl.node.membership.changes import check_dialable
-from telegraft.impl.node.membership.peer_verification import NO_INCARNATION
+from telegraft.impl.node.membership.peer_verification import NO_INCARNATION, TOO_OLD
 from telegraft.impl.node.requests.request_routing import RETRIED
 from telegraft.impl.node.service import ClusterView, NotDone, OutcomeUnknown
 from telegraft.impl.raft.messages import NOBODY, Member, NodeId
 from telegraft.impl.runtime.config import parse_address
+from telegraft.impl.runtime.formats import OLDEST_PEER_FORMAT
 from telegraft.impl.storage.identity import FIRST_INCARNATION
 from telegraft.impl.storage.incarnation_file import is_same_directory
 from telegraft.impl.transport.framing import BadFrame, FrameReader, Hello, encode
@@ -117,6 +118,8 @@ def _admit(layout: Layout, new: Member, replaces: NodeId) -> Layout:
 
 def _check_newcomer(member: EmbeddedMember, hello: Hello) -> None:
     """Raise ``NotDone`` if a node that is not a member cannot become one."""
+    if hello.format < OLDEST_PEER_FORMAT:
+        raise NotDone(reasons.EARLIER_RELEASE, f"node {hello.source} is refused, because {TOO_OLD}: upgrade it")
     has_log = hello.lineage is not None and hello.lineage.last_index > 0
     if is_same_directory(hello.incarnation, FIRST_INCARNATION) or has_log:
         raise _bad_change(

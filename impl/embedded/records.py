@@ -1,6 +1,6 @@
 """Defines what an embedded node stores in its log and snapshots. The msgspec tag identifies each layout.
 
-The layouts with tag 1 are written until every member can read format 7. Earlier releases stop at any other tag.
+Logs from before format 7 have the layouts with tag 1, and so do the snapshots of such a log.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Status: TypeAlias = Literal["ok", "refused", "bad-result", "id-reused", "expired
 
 
 class Request(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """A user's command, as it is logged before format 7."""
+    """A user's command, as it was logged before format 7."""
 
     request_id: str
     command: bytes
@@ -29,7 +29,7 @@ class Request(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Call(Request, frozen=True, omit_defaults=True, tag=1):
-    """A request on its way to the leader. A leader of an earlier release ignores the added fields."""
+    """A request on its way to the leader."""
 
     fingerprint: bytes = b""  # only the caller can compute it, because a set is serialized like a list
     finished_index: int = 0  # no anonymous call of the same node still waits for a response up to this index
@@ -43,7 +43,7 @@ class Command(Request, frozen=True, omit_defaults=True, tag=2):
     time_ms: int
     version: int
     needs_receipt: bool
-    finished_index: int = 0  # the call's, once every member can read format 9
+    finished_index: int = 0  # the call's; 0 before format 9
     asks_for_hash: bool = False  # see ``telegraft.impl.embedded.state_hashes``; once every member can read format 12
 
 

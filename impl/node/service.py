@@ -13,7 +13,6 @@ from typing import Literal, NamedTuple, Protocol, TypeAlias, TypeVar
 
 import msgspec
 
-from telegraft.impl.node import reasons
 from telegraft.impl.raft.messages import Member, NodeId
 
 Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
@@ -22,9 +21,6 @@ Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
 ``linearizable`` reflects every write acknowledged before the query began. ``lease`` gives the same guarantee while
 clock drift stays within the configured bound, and is cheaper on the leader. ``stale`` reflects whatever the queried
 node has applied."""
-
-EARLIER_RELEASE = reasons.EARLIER_RELEASE
-"""The ``NotDone`` reason for a command that some member's release cannot apply."""
 
 
 class NotDone(Exception):
@@ -124,9 +120,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
     url: str  # the address at which clients reach this one
     peers: dict[int, str]  # node id -> HTTP address, this node included
     refuses_reads: str = ""  # "disk-full", "catching-up", "read-timeout", or the name of an alarm
-    # The application fills in the next three fields.
+    # The application fills in the next two fields.
     needs_sessions: bool = False  # callers must log in; otherwise the user id in a request is trusted
-    refuses_users: str = ""  # a reason code if a node before version 0.11.0 rejects all user requests
     certificate_days: int | None = None  # days until the first certificate expires; None without TLS
     write_ms: float | None = None  # latency of the last sampled write on this leader
     snapshot_progress_bytes: int = 0  # grows while a snapshot is written, received, verified or imported
@@ -148,8 +143,8 @@ class Leadership(NamedTuple):
 
 
 class MemberHealth(msgspec.Struct, frozen=True):
-    """The health of one member, as the leader sees it. None means unknown, as do the defaults, which stand for a leader
-    of an earlier release. See ``telegraft.impl.node.membership.member_health``."""
+    """The health of one member, as the leader sees it. None means unknown, as do the defaults.
+    See ``telegraft.impl.node.membership.member_health``."""
 
     state: str = "unknown"  # or "healthy", "lagging", "disk-full", "unreachable"
     reachable: bool | None = None
@@ -163,7 +158,7 @@ class MemberHealth(msgspec.Struct, frozen=True):
 
     @property
     def public_state(self) -> str:
-        """The state that operators see. Nodes send each other only the states that earlier releases accept."""
+        """The state that operators see. Nodes send each other the alarms apart from the state."""
         if self.alarms and self.state in ("healthy", "lagging"):
             return "out-of-service" if self.is_out_of_service else "alarm"
         return self.state
@@ -179,7 +174,7 @@ class MemberView(msgspec.Struct, frozen=True):
     role: str  # "voter", "learner", "joining" (votes once the change is done) or "leaving" (votes until then)
     match_index: int  # last entry known to be durable on the member; 0 if unknown
     behind: int  # entries that it lacks, or has not applied while catching up; at least 1 if unreachable
-    health: MemberHealth = MemberHealth()
+    health: MemberHealth
     awaits_vote: bool = False  # it is a learner only until its repair has ended
 
 

@@ -37,7 +37,7 @@ class ReplayDisputed(NotVerified):
 
 
 class StateDigest(msgspec.Struct, frozen=True, array_like=True):
-    """What replicas compare. Equal states must have equal values. A third field of earlier releases is ignored."""
+    """What replicas compare. Equal states must have equal values."""
 
     value: bytes
     method: str = "snapshot"  # values of different methods are not compared, so an upgrade may change the method

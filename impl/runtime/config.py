@@ -403,8 +403,8 @@ def is_configured_by_environment() -> bool:
 def load_config(path: Path | None = None, *, is_strict: bool = False) -> NodeConfig:
     """Read a node's configuration from the environment and the file, if there is one. Raises ``ConfigError``.
 
-    With a file, variables that are only fragments of an option's name are rejected only if ``is_strict``: earlier
-    releases start with them, and a script may use ``TELEGRAFT_DATA`` for its own purposes."""
+    With a file, variables that are only fragments of an option's name are rejected only if ``is_strict``, because
+    a script may use ``TELEGRAFT_DATA`` for its own purposes."""
     values = {} if path is None else _read_file(path)
     if misspelled := _misspelled_variables(with_fragments=is_strict or path is None):
         raise ConfigError("\n".join(misspelled))

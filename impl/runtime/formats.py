@@ -37,20 +37,9 @@ CHAT_VERSIONS: Final = {
 FORMAT: Final = 12
 """The format of this release."""
 
-FORMAT_6: Final = 6
-"""The first format whose nodes announce it, and compare their clocks and states."""
-
-FORMAT_7: Final = 7
-"""The first format whose embedded nodes log times, versions and results."""
-
-FORMAT_9: Final = 9
-"""The first format whose embedded nodes drop the results of finished calls that had no request id."""
-
-FORMAT_10: Final = 10
-"""The first format whose nodes accept a second connection from each peer, for pings."""
-
-FORMAT_11: Final = 11
-"""The first format whose nodes accept a third connection, for pings that test whether large messages pass."""
+OLDEST_PEER_FORMAT: Final = 11
+OLDEST_PEER_VERSION: Final = "0.8.0"
+"""The oldest format that a peer may announce, and the first version that has it. Stored data may be older."""
 
 FORMAT_12: Final = 12
 """The first format whose embedded nodes all have a digest, and log the hashes of it that a majority confirms."""

@@ -7,8 +7,8 @@ A stream carries messages in one direction, from the node that dialed, and start
 its target closes the stream. Besides Raft messages, nodes forward client requests to the leader (``Forward``) and
 return the outcome (``ForwardReply``): done, certainly not done, or unknown.
 
-From format 10 on, a node also dials a second stream, which starts with a ``PingHello`` and carries only pings. From
-format 11 on, it dials a third if it has padded pings, which a bad link could hold up.
+A node also dials a second stream, which starts with a ``PingHello`` and carries only pings. It dials a third if it
+has padded pings, which a bad link could hold up.
 """
 
 from __future__ import annotations
@@ -66,9 +66,9 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
     schema: int = 1  # the newest schema of commands that the sender knows
     has_program: bool = False  # whether the sender has a custom state machine
     has_accounts: bool = False  # as in the sender's identity file: see ``telegraft.impl.storage.identity``
-    format: int = 0  # the newest format that the sender can read; 0: format 5 or earlier
+    format: int = 0  # the newest format that the sender can read; 0: not announced
     versions: tuple[PeerVersion, ...] = ()  # of the other nodes, as far as the sender knows them
-    lineage: Lineage | None = None  # None before format 6
+    lineage: Lineage | None = None  # None from a node that has no data directory yet
     history: bytes = b""  # see ``telegraft.impl.node.integrity.log_guard``
 
 
@@ -131,7 +131,7 @@ class Ping(msgspec.Struct, frozen=True, array_like=True, tag=14):
     is_for_heartbeat: bool = False  # a leader asks because the answer to a heartbeat is late; a reply repeats it
     is_mid_message: bool = False  # set by the transport at either end, if it has a part of a large frame from the other
     padding: bytes = b""  # to find out whether large messages pass; a reply repeats it
-    traffic: Traffic | None = None  # set by the transport that sends it, from format 11 on
+    traffic: Traffic = Traffic(0, 0)  # set by the transport that sends it
     loss_delay_s: float = 0.0  # by which lost packets hold up a main stream; the transport at either end raises it
     has_moved: bool = False  # set by the transport that receives it; see ``telegraft.impl.raft.events.Contact``
 

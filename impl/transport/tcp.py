@@ -45,7 +45,6 @@ from telegraft.impl.runtime import log_events
 from telegraft.impl.runtime.accept import accept
 from telegraft.impl.runtime.config import is_loopback_host
 from telegraft.impl.runtime.event_loop import Wakeup
-from telegraft.impl.runtime.formats import FORMAT_10
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 from telegraft.impl.runtime.node_ids import MAX_NODE_ID
 from telegraft.impl.runtime.port_conflicts import holder
@@ -209,8 +208,6 @@ class _Inbound:
         self._last_traffic = now
         self._last_received_bytes = self.reader.stream.received_bytes
 
-        if now is None:  # format 10 tells no more than this
-            return ping.is_mid_message
         if before is None or now.received_bytes == before.received_bytes:
             return False
         return has_received or now.sent_bytes == before.sent_bytes
@@ -578,7 +575,7 @@ class TcpNetwork:
 
     def _send_ping(self, link: _Link, ping: Ping) -> bool:
         inbound = self._inbound.get(ping.target)
-        if inbound is None or inbound.hello.format < FORMAT_10:
+        if inbound is None:
             return False
         hello = PingHello(self._identity.node_id, self._identity.run_id, is_padded=bool(ping.padding))
         return link.send_ping(inbound.stamped(ping, link), hello, self._random)

@@ -24,15 +24,12 @@ from telegraft.impl.embedded.machine import (
     StateMachineWithContext,
     check_machine,
 )
-from telegraft.impl.embedded.member import HAND_OVER_ELECTION_TIMEOUTS as HAND_OVER_ELECTION_TIMEOUTS
 from telegraft.impl.embedded.node import MAX_REQUEST_ID_BYTES, Node
 from telegraft.impl.embedded.values import MAX_VALUE_BYTES
 from telegraft.impl.node.backups.offline_backup import Recovered
 from telegraft.impl.node.backups.restore import CannotRestore
 from telegraft.impl.node.environment import Environment
 from telegraft.impl.node.service import BackupView, ClusterView, MemberView, NotDone, OutcomeUnknown
-from telegraft.impl.node.service import Consistency as Consistency
-from telegraft.impl.node.service import NodeStatus as NodeStatus
 from telegraft.impl.runtime.config import ConfigError
 from telegraft.impl.runtime.log_config import queue_default_log
 from telegraft.impl.storage.errors import StorageError

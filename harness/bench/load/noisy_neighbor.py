@@ -23,7 +23,7 @@ from telegraft.harness.bench.load.generator import Generator, RawRequest, Worklo
 from telegraft.harness.bench.load.tls import connect
 from telegraft.harness.bench.load.workloads import TEXT, NoisyNeighbor, new_run_id
 from telegraft.harness.http1 import encode_http
-from telegraft.impl.chat.store.mentions import MAX_MENTIONS
+from telegraft.impl.chat.text import MAX_MENTIONS
 from telegraft.impl.client.credentials import user_header
 from telegraft.impl.http.limits import BATCH_MAX_MESSAGES, PAGE_MAX_ITEMS, SYNC_WAIT_MAX_S
 

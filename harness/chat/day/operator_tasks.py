@@ -22,7 +22,7 @@ from telegraft.harness.chat.day.bulk_writer import BulkWriter
 from telegraft.harness.chat.day.params import DayParams
 from telegraft.harness.cluster.disk_control import DiskState
 from telegraft.harness.cluster.log_reading import contains
-from telegraft.impl.cli.members import Group, member_of
+from telegraft.impl.cli.members import ClusterAdmin, member_of
 from telegraft.impl.client.operator import NodeApi, OperatorError
 from telegraft.impl.runtime import log_events
 from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
@@ -106,7 +106,7 @@ class Operator:
     async def remove(self, node: int) -> None:
         """Remove a node from the cluster."""
 
-        async def remove(group: Group) -> None:
+        async def remove(group: ClusterAdmin) -> None:
             if member_of(await group.look(), node) is not None:  # an earlier attempt may have removed it
                 await group.remove(node)
 
@@ -117,11 +117,11 @@ class Operator:
         while (await self.status())["leader_id"] != target:
             await self._retry(lambda group: group.transfer(target))
 
-    async def _retry(self, command: Callable[[Group], Awaitable[Result]]) -> Result:
+    async def _retry(self, command: Callable[[ClusterAdmin], Awaitable[Result]]) -> Result:
         while True:
             for url in self._urls():
                 try:
-                    return await command(Group(NodeApi(url, self._http), lambda message: None))
+                    return await command(ClusterAdmin(NodeApi(url, self._http), lambda message: None))
                 except OperatorError as error:
                     self.last_error = str(error)
             await trio.sleep(PAUSE_S)

@@ -25,12 +25,13 @@ from telegraft.harness.run.recorder import EndType, Value
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import ChatCommand
 from telegraft.impl.chat.commands.replies import masks_stored_response
-from telegraft.impl.client.client import CALL_TIMEOUT_S, Answer, Client
+from telegraft.impl.client.client import Client
 from telegraft.impl.client.connections import open_http
 from telegraft.impl.client.credentials import Credentials, user_header
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from telegraft.impl.client.messages import as_logged
-from telegraft.impl.client.retry_loop import ATTEMPT_MIN_S, SendOutcome
+from telegraft.impl.client.retry_loop import ATTEMPT_MIN_S, Answer, SendOutcome
+from telegraft.impl.client.timeouts import CALL_TIMEOUT_S
 
 COMMANDS = {kind.__name__: kind for kind in commands.DECLARATIONS}
 """The implementation's commands, which have the same names and fields as the specification's."""

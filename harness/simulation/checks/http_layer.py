@@ -203,7 +203,7 @@ class HttpLayerCheck:
 
 
 def _step_errors(served: _Served) -> Iterator[str]:
-    """Check the fields that the ledger leaves open, because it knows neither a node's release nor a write's step."""
+    """Check the fields that the ledger leaves open, because it does not know a write's step."""
     replies = [None, *(reply for call in served.calls for reply in call.outcomes[:1])]
     for call, previous in zip(served.calls, replies, strict=False):
         match call.command:
@@ -214,8 +214,7 @@ def _step_errors(served: _Served) -> Iterator[str]:
                 if chat_id != previous.chat_id or previous.as_of > 1:
                     yield "makes a chat private that the request has not created as open"
             case commands.Send() if served.question.operation.is_webhook:
-                if not isinstance(previous, NotDone) or previous.reason != reasons.EARLIER_RELEASE:
-                    yield "posts a webhook's text as its creator's own, although every member supports bots"
+                yield "posts a webhook's text as its creator's own"
             case commands.ForgetTexts(after=after):
                 reached = previous.next if isinstance(previous, commands.DoneInPart) else 0
                 if after != reached:

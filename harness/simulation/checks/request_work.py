@@ -22,7 +22,6 @@ from telegraft.harness.simulation.runtime.network import Socket
 from telegraft.impl.api.endpoints.files import FileEndpoints
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.node.node import ChatNode
-from telegraft.impl.node import reasons
 from telegraft.impl.node.service import NotDone
 
 
@@ -91,12 +90,6 @@ class _ServiceProxy:
         if refusal is not None:
             self._work.add(Call(time_s=self._process.clock.now, outcomes=[refusal]))
         return refusal
-
-    def supports_schema(self, schema: int) -> bool:
-        is_supported = self._node.supports_schema(schema)
-        if not is_supported:
-            self._work.add(Call(time_s=self._process.clock.now, outcomes=[NotDone(reasons.EARLIER_RELEASE, "")]))
-        return is_supported
 
     async def _call(self, method: Callable[..., Awaitable[Any]], request: Any, options: dict[str, Any]) -> Any:
         process = self._process

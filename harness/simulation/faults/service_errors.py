@@ -18,7 +18,7 @@ from telegraft.impl.chat.commands import is_write
 from telegraft.impl.node import reasons
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
 
-Effect: TypeAlias = Literal["", "refuse", "earlier release", "lose reply", "raise"] | float
+Effect: TypeAlias = Literal["", "refuse", "lose reply", "raise"] | float
 """What happens to a call. A number delays its reply by that many seconds, but not past its timeout."""
 
 _choosers: WeakKeyDictionary[SimulatedCluster, list[Callable[[Any], Effect]]] = WeakKeyDictionary()
@@ -65,8 +65,7 @@ async def _call_with(effect: Effect, process: NodeProcess, command: Any, call: p
         await trio.sleep_until(due_s)
         return result
 
-    reason = reasons.EARLIER_RELEASE if effect == "earlier release" else reasons.NO_LEADER
-    error: Exception = NotDone(reason, "the simulation refuses this call")
+    error: Exception = NotDone(reasons.NO_LEADER, "the simulation refuses this call")
     if effect == "lose reply" and is_write(command):
         await call()
         error = OutcomeUnknown("the simulation drops the reply")

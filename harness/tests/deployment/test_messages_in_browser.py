@@ -382,7 +382,7 @@ def test_a_link_to_a_deleted_changed_or_missing_message_shows_what_there_is(team
     deleted = team.say("regretted")
     edited = team.say("draft")
     edit = team.say("final", kind="edit", about=edited)
-    team.call("bob", "DELETE", f"/chats/{team.chat}/messages/{deleted}")
+    team.call("bob", "DELETE", f"/chats/{team.chat}/messages-by-seq/{deleted}")
     for linked, shown in ((deleted, deleted), (edit, edited)):
         page.goto(f"{team.url}/#{team.chat}/{linked}")
         wait_for_target(page, shown)
@@ -632,7 +632,7 @@ def test_axe_finds_no_violation_in_the_chat_view(team, size):
     first = team.say("an unread\n" * 20)
     team.say("regretted")
     team.alert("<!channel> the disk is full")
-    team.call("bob", "DELETE", f"/chats/{team.chat}/messages/{first + 1}")
+    team.call("bob", "DELETE", f"/chats/{team.chat}/messages-by-seq/{first + 1}")
     for name, mention in (("bob", "@bobby"), ("bob", "@ann @bobby"), ("ann", "@bob")):
         seq = team.say("draft", name, kind="reply", about=first)
         team.say(f"{mention} https://example.org\n> `quoted`\n```sh\n{WIDE}\n```", name, kind="edit", about=seq)

@@ -86,7 +86,7 @@ def test_two_tabs_notify_once_per_message_and_agree_on_the_count(context, tmp_pa
         seq = say(tea, "@ann one")
         wait_for_notification("bob in tea: @ann one")
         wait_for_titles("(1) Telegraft")
-        bob("DELETE", f"/chats/{tea}/messages/{seq}")
+        bob("DELETE", f"/chats/{tea}/messages-by-seq/{seq}")
         wait_for_titles("Telegraft")
 
         nodes.kill(0)

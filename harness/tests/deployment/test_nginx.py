@@ -15,8 +15,8 @@ import trio
 from telegraft.harness.chat.workloads.websocket_client import Socket
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.tests.deployment.nginx import PUBLIC_NAME, Nodes, certify, nginx
-from telegraft.impl.client.client import SyncClient
 from telegraft.impl.client.errors import OutcomeUnknown
+from telegraft.impl.client.sync import SyncClient
 from telegraft.impl.http.limits import BATCH_MAX_BYTES, LOGIN_LIMIT_PER_ADDRESS
 
 pytestmark = pytest.mark.deploy

@@ -9,7 +9,7 @@ import pytest
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listening, running, wait_until
 from telegraft.harness.tests.deployment.programs import output_of, program
-from telegraft.impl.client.client import SyncClient
+from telegraft.impl.client.sync import SyncClient
 
 pytestmark = pytest.mark.deploy
 

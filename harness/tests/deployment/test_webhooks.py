@@ -12,7 +12,7 @@ import yaml
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listening, nginx, running, wait_until
 from telegraft.harness.tests.deployment.programs import DEPLOY, program
-from telegraft.impl.client.client import SyncClient
+from telegraft.impl.client.sync import SyncClient
 
 pytestmark = pytest.mark.deploy
 

@@ -96,7 +96,7 @@ def _conversation(api: Recording, phase: str) -> None:
     api.call("ann", f"PUT {chat}/messages/edit", {"kind": "edit", "about": seq, "text": "Säen wir morgen, @bob?"})
     for user in ("bob", "cid"):
         reaction = api.call(user, f"PUT {chat}/messages/react", {"kind": "react", "about": seq, "text": "👍"})
-    api.write("cid", f"DELETE {chat}/messages/{reaction['seq']}")
+    api.write("cid", f"DELETE {chat}/messages-by-seq/{reaction['seq']}")
 
     api.write("ann", f"PUT {chat}/topic", {"topic": "sowing"})
     api.write("cid", f"PUT {chat}/topic", {"topic": "weeding"}, status=403)
@@ -168,7 +168,7 @@ def _files(api: Recording, phase: str) -> None:
 
     deleted = api.upload("bob", chat, "deleted.txt", b"weeds")
     message = api.call("bob", f"PUT {chat}/messages/deleted", {"files": [deleted]})
-    api.write("bob", f"DELETE {chat}/messages/{message['seq']}")
+    api.write("bob", f"DELETE {chat}/messages-by-seq/{message['seq']}")
     api.downloads.append({"token": "cid", "path": f"{chat}/files/{deleted}", "status": 404})
 
     canceled = api.upload("bob", chat, "canceled.txt", b"hail")
@@ -195,7 +195,7 @@ def _notifications(api: Recording, phase: str) -> None:
     ]
     for name in ("kept", "deleted"):
         alert = api.call(bot, f"PUT {chat}/messages/{name}", {"text": "@all frost"})
-    api.write("bob", f"DELETE {chat}/messages/{alert['seq']}")
+    api.write("bob", f"DELETE {chat}/messages-by-seq/{alert['seq']}")
     api.reads += [*((user, chat) for user in REGULARS), ("ann", f"{chat}/timeline")]
 
 

@@ -23,7 +23,6 @@ from telegraft.impl.chat.text import normalize_password, password_forms
 from telegraft.impl.node import reasons
 from telegraft.impl.node.environment import Environment
 from telegraft.impl.node.service import NotDone
-from telegraft.impl.runtime.formats import CHAT_VERSIONS
 
 TIME_COST: Final = 2
 MEMORY_KIB: Final = 19 * 1024
@@ -31,9 +30,6 @@ PARALLELISM: Final = 1
 """These parameters are OWASP's recommended minimum for argon2id. Each guess at a stolen hash costs 50 ms."""
 
 SALT_BYTES: Final = 16
-
-NORMALIZED_SINCE: Final = CHAT_VERSIONS[5].commands
-"""The schema version of the first release that can verify the hash of a normalized password."""
 
 MAX_WAITING: Final = 32
 """The maximum number of queued requests, which amounts to one or two seconds of work."""
@@ -45,17 +41,13 @@ T = TypeVar("T")
 class Passwords:
     """Hashes and checks the passwords of one node's clients."""
 
-    def __init__(self, environment: Environment, is_upgraded: Callable[[], bool] = lambda: True) -> None:
-        """``is_upgraded`` tells whether all nodes of the cluster can verify a normalized password."""
-        self._is_upgraded = is_upgraded
+    def __init__(self, environment: Environment) -> None:
         self._environment = environment
         self._limiter = trio.CapacityLimiter(1)
 
     async def hashed(self, password: str) -> str:
         """Return the password's argon2id hash, with its parameters and a new salt. Raises ``NotDone`` if overloaded."""
-        if self._is_upgraded():
-            password = normalize_password(password)
-        return await self._run(_hash, password, self._environment.entropy.randbytes(SALT_BYTES))
+        return await self._run(_hash, normalize_password(password), self._environment.entropy.randbytes(SALT_BYTES))
 
     async def is_right(self, password: str, hashed: str) -> bool:
         """Return whether the password matches the hash. An empty hash never matches. Raises ``NotDone``."""

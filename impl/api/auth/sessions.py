@@ -200,43 +200,12 @@ class SessionService:
 
 
 class WebhookService(SessionService):
-    """Posts the texts of a webhook's token as a bot, by whichever route they arrive.
+    """Posts the texts of a webhook's token as a bot, by whichever route they arrive."""
 
-    While a member runs a release without bots, they are posted as the creator's own, so that no alert is lost. Both
-    commands share their stored response, so a retry may straddle the upgrade.
-    """
-
-    async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
+    def _wrap(self, command: Any) -> Command:
         if isinstance(command, Send):
-            began_s = current_time()
-            try:
-                return await super().execute(_as_bot(command), timeout_s=timeout_s)
-            except NotDone as error:
-                if error.reason != reasons.EARLIER_RELEASE:
-                    raise
-            timeout_s -= current_time() - began_s
-        return await super().execute(command, timeout_s=timeout_s, consistency=consistency)
-
-    async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
-        deadline = current_time() + timeout_s
-        outcomes = list(await super().execute_many([*map(_as_bot, commands)], timeout_s=timeout_s))
-
-        refused = {
-            position: commands[position]
-            for position, outcome in enumerate(outcomes)
-            if isinstance(outcome, NotDone) and outcome.reason == reasons.EARLIER_RELEASE
-        }
-        if refused:
-            retried = await super().execute_many([*refused.values()], timeout_s=max(deadline - current_time(), 0))
-            for position, outcome in zip(refused, retried, strict=True):
-                outcomes[position] = outcome
-        return outcomes
-
-
-def _as_bot(command: Write) -> Write:
-    if isinstance(command, Send):
-        return SendAsBot(command.actor, command.chat_id, command.txn_id, command.text)
-    return command
+            command = SendAsBot(command.actor, command.chat_id, command.txn_id, command.text)
+        return super()._wrap(command)
 
 
 async def read_locally(service: ChatService, query: Command, *, timeout_s: float) -> Reply:

@@ -189,7 +189,7 @@ class AccountEndpoints(EndpointGroup):
     async def close_own_account(self, actor: Caller, body: schemas.ClosedAccount) -> schemas.Done:
         """Permanently close the caller's account. Messages are kept, and the username cannot be reused."""
         _, password_hash = await self._reauthenticate(actor, body.password)
-        return await self._end_role(commands.CloseAccount(actor, actor, password_hash))
+        return await self._done(commands.CloseAccount(actor, actor, password_hash))
 
     @Operation(
         "PUT",
@@ -199,7 +199,7 @@ class AccountEndpoints(EndpointGroup):
     )
     async def close_account(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Close another user's account. Administrators only."""
-        return await self._end_role(commands.CloseAccount(actor, user_id, ""))
+        return await self._done(commands.CloseAccount(actor, user_id, ""))
 
     @Operation("DELETE", "/v1/users/me/messages", cost=costs.JOB)
     async def forget_own_messages(self, actor: Caller) -> schemas.Done:
@@ -266,15 +266,7 @@ class AccountEndpoints(EndpointGroup):
     )
     async def remove_administrator(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Revoke a user's administrator role."""
-        return await self._end_role(commands.SetAdministrator(actor, user_id, False))
-
-    async def _end_role(self, command: commands.SetAdministrator | commands.CloseAccount) -> schemas.Done:
-        """Execute a command after which a user is not an administrator."""
-        await self._run(command)
-        self._warn_if_grants_stay(
-            command.user_id, "if it issued reset codes in the last day, replace them with new ones"
-        )
-        return schemas.Done()
+        return await self._done(commands.SetAdministrator(actor, user_id, False))
 
     @Operation("GET", "/v1/registration", problems=(problems.NOT_DONE,), is_public=True)
     async def registration(self) -> schemas.Registration:

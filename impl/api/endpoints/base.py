@@ -13,14 +13,14 @@ import structlog
 import trio
 
 from telegraft.impl.api import error_mapping, schemas
-from telegraft.impl.api.auth.passwords import NORMALIZED_SINCE, Passwords
+from telegraft.impl.api.auth.passwords import Passwords
 from telegraft.impl.api.auth.sessions import read_locally
 from telegraft.impl.api.costs import JOB_STEP, Cost
 from telegraft.impl.api.quotas import Quotas, Turn
 from telegraft.impl.api.rate_limiter import RateLimiter
 from telegraft.impl.api.routing import operations_of
 from telegraft.impl.chat.chunk_window import ChunkWindow
-from telegraft.impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply, is_write
+from telegraft.impl.chat.commands import Command, DoneInPart, ForgetTexts, Page, Reply, is_write
 from telegraft.impl.chat.commands.replies import masks_stored_response
 from telegraft.impl.chat.push.settings import PushSettings
 from telegraft.impl.chat.service import ChatService, FileQuotas
@@ -55,8 +55,6 @@ class Context:
     environment: Environment = field(default_factory=Environment)
     account_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ACCOUNT))
     address_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ADDRESS))
-    supports_schema: Callable[[int], bool] = lambda _: True
-    """Tells whether every node of the cluster knows a schema version."""
     cluster_time_ms: Callable[[], int] | None = None
     """Returns the Unix time that the nodes agree on. None means this machine's clock."""
     claim_attempts: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ACCOUNT))
@@ -76,7 +74,7 @@ class Context:
 
     @cached_property
     def passwords(self) -> Passwords:
-        return Passwords(self.environment, lambda: self.supports_schema(NORMALIZED_SINCE))
+        return Passwords(self.environment)
 
     @cached_property
     def chunk_window(self) -> ChunkWindow:
@@ -105,11 +103,6 @@ class EndpointGroup(msgspec.Struct):
         The request must have released its own ``Turn``. The arguments are those of ``Quotas.turn``.
         """
         return self._context.quotas.turn(self._turn.client, cost, units, timeout_s, self._turn.has_ended)
-
-    def _warn_if_grants_stay(self, user_id: int, remedy: str) -> None:
-        """Warn that a user's invitations or reset codes outlast a ban or demotion, as they do before ``RULES_V7``."""
-        if not self._context.supports_schema(RULES_V7):
-            log.warning("a user's grants stay valid because not all nodes are upgraded", user=user_id, remedy=remedy)
 
     async def _run(self, command: Command, consistency: Consistency = "linearizable") -> Reply:
         """Execute a command and return its reply. Raises ``Problem`` for a rejection."""

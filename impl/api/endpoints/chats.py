@@ -177,9 +177,7 @@ class ChatEndpoints(EndpointGroup):
     @Operation("PUT", "/v1/chats/{chat}/bans/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def ban(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
         """Remove a user, and keep them from joining or being invited. Owner and moderators only."""
-        change = await self._change_chat(commands.Manage(actor, chat, txn_id, "ban", user_id))
-        self._warn_if_grants_stay(user_id, f"revoke its invitations to chat {chat}, or ban it again after the upgrade")
-        return change
+        return await self._change_chat(commands.Manage(actor, chat, txn_id, "ban", user_id))
 
     @Operation("DELETE", "/v1/chats/{chat}/bans/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def unban(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
@@ -380,7 +378,8 @@ class ChatEndpoints(EndpointGroup):
     ) -> Annotated[bytes, schemas.Sent]:
         """Deprecated: delete a message by its sequence number, which goes in place of `txn_id`.
 
-        Use `DELETE /v1/chats/{chat}/messages-by-seq/{seq}`, which does the same, unless a node is older than 0.3.0.
+        Use `DELETE /v1/chats/{chat}/messages-by-seq/{seq}`, which does the same. This route remains for the clients
+        of 0.10.0, and the next release removes it.
         """
         return await self.delete_message(actor, chat, seq, txn_id)
 

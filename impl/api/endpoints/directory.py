@@ -9,18 +9,12 @@ from telegraft.impl.api.endpoints.base import EndpointGroup, cut
 from telegraft.impl.api.parameters import Caller, ConsistencyParameter, IdPage, NamePage
 from telegraft.impl.api.routing import Operation
 from telegraft.impl.chat import commands
-from telegraft.impl.node import reasons
-from telegraft.impl.node.service import NotDone
 
 
 class DirectoryEndpoints(EndpointGroup):
     @Operation("GET", "/v1/directory/chats")
     async def open_chats(self, actor: Caller, page: IdPage, consistency: ConsistencyParameter) -> schemas.OpenChatPage:
         """List the chats that are open to all users."""
-        if not self._context.supports_schema(commands.RULES_V6):
-            problem = "a member runs an earlier release, whose private chats are open at first: upgrade all nodes"
-            raise NotDone(reasons.EARLIER_RELEASE, problem)
-
         query = commands.ListOpenChats(actor, commands.Page(page.after, page.limit + 1))
         reply = await self._execute(query, commands.OpenChats, consistency)
         chats, cursor = cut(reply.items, page, lambda chat: chat.chat_id)

@@ -192,7 +192,7 @@ class OwnChat(ListedChat):
     last_activity: Activity | None = Field(
         None,
         exclude_if=lambda activity: activity is None,
-        description="The newest item. Nodes of earlier releases omit it.",
+        description="The newest item.",
     )
     notify: NotificationLevel
     notifications: int = Field(
@@ -486,7 +486,6 @@ class Status(Body):
     needs_sessions: bool = Field(
         False, description="Whether login is required. If not, the `Telegraft-User` header is trusted."
     )
-    refuses_users: str = Field("", description="Empty, except on a node before version 0.11.0 that rejects users.")
     certificate_days: int | None = Field(
         None, description="Days until the node's earliest certificate expiry; null without certificates."
     )
@@ -519,9 +518,8 @@ class MemberState(Body):
         description="The entries that the member lacks, plus those that it has not applied while it is catching up. "
         "At least 1 while it is unreachable."
     )
-    state: Literal["healthy", "lagging", "alarm", "out-of-service", "disk-full", "unreachable", "unknown"] = Field(
-        description="`lagging`: catching up, or more than a second behind. `alarm`, `out-of-service`: see `alarms`. "
-        "`unknown`: the leader runs an earlier release, and the following fields are null."
+    state: Literal["healthy", "lagging", "alarm", "out-of-service", "disk-full", "unreachable"] = Field(
+        description="`lagging`: catching up, or more than a second behind. `alarm`, `out-of-service`: see `alarms`."
     )
     reachable: bool | None = Field(description="Whether the member answers the leader's heartbeats.")
     last_contact_ms: int | None = Field(

@@ -10,7 +10,15 @@ import trio
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.secrets import digest_of
 from telegraft.impl.http.header_formats import token_of
-from telegraft.impl.node.service import BackupView, ClusterView, ComparisonView, MemberView, NodeStatus, NotDone
+from telegraft.impl.node.service import (
+    BackupView,
+    ClusterView,
+    ComparisonView,
+    MemberHealth,
+    MemberView,
+    NodeStatus,
+    NotDone,
+)
 
 STATUS = NodeStatus(
     cluster="test",
@@ -153,6 +161,8 @@ class FakeService:
         return self.current
 
 
+HEALTHY = MemberHealth("healthy", reachable=True)
+
 CLUSTER = ClusterView(
     cluster="test",
     configuration_index=5,
@@ -163,8 +173,8 @@ CLUSTER = ClusterView(
     commit_index=12,
     last_index=13,
     members=(
-        MemberView(2, 2**62 + 1, "127.0.0.1:9102", "http://127.0.0.1:8102", "voter", 11, 2),
-        MemberView(3, 1, "", "http://127.0.0.1:8103", "learner", 13, 0),
+        MemberView(2, 2**62 + 1, "127.0.0.1:9102", "http://127.0.0.1:8102", "voter", 11, 2, HEALTHY),
+        MemberView(3, 1, "", "http://127.0.0.1:8103", "learner", 13, 0, HEALTHY),
     ),
 )
 

@@ -492,7 +492,7 @@ async def test_an_interrupted_deletion_has_an_unknown_outcome_and_a_retry_finish
         return await execute(command, **options)
 
     service.execute = until_the_leader_is_lost
-    assert [(await ask(app, token, "DELETE", f"{chat}/messages/2")).status for _ in range(2)] == [504, 503]
+    assert [(await ask(app, token, "DELETE", f"{chat}/messages-by-seq/2")).status for _ in range(2)] == [504, 503]
     end = 0
-    assert (await ask(app, token, "DELETE", f"{chat}/messages/2")).json["seq"] == 7
+    assert (await ask(app, token, "DELETE", f"{chat}/messages-by-seq/2")).json["seq"] == 7
     assert b"secret" not in stored_by(service)

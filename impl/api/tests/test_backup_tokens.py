@@ -14,11 +14,9 @@ from telegraft.impl.chat.commands import LogIn, Register
 from telegraft.impl.chat.push.settings import PushSettings
 from telegraft.impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser
 from telegraft.impl.chat.secrets import digest_of
-from telegraft.impl.chat.store.database import read_pragma
 from telegraft.impl.chat.tests.custom import KV
 from telegraft.impl.http.header_formats import token_of
-from telegraft.impl.node.tests.chatting import BEFORE_ADOPTION, SESSION_SECRET, chatting
-from telegraft.impl.runtime.formats import CHAT_VERSIONS
+from telegraft.impl.node.tests.chatting import SESSION_SECRET, chatting
 
 pytestmark = pytest.mark.long
 
@@ -130,26 +128,3 @@ async def test_backup_token_ends_with_the_role_and_does_not_return_with_it(tmp_p
             assert await team.outcome(of_bob, BACKUP) == "session-ended"
         assert [item["scope"] for item in (await team.ask(bob, "GET /v1/sessions")).json["items"]] == ["all", "post"]
         assert await team.outcome(of_ann, BACKUP) == "ok"
-
-
-async def test_scope_is_refused_until_the_last_member_is_upgraded(tmp_path, virtual_clock):
-    earlier = CHAT_VERSIONS[9]
-    async with administered(tmp_path, 3, release=BEFORE_ADOPTION) as team:
-        cluster = team.chat.cluster
-        leader, _, last = await cluster.by_role()
-
-        async def restart_as(release):
-            last.release = release
-            await cluster.stop(last.node_id)
-            await cluster.start(last.node_id)
-            await cluster.settled()
-
-        await restart_as({"format": 9, "schema": earlier.commands})
-        assert await team.outcome(team.ann, NEW_TOKEN, label="nightly", scope="backup") == "earlier-release"
-        assert await team.outcome(team.ann, BACKUP) == "ok"
-        assert read_pragma(leader.raft.machine.database.conn, "user_version") <= earlier.database
-
-        await restart_as(None)
-        assert await team.outcome(await team.new_token(team.ann, scope="backup"), BACKUP) == "ok"
-        # The earlier release must refuse this database, because it would let the token read chats.
-        assert read_pragma(leader.raft.machine.database.conn, "user_version") > earlier.database

@@ -65,14 +65,6 @@ async def test_webhook_token_posts_under_its_own_label_by_every_route(team):
     assert (await team.get(team.chat))["unread"] == 3
 
 
-async def test_webhook_posts_as_its_creator_before_an_upgrade_and_not_again_after_it(team, monkeypatch):
-    team.refuse_bots(monkeypatch, reasons.EARLIER_RELEASE)
-    assert await team.post_by_every_route() == [200, 201, 201]
-    monkeypatch.undo()
-    assert await team.post_by_every_route() == [200, 201, 201]
-    assert ["bot" in message for message in await team.messages()] == [False] * 3
-
-
 async def test_webhook_does_not_post_as_its_creator_after_a_passing_failure(team, monkeypatch):
     team.refuse_bots(monkeypatch, reasons.OVERLOADED)
     assert await team.post({"text": "up"}) == 503

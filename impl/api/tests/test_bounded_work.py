@@ -340,7 +340,7 @@ def chat_cases(data, config):
         case("POST /v1/password-resets", "", {"username": "user0", "code": "code", "password": PASSWORD}),
         case("PUT /v1/registration/closed", caller="eve"),
         case("DELETE /v1/registration/closed", caller="eve"),
-        case("POST /v1/chats", "", {"name": "tea", "is_private": True}),
+        case("POST /v1/chats", "", {"name": "tea", "private": True}),
         case("PUT /v1/users/{user}/chat", user=data.bob, caller="cid"),
         case("PUT /v1/chats/{chat}/messages/{txn_id}", "", {"text": longest}, txn_id="long", **big),
         case(

@@ -31,13 +31,6 @@ async def test_the_cluster_is_shown_whole_and_its_incarnations_as_strings():
     assert [member["role"] for member in answer.json["members"]] == ["voter", "learner"]
 
 
-async def test_health_that_an_earlier_leader_does_not_report_is_unknown():
-    answer = await call(create_app(FakeService(), cluster=FakeCluster()), "GET", "/v1/cluster/health", user=None)
-    assert (answer.status, answer.json["status"]) == (200, "degraded")
-    unknown = {"state": "unknown"} | dict.fromkeys(("reachable", "last_contact_ms", "applied_index", "version"))
-    assert answer.json["members"][0].items() >= unknown.items()
-
-
 async def test_comparison_with_a_diverged_member_has_the_verdict_different():
     answer = await call(create_app(FakeService(), cluster=FakeCluster()), "POST", "/v1/cluster/comparisons", user=None)
     members = {"1": "confirmed", "2": "confirmed", "3": "diverged"}

@@ -96,20 +96,22 @@ async def test_texts_that_earlier_releases_accepted_stay_valid(ann):
 async def test_an_overlong_reaction_of_an_earlier_release_can_be_deleted(ann):
     await ann.store(commands.SendAbout(ann.id, ann.chat_id, "u", "react", 2, "x" * 4000))
     await ann.ask("PUT", f"{ann.chat}/messages/r", kind="react", about=2, text="ole\u0301 ")
-    assert (await ann.ask("DELETE", f"{ann.chat}/messages/3")).status == 200
+    assert (await ann.ask("DELETE", f"{ann.chat}/messages-by-seq/3")).status == 200
     assert (await ann.texts())[2:] == ["", "ol\u00e9", ""]
 
 
 @pytest.mark.parametrize("chosen", [PASSWORD, DECOMPOSED])
-@pytest.mark.parametrize("is_upgraded", [True, False])
-async def test_a_password_is_accepted_in_any_form(ann, chosen, is_upgraded):
-    ann.service.supports_schema = lambda _: is_upgraded
+async def test_a_password_is_accepted_in_any_form(ann, chosen):
     ann.app = create_app(ann.service, environment=replace(Environment(), password_cost=COST))
     await ann.ask("POST", "/v1/users", username="bob", password=chosen)
     hashed = (await ann.store(commands.FindAccount("bob"))).password
-    assert passwords._hasher(COST).verify(hashed, PASSWORD if is_upgraded else chosen)  # an earlier release checks so
+    assert passwords._hasher(COST).verify(hashed, PASSWORD)
     for typed, status in ((PASSWORD, 201), (DECOMPOSED, 201), ("grune Mowe am Kafig", 401)):
         assert (await ann.ask("POST", "/v1/sessions", username="bob", password=typed)).status == status
+
+
+def test_a_password_that_an_earlier_release_hashed_as_typed_is_still_accepted():
+    assert passwords._verify(PASSWORD, passwords._hasher(COST).hash(DECOMPOSED), COST)
 
 
 @pytest.mark.parametrize(("start", "units"), [("", 4), ("@a ", 20), ("@a ` `` ``` x````", 44)])

@@ -5,8 +5,7 @@ messages of one request therefore form a batch, and the leader combines concurre
 machine applies the writes in order, as if each had its own entry, and returns a reply for each. Only the entry has a
 stamp, so the commands receive consecutive ids.
 
-The entry's schema version does not cover the commands in it, so a node checks ``schema_of_batch`` before it forwards or
-proposes one. Of the commands that are newer than batch entries, only the messages of bots may be in one.
+The entry's schema version does not cover the commands in it, so it may hold only commands that every peer knows.
 
 Requests are combined only if their writes do little work, assign at most one id, depend on no rules version and change
 nobody's access. So memberships and sessions are the same throughout such an entry, which subscriptions rely on: they
@@ -21,16 +20,12 @@ from typing import Final
 import msgspec
 
 from telegraft.impl.chat.commands import MoveMarker, Reply, Send, SendAbout, SendAsBot, Write, WriteInSession, schema_of
-from telegraft.impl.runtime.formats import CHAT_VERSIONS
 
 BATCH_SCHEMA: Final = 3
 """The schema version of batch entries."""
 
 _MARK: Final = bytes((BATCH_SCHEMA,))
 """The first byte of a batch entry. No single command has this schema version."""
-
-SHARING_SINCE: Final = CHAT_VERSIONS[5].commands
-"""The schema version of the oldest release that is tested with batches of several users and kinds of writes."""
 
 _SHARED_KINDS: Final = frozenset({"reply", "edit", "react"})
 """The kinds of ``SendAbout`` that may be combined. A deletion has a step limit and a rules version."""
@@ -55,11 +50,6 @@ def can_batch(commands: Iterable[Write]) -> bool:
 def _is_from_bot(command: Write) -> bool:
     plain = command.command if type(command) is WriteInSession else command
     return type(plain) is SendAsBot
-
-
-def schema_of_batch(commands: Iterable[Write]) -> int:
-    """Return the schema version that a node needs to read a batch of these commands."""
-    return max([BATCH_SCHEMA, *map(schema_of, commands)])
 
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -328,7 +328,7 @@ class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=81):
     user_id: int = 0  # the other user of a direct chat; 0 in other chats
     private: bool = False  # also true for a direct chat
     muted: bool = False
-    last_activity: Activity | None = None  # the timeline's newest item; None from a node of an earlier release
+    last_activity: Activity | None = None  # the timeline's newest item
     notify: str = "addressed"  # which messages notify the user: "all", "addressed" or "none"
     notifications: int = 0  # messages after the marker that notify the user; at most 100
     last_notification: Activity | None = None  # the newest of them
@@ -366,7 +366,7 @@ class Invitation(msgspec.Struct, frozen=True, array_like=True, gc=False):
     name: str
     private: bool
     invited_by: int
-    notification: Activity | None = None  # the message that invited the user; None from a node of an earlier release
+    notification: Activity | None = None  # the message that invited the user
 
 
 class Invitations(msgspec.Struct, frozen=True, array_like=True, tag=63):

@@ -14,7 +14,6 @@ it, such as renewing a long poll, is no reason to pace.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, Final
 
 import trio
@@ -45,9 +44,8 @@ class ChunkWrites:
     ``BeginUpload`` takes the same way, so that the window learns the round trip.
     """
 
-    def __init__(self, node: Node[Any], kind: int, check_versions: Callable[[Write], None]) -> None:
-        """``kind`` numbers a forwarded chunk on the wire. ``check_versions`` is ``VersionGate.check``."""
-        self._check_versions = check_versions
+    def __init__(self, node: Node[Any], kind: int) -> None:
+        """``kind`` numbers a forwarded chunk on the wire."""
         self._node = node
         self._limits = node.limits
         self._window = ChunkWindow(
@@ -65,7 +63,6 @@ class ChunkWrites:
 
     async def execute(self, chunk: Write, deadline: float) -> Reply:
         """Replicate a chunk through the leader. Raises ``NotDone`` or ``OutcomeUnknown``."""
-        self._check_versions(chunk)  # a leader of an earlier release would not say why it refuses this kind
         self._node.alarms.check_in_service()
         return await self._node.requests.run_on_leader(self._kind, chunk, deadline)
 

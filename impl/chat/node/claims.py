@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 import trio
 
-from telegraft.impl.chat.commands import DECLARATIONS, RULES_V10, Done, FindRegistration, OfferClaim
+from telegraft.impl.chat.commands import RULES_V10, Done, FindRegistration, OfferClaim
 from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of, new_secret
 from telegraft.impl.node.environment import Environment
 from telegraft.impl.node.node import Node
@@ -133,8 +133,6 @@ class Claims:
 
     async def _offer(self, secret: str, *, is_requested: bool) -> bool:
         """Try once to register a secret with the cluster, and return whether it was accepted and saved to the file."""
-        if not self._supports(DECLARATIONS[OfferClaim].since):
-            return False
         command = OfferClaim(digest_of(secret), is_requested)
         try:
             reply = await self._node.execute(command, trio.current_time() + OFFER_TIMEOUT_S)

@@ -77,7 +77,7 @@ class FileQuota:
     async def in_effect(self, consistency: Consistency) -> FileQuotas:
         """Return the leader's quota. This node's stands in for a stale read, and if the leader does not tell."""
         if consistency != "stale":
-            with suppress(NotDone, OutcomeUnknown, LeaderChanged):  # version 0.6.0 rejects the question
+            with suppress(NotDone, OutcomeUnknown, LeaderChanged):
                 return await self._node.requests.ask(self._kind, None, trio.current_time() + ASK_TIMEOUT_S)
         return self.own()
 

@@ -26,7 +26,6 @@ import structlog
 import trio
 
 from telegraft.impl.chat.commands import DECLARATIONS, CorrectClock
-from telegraft.impl.chat.node.version_gate import VersionGate
 from telegraft.impl.chat.snowflake import EPOCH_MS, TIME_MAX_MS, TIME_SHIFT
 from telegraft.impl.chat.state_machine import writes_of
 from telegraft.impl.chat.store.logical_state import LOG_TIME_STEP_MS
@@ -65,11 +64,10 @@ def unapplied_commands(node: Node[AnyMachine], applied_index: int) -> list[Entry
 class IdClock:
     """Provides the timestamps for ids: the cluster time plus a replicated offset, which the leader corrects."""
 
-    def __init__(self, node: Node[AnyMachine], versions: VersionGate, monotonic_ms: Callable[[], int]) -> None:
+    def __init__(self, node: Node[AnyMachine], monotonic_ms: Callable[[], int]) -> None:
         self._node = node
         self._core = node.driver.core
         self._clock = node.clock
-        self._versions = versions
         self._monotonic_ms = monotonic_ms
         self._needs_correction = trio.Event()  # stays set until ``run`` has attempted the correction
 
@@ -197,7 +195,7 @@ class IdClock:
         # The state machine counts at most ``LOG_TIME_STEP_MS`` between two entries.
         expected_ms = min(expected_ms, self._latest_ms + LOG_TIME_STEP_MS)
         is_in_id_range = 0 <= now_ms < LAST_MS and expected_ms < LAST_MS
-        if not is_in_id_range or not self._versions.supports(CORRECTIONS_SINCE):
+        if not is_in_id_range:
             return None
 
         if now_ms <= expected_ms:  # the clock is behind the ids, so the offset makes up the difference

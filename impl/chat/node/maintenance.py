@@ -95,7 +95,7 @@ async def _can_anything_expire(node: Node[AnyMachine]) -> bool:
 
 
 async def _expire_uploads(node: Node[AnyMachine]) -> None:
-    """Drop the uploads that are due. Without any, propose nothing, because earlier releases cannot read the entry."""
+    """Drop the uploads that are due. Without any, propose nothing."""
     progress = node.machine.progress
     oldest_ms = progress.file_totals.oldest_upload_ms
     is_due = oldest_ms is not None and progress.time_ms - oldest_ms >= UPLOAD_LIFETIME_MS

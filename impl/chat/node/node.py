@@ -14,7 +14,6 @@ import trio
 from telegraft.impl.chat.commands import (
     IN_SESSION,
     SCHEMA_VERSION,
-    STEPS_SINCE,
     BeginUpload,
     CancelUpload,
     CatchUp,
@@ -45,7 +44,7 @@ from telegraft.impl.chat.commands import (
     stamped,
     with_step_limit,
 )
-from telegraft.impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
+from telegraft.impl.chat.commands.batch_entry import BatchEntry, can_batch, decode_batch, encode_batch
 from telegraft.impl.chat.commands.replies import hides_outcome, masks_stored_response
 from telegraft.impl.chat.node import logins
 from telegraft.impl.chat.node.chunk_writes import CAUSE_NO_PACING, ChunkWrites
@@ -167,7 +166,7 @@ class ChatNode:
             hides_outcome=_hides_outcome,
             may_repeat=_may_repeat,
             shared_bytes=batch_entry.shared_bytes,
-            combine=self._combine,
+            combine=batch_entry.combine,
             count_writes=batch_entry.count_writes,
             may_block=machine.plugin is not None,
             is_short=partial(is_short, limits=limits),
@@ -199,7 +198,7 @@ class ChatNode:
         self._versions: VersionGate = VersionGate(
             raft.versions, config.node_id, lambda: machine.auth.rules_version, has_program=has_program
         )
-        self._id_clock = IdClock(raft, self._versions, environment.monotonic_ms)
+        self._id_clock = IdClock(raft, environment.monotonic_ms)
         self._stamper = Stamper(raft, self._id_clock, environment.entropy)
         self._claims = Claims(raft, environment, self._versions.supports)
         self._logins = logins.Logins(raft, self._versions.supports)
@@ -208,7 +207,7 @@ class ChatNode:
         self._file_quota: FileQuota = FileQuota(raft, FILE_QUOTA_KIND, environment.free_bytes)
         self._log_shortener = LogShortener(raft, self._file_quota, FileSpaceMeter(raft, opened.snapshots))
         self._purge_wakeup = Wakeup()
-        self._chunks: ChunkWrites = ChunkWrites(raft, CHUNK_KIND, self._versions.check)
+        self._chunks: ChunkWrites = ChunkWrites(raft, CHUNK_KIND)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
         self._push = PushSender(raft, self, self.subscriptions, self.push_settings, environment)
         self._batches = RequestKind(
@@ -348,31 +347,22 @@ class ChatNode:
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
         """Execute several writes, and return each one's reply or exception, in order.
 
-        The writes share one log entry, unless they cannot be batched or a member runs a release without batches.
-        If a member lacks a newer command in the batch, all of them are refused.
+        The writes share one log entry, unless they cannot be batched.
         """
-        schema = batch_entry.schema_of_batch(commands)
         lacks_session = not self._logins.need_session.isdisjoint(map(type, commands))
-        if lacks_session or (schema > BATCH_SCHEMA and not can_batch(commands)):
+        if lacks_session or not can_batch(commands):
             return await execute_each(self, commands, timeout_s=timeout_s)
 
         deadline = trio.current_time() + timeout_s
         try:
             self.raft.alarms.check_in_service()
-            self._versions.check_schema(schema)
             return [*await self.raft.requests.run_on_leader(self._batches, BatchEntry(tuple(commands)), deadline)]
         except (NotDone, OutcomeUnknown) as error:
-            if isinstance(error, NotDone) and error.reason == reasons.EARLIER_RELEASE and schema == BATCH_SCHEMA:
-                return await execute_each(self, commands, timeout_s=timeout_s)
             return [detached(error)] * len(commands)
 
     def write_batch(self, batch: BatchEntry, deadline: float) -> Awaitable[tuple[Reply, ...]]:
         """On the leader, make one attempt to commit several writes in one log entry, and return their replies."""
         return self.raft.writes.write(batch, deadline, len(batch.commands))
-
-    def supports_schema(self, schema: int) -> bool:
-        """Return whether every member of the cluster knows this schema version."""
-        return self._versions.supports(schema)
 
     async def search(self, query: SearchQuery, *, timeout_s: float) -> FoundMessages:
         """Search a user's chats; see ``telegraft.impl.chat.service.search``."""
@@ -402,11 +392,6 @@ class ChatNode:
             push=msgspec.structs.replace(self._push.statistics),
         )
 
-    def _combine(self, commands: Sequence[Write | BatchEntry]) -> BatchEntry:
-        """Return one batch for the writes of several requests. Raises ``NotDone`` if a member's release is too old."""
-        self._versions.check_schema(batch_entry.SHARING_SINCE)
-        return batch_entry.combine(commands)
-
     def _to_entry(self, command: Write | BatchEntry) -> bytes:
         """Encode a command and a new time-based id as a log payload. Raises ``NotDone`` if it cannot be proposed."""
         self._versions.check(command)
@@ -418,11 +403,7 @@ class ChatNode:
         if not isinstance(command, BatchEntry):
             # The entry records the quota, the work limit and the version of the rules, so that all nodes apply it
             # identically. None affects a write that could have shared its entry.
-            if (
-                type(command) is not Send
-                and not batch_entry.shared_bytes(command)
-                and self._versions.supports(STEPS_SINCE)
-            ):
+            if type(command) is not Send and not batch_entry.shared_bytes(command):
                 command = self._file_quota.write_into(command)
                 command = with_step_limit(command, self.raft.limits.step_units, self._versions.rules_version())
             return encode_command(stamped(command, proposed_id))

@@ -2,7 +2,8 @@
 
 A node stops at a committed entry that its release does not know, and at a plug-in command if it has no plug-in.
 ``telegraft.impl.node.membership.member_versions`` knows each member's schema version
-(``telegraft.impl.chat.commands``), and whether it has a plug-in.
+(``telegraft.impl.chat.commands``), and whether it has a plug-in. A member that was last seen before
+``OLDEST_PEER_SCHEMA`` is refused until it knows that version, so only later ones are ever held back.
 
 Once the log has an entry under new rules, a member of an earlier release can only stop there. It then holds nothing
 back, or adding one would bring back rules that let strangers in.
@@ -11,27 +12,21 @@ back, or adding one would bring back rules that let strangers in.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, get_args
 
 from telegraft.impl.chat.commands import (
     RULES_VERSIONS,
     SCHEMA_VERSION,
-    STEPS_SINCE,
     CustomCommand,
-    FileTransaction,
-    FileWrite,
     Send,
     Write,
     in_session,
     schema_of,
 )
-from telegraft.impl.chat.commands.batch_entry import BatchEntry, schema_of_batch
+from telegraft.impl.chat.commands.batch_entry import BatchEntry
 from telegraft.impl.node import reasons
-from telegraft.impl.node.membership.member_versions import MemberVersions
+from telegraft.impl.node.membership.member_versions import OLDEST_PEER_SCHEMA, MemberVersions
 from telegraft.impl.node.service import NotDone
 from telegraft.impl.raft.messages import NodeId
-
-_FILE_WRITES: Final = frozenset(get_args(FileTransaction | FileWrite))
 
 
 class VersionGate:
@@ -51,12 +46,10 @@ class VersionGate:
         if type(command) is Send:
             return  # every release can apply a plain message
         if isinstance(command, BatchEntry):
-            if not self.supports(SCHEMA_VERSION):  # if all members are up to date, no command needs checking
-                self.check_schema(schema_of_batch(command.commands))
-            return
+            return  # and every command that a batch may hold
 
         _, request = in_session(command)
-        self.check_schema(schema_of(command), "files" if type(request) in _FILE_WRITES else "this command")
+        self._check_schema(schema_of(command))
         if isinstance(request, CustomCommand):
             self._check_plugins()
 
@@ -75,25 +68,22 @@ class VersionGate:
 
     def rules_version(self) -> int:
         """Return the newest version of the rules that every member can apply."""
-        for version in reversed(RULES_VERSIONS):
-            if version > STEPS_SINCE and self.supports(version):
-                return version
-        return 0
+        return next(version for version in reversed(RULES_VERSIONS) if self.supports(version))
 
-    def check_schema(self, schema: int, feature: str = "this command") -> None:
-        """Raise ``NotDone`` if some member, or this release, does not support the schema version of a feature."""
+    def _check_schema(self, schema: int) -> None:
+        """Raise ``NotDone`` if some member, or this release, does not support the schema version of a command."""
         if schema > SCHEMA_VERSION:
             raise NotDone(reasons.EARLIER_RELEASE, "this command has no schema version in impl/chat/commands")
         if (node_id := self._member_without(schema)) is not None:
             raise NotDone(
                 reasons.EARLIER_RELEASE,
-                f"node {node_id} runs an earlier release, which does not support {feature}: upgrade all nodes "
+                f"node {node_id} runs an earlier release, which does not support this command: upgrade all nodes "
                 "first, and remove any that is gone for good",
             )
 
     def _member_without(self, schema: int) -> NodeId | None:
         """Return the first member that does not support the schema version, if any."""
-        if schema <= self._adopted():
+        if schema <= OLDEST_PEER_SCHEMA or schema <= self._adopted():
             return None
         for member in self._versions.members():
             if member.schema < schema:

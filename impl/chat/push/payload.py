@@ -48,7 +48,7 @@ def encode_payload(notification: Notification, *, is_minimal: bool = False) -> b
         "title": "New message" if is_minimal else _title(notification),
     }
     if message is None:
-        # The service worker of 0.6.0 would open a ``chat_id``, which accepts the invitation.
+        # A notification with a ``chat_id`` opens the chat, which would accept the invitation.
         fields["invited_to"] = fields.pop("chat_id")
         return msgspec.json.encode(fields | {"kind": "invitation", "body": "Open Telegraft to accept or decline."})
 

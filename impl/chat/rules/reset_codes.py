@@ -4,7 +4,7 @@ An administrator may have issued a code for every user, so a demotion changes no
 *tenure*, a counter, and a code is valid only during the tenure in which it was issued. Codes from before ``RULES_V7``
 belong to ``UNKNOWN_ISSUER``, whose tenure ends with that of any administrator.
 
-A missing row means 0 in both tables, so they stay empty while the cluster has nodes of an earlier release.
+A missing row means 0 in both tables, so they stay empty under the rules before ``RULES_V7``.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from telegraft.impl.chat.snowflake import ID_MAX
 from telegraft.impl.chat.store.database import update_user_version
 from telegraft.impl.chat.store.files import FILE_COUNT
 from telegraft.impl.chat.store.logical_state import Progress
-from telegraft.impl.chat.store.mentions import MAX_MENTIONS
+from telegraft.impl.chat.text import MAX_MENTIONS
 
 LEAVE_UNITS: Final = 5
 """The work of leaving one chat, which may post two messages."""

@@ -23,8 +23,7 @@ import msgspec
 
 from telegraft.impl.chat.store.bots import is_from_bot
 from telegraft.impl.chat.store.statements import MultiRow
-from telegraft.impl.chat.text import MAX_MENTIONS as MAX_MENTIONS
-from telegraft.impl.chat.text import names_in as names_in
+from telegraft.impl.chat.text import names_in
 
 WITH_MENTIONS: Final = ("text", "reply")
 """The kinds of messages that can mention users."""

@@ -12,7 +12,7 @@
 The chunks come last, and take the number after the last other table in use.
 
 Every replica writes the same bytes for the same index, and neither side holds more than one block in memory. The block
-checksums are written only for nodes of release 0.1.0, which verify them; the enclosing file
+checksums are part of those bytes, but are not verified, because the enclosing file
 (``telegraft.impl.storage.snapshot_file``) detects corruption. A release reads earlier format versions and refuses later
 ones.
 

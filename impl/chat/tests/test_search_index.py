@@ -9,12 +9,13 @@ from contextlib import closing
 import pytest
 
 from telegraft.impl.chat import search_index
-from telegraft.impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_in
+from telegraft.impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery
 from telegraft.impl.chat.snowflake import ID_MAX
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.store.tests.files import pinned_pages
 from telegraft.impl.chat.tests import operations
 from telegraft.impl.chat.tests.erased_words import markers_in_index, markers_in_state
+from telegraft.impl.chat.text import words_in
 from telegraft.impl.node.tests.counting import counted_calls
 from telegraft.impl.runtime.limits import Limits
 

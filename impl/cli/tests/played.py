@@ -6,7 +6,7 @@ import httpx2
 import msgspec
 
 from telegraft.impl.api.tests.fake_service import STATUS
-from telegraft.impl.cli.members import Group
+from telegraft.impl.cli.members import ClusterAdmin
 from telegraft.impl.client.connections import open_http
 from telegraft.impl.client.operator import NodeApi
 from telegraft.impl.http.header_formats import NOT_DONE
@@ -39,7 +39,8 @@ class PlayedGroup:
     def operated(self):
         """The operator's view of it through node 2, and what the operator is told."""
         said = []
-        return Group(NodeApi("http://node-2", open_http(1.0, httpx2.MockTransport(self.answer))), said.append), said
+        api = NodeApi("http://node-2", open_http(1.0, httpx2.MockTransport(self.answer)))
+        return ClusterAdmin(api, said.append), said
 
     def answer(self, request):
         if self.unavailable:

@@ -190,7 +190,7 @@ def test_a_reset_code_sets_a_password_once(auth, monkeypatch):
 
 
 def test_request_for_a_claim_is_withdrawn_if_no_node_answers(tmp_path):
-    command = ["auth", "new-claim", str(tmp_path), "--timeout", "1"]
+    command = ["auth", "new-claim", str(tmp_path), "--deadline", "1"]
     assert CliRunner().invoke(app, command).exit_code == 2  # not a data directory
 
     (tmp_path / "identity").touch()

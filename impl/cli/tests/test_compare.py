@@ -25,8 +25,3 @@ async def test_exit_code_follows_the_worst_result(third, code):
     result = await result_of(httpx2.Response(200, json={"verdict": view.verdict, "index": 7, "members": view.members}))
     assert compare.EXIT_CODES[result["verdict"]] == code
     assert f"3  {third}" in compare.report(result, as_json=False)
-
-
-async def test_node_of_an_earlier_release_gives_unknown():
-    result = await result_of(httpx2.Response(404, json={"type": "/problems/not-found", "status": 404, "detail": "No."}))
-    assert compare.report(result, as_json=False) == "unknown: http://node-2 runs an earlier release: upgrade it"

@@ -61,12 +61,6 @@ def test_a_failed_import_of_the_checker_is_unknown(monkeypatch):
     assert exit_code(monkeypatch, entry.main, "check", "history.jsonl") == 3
 
 
-def test_an_older_checker_is_run_through_typer(monkeypatch):
-    monkeypatch.delattr("linearizability.__main__.run_subcommand")
-    monkeypatch.setattr("telegraft.impl.cli.app.main", lambda: sys.exit(7))
-    assert exit_code(monkeypatch, entry.main, "check", "history.jsonl") == 7
-
-
 @pytest.mark.long
 def test_a_closed_pipe_is_not_a_verdict():
     reader, writer = os.pipe()

@@ -27,7 +27,7 @@ class Nodes:
     def __init__(self):
         self.faults = {}  # node id -> "down", "hangs" or "cut off"
         self.heal_at_s = float("inf")
-        self.is_old = self.needs_login = False
+        self.needs_login = False
         self.urls = URLS  # those that the nodes know of each other
         self.on_change = lambda node_id: httpx2.Response(200, json={})
         self.changes = []  # the nodes that received one
@@ -57,8 +57,6 @@ class Nodes:
                 own |= {"alarms": {"link-stalled": "no large message"}, "refuses_reads": "link-stalled"}
             shared = {"leader_id": leader, "membership": "voter", "applied_index": 9, "commit_index": 9}
             return httpx2.Response(200, json=msgspec.to_builtins(STATUS) | own | shared)
-        if path == "/v1/cluster/health" and self.is_old:
-            return httpx2.Response(404, json={"detail": "no such path"})
         if not leader or self.refuses_view:
             return httpx2.Response(503, json={"type": NOT_DONE, "detail": "no leader", "reason": "no-leader"})
         if path != "/v1/cluster/health" and self.needs_login:
@@ -75,7 +73,7 @@ class Nodes:
         member = {"node_id": node_id, "incarnation": "1", "peer": "", "url": url, "role": "voter"}
         down = {"state": "unreachable", "reachable": False, "last_contact_ms": 30_000, "behind": 1}
         health = HEALTH | (down if node_id in self.faults else {}) | self.seen_as.get(node_id, {})
-        return member | {"match_index": 9, "behind": 0} | ({} if self.is_old else health)
+        return member | {"match_index": 9, "behind": 0} | health
 
 
 @pytest.fixture
@@ -97,7 +95,6 @@ def states(result):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("release", ["current", "earlier"])
 @pytest.mark.parametrize("needs_login", [False, True])
 @pytest.mark.parametrize(
     ("faults", "code", "expected"),
@@ -110,23 +107,15 @@ def states(result):
         ({2: "hangs"}, 3, ""),
     ],
 )
-def test_exit_code_reflects_the_cluster_health(nodes, release, needs_login, faults, code, expected):
-    nodes.faults, nodes.is_old, nodes.needs_login = faults, release == "earlier", needs_login
-    result = run("cluster health --json --timeout 5")
+def test_exit_code_reflects_the_cluster_health(nodes, needs_login, faults, code, expected):
+    nodes.faults = faults
+    nodes.needs_login = needs_login
+    result = run("cluster health --json --deadline 5")
     assert (result.exit_code, states(result)) == (code, expected)
     assert nodes.now_s <= 5
     result = run("cluster health")
     assert result.exit_code == code
     assert {0: "healthy: ", 1: "degraded: node 3: unreachable", 3: "unavailable: no "}[code] in result.stdout
-
-
-@pytest.mark.parametrize("needs_login", [False, True])
-@pytest.mark.parametrize(("faults", "code"), [({}, 0), ({3: "down"}, 1), ({3: "cut off"}, 1)])
-def test_the_given_urls_stand_in_for_those_that_an_earlier_release_does_not_know(nodes, needs_login, faults, code):
-    nodes.urls, nodes.is_old, nodes.needs_login, nodes.faults = {}, True, needs_login, faults
-    result = run(f"cluster health --cluster {','.join(URLS.values())}")
-    assert result.exit_code == code
-    assert ("every member is up to date" in result.stdout) == (not faults)
 
 
 def test_asking_a_partitioned_node_still_finds_the_leader(nodes):
@@ -143,17 +132,14 @@ def test_waiting_ends_at_health_or_at_the_limit(nodes, wait_s, code):
     assert nodes.now_s == pytest.approx(min(wait_s, 20), abs=0.5)
 
 
-@pytest.mark.parametrize("options", ["--wait -1", "--wait nan", "--timeout 0", "--cluster node-1", "--cluster ,"])
+@pytest.mark.parametrize("options", ["--wait -1", "--wait nan", "--deadline 0", "--cluster node-1", "--cluster ,"])
 def test_usage_errors_exit_with_2(nodes, options):
     assert run(f"cluster health {options}").exit_code == 2
 
 
-@pytest.mark.parametrize(
-    ("is_old", "row"),
-    [(False, "contact 30.0 s ago applied 9 version 0.2.0"), (True, "contact ? applied ? version ?")],
-)
-def test_a_dead_member_is_not_listed_as_0_behind(nodes, is_old, row):
-    nodes.faults, nodes.is_old = {3: "down"}, is_old
+def test_a_dead_member_is_not_listed_as_0_behind(nodes):
+    nodes.faults = {3: "down"}
+    row = "contact 30.0 s ago applied 9 version 0.2.0"
     assert f"3 voter ? behind unreachable {row}" in " ".join(run("member list").stdout.split())
     assert json.loads(run("member list --json").stdout)["members"][2]["behind"] == 1
 

@@ -21,7 +21,6 @@ def manual(*arguments):
         ([], "README.md"),
         (["operations/recovery"], "operations/recovery.md"),
         (["recovery.md"], "operations/recovery.md"),
-        (["internals/recovery.md"], "operations/recovery.md"),
         (["../faults/tutorial.md#catch-a-bug"], "faults/tutorial.md"),
         (["docs/examples/kv.py"], "examples/kv.py"),
         (["examples/services/etcd.toml"], "examples/services/etcd.toml"),
@@ -33,7 +32,7 @@ def manual(*arguments):
         (["deploy/nginx/telegraft.conf"], "../deploy/nginx/telegraft.conf"),
     ],
 )
-def test_name_link_or_former_path_prints_the_page(arguments, file):
+def test_name_or_link_prints_the_page(arguments, file):
     result = manual(*arguments)
     assert (result.exit_code, result.stdout) == (0, (DOCS / file).read_text("utf-8"))
     assert manual(*arguments, "--path").stdout == f"{(DOCS / file).resolve()}\n"
@@ -102,12 +101,6 @@ def test_pattern_or_path_of_a_word_is_a_usage_error(arguments):
 @pytest.mark.usefixtures("small_manual")
 def test_name_of_a_page_is_not_searched_for():
     assert manual("log").stdout.startswith("One fsync")
-
-
-def test_every_released_name_still_means_one_page():
-    """Scripts and the messages of earlier releases use these names. Add those of each release to the file."""
-    names = Path(__file__).with_name("released_pages.txt").read_text("utf-8").split()
-    assert [name for name in names if len(command.matching_names(name)) != 1] == []
 
 
 def test_every_example_is_a_page():

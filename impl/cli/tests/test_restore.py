@@ -28,6 +28,7 @@ from telegraft.impl.node.threads.disk_io import ThreadPool
 from telegraft.impl.raft.configuration import initial_configuration
 from telegraft.impl.raft.messages import Base, Entry
 from telegraft.impl.runtime.config import ConfigError
+from telegraft.impl.runtime.formats import FORMAT
 from telegraft.impl.storage.disk import RealDisk
 from telegraft.impl.storage.errors import DiskFull, LogDamaged, StorageError
 from telegraft.impl.storage.identity import Identity, note_accounts, read_identity
@@ -228,6 +229,7 @@ async def test_a_member_that_is_restored_twice_is_refused_by_those_who_met_it_th
                 "x",
                 incarnation=opened.identity.incarnation,
                 directory_id=opened.directory_id,
+                format=FORMAT,
             )
         )
         shutil.rmtree(at.data_dir)

@@ -67,7 +67,7 @@ def test_failure_has_its_exit_code_and_posts_nothing():
             (1, "unknown-chat"): send(url, 5, "hello", "--user", "ann"),
             (1, "valid token"): send(url, *message, token=UNKNOWN_TOKEN),
             (1, "TELEGRAFT_TOKEN"): send(url, *message, token="nonsense"),
-            (1, down): send(f"http://{down}", *message, "--timeout", 0.05, token=UNKNOWN_TOKEN),
+            (1, down): send(f"http://{down}", *message, "--deadline", 0.05, token=UNKNOWN_TOKEN),
             (2, "set TELEGRAFT_TOKEN"): send(url, *message),
             (2, "TELEGRAFT_TOKEN was read from a UTF-16"): send(url, *message, token=f"\udcff\udcfe{UNKNOWN_TOKEN}"),
             (2, "TELEGRAFT_TOKEN contains"): send(url, *message, token="two\nlines"),
@@ -77,7 +77,7 @@ def test_failure_has_its_exit_code_and_posts_nothing():
             (2, "no user"): send(url, *message, "--user", "nobody"),
             (2, "transaction id"): send(url, *message, "--user", "ann", "--txn-id", ""),
             (2, "not a node URL"): send("node", *message, "--user", "ann"),
-            (2, "positive"): send(url, *message, "--user", "ann", "--timeout", "nan"),
+            (2, "positive"): send(url, *message, "--user", "ann", "--deadline", "nan"),
         }
         for (code, cause), result in results.items():
             assert (result.exit_code, result.stdout) == (code, ""), cause
@@ -93,7 +93,7 @@ def test_unknown_outcome_prints_the_transaction_id_that_was_sent():
         connection.close()
 
     with raw_server(hang_up) as url:
-        result = send(url, 9, "hello", "--timeout", 0.3, "--json", token=UNKNOWN_TOKEN)
+        result = send(url, 9, "hello", "--deadline", 0.3, "--json", token=UNKNOWN_TOKEN)
     txn_id = json.loads(result.stdout)["txn_id"]
     assert result.exit_code == 3
     assert f"--txn-id {txn_id}" in result.stderr
@@ -144,7 +144,7 @@ def sending(url, *arguments):
         ("--file missing --file /dev/stdin", "cannot attach"),
         ("--file -", "--name"),
         ("--file - --nmae log", "--nmae"),
-        ("--timeout soon", "valid number"),
+        ("--deadline soon", "valid number"),
     ],
 )
 def test_failure_is_reported_at_once_and_lets_the_producer_finish(arguments, cause):

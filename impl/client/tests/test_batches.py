@@ -6,8 +6,8 @@ import pytest
 
 from telegraft.impl.api.tests.fake_service import FakeService
 from telegraft.impl.chat.commands import Posted, Rejected, Send
-from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from telegraft.impl.client.requests import Unsendable, requests_of_many
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
+from telegraft.impl.client.requests import requests_of_many
 from telegraft.impl.client.tests.batch_outcomes import DONE, MAYBE, NOT_YET, POSTED, REJECTED, outcomes, problem
 from telegraft.impl.client.tests.clients import ENDED, INVALID, A, B, C, client, connected
 from telegraft.impl.client.tests.scripted import LOST, not_done

@@ -6,9 +6,9 @@ from trio.testing import wait_all_tasks_blocked
 
 from telegraft.impl.chat import commands
 from telegraft.impl.chat import service as chat_service
-from telegraft.impl.client.client import ATTEMPT_TIMEOUT_S, BACKOFF_MAX_S, Answer, Client
+from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from telegraft.impl.client.retry_loop import ClientStatistics
+from telegraft.impl.client.retry_loop import BACKOFF_MAX_S, Answer, ClientStatistics
 from telegraft.impl.client.tests.clients import ENDED, IDS, INVALID, REJECTED, A, B, C, client
 from telegraft.impl.client.tests.scripted import (
     LOST,
@@ -21,6 +21,7 @@ from telegraft.impl.client.tests.scripted import (
     silent,
     unknown,
 )
+from telegraft.impl.client.timeouts import ATTEMPT_TIMEOUT_S
 
 SEND = commands.Send(7, 9, "txn-1", "hello")
 READ = commands.ReadMessages(7, 9, 0, 10)

@@ -11,10 +11,11 @@ import httpx2
 import pytest
 import trio
 
-from telegraft.impl.client.client import Client, SyncClient
+from telegraft.impl.client.client import Client
 from telegraft.impl.client.connections import CA_VARIABLE, open_http
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid
 from telegraft.impl.client.operator import NodeApi, OperatorError
+from telegraft.impl.client.sync import SyncClient
 from telegraft.impl.client.tests.addresses import refusing_address
 from telegraft.impl.client.tests.scripted import REFUSED, ScriptedTransport, not_done, silent
 from telegraft.impl.client.tests.tls import serving

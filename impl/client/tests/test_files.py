@@ -15,8 +15,7 @@ from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import CHUNK_BYTES
 from telegraft.impl.client import downloads
 from telegraft.impl.client.saving import safe_name
-from telegraft.impl.client.tests import scripted
-from telegraft.impl.client.tests.clients import IDS, client
+from telegraft.impl.client.tests.clients import IDS
 from telegraft.impl.client.tests.round_trips import assert_survives
 from telegraft.impl.client.tests.test_backends import EVERY_BACKEND, run
 
@@ -235,7 +234,6 @@ async def test_concurrent_sends_on_a_slow_link_outlast_the_timeout_and_stay_belo
     [
         (0, 16, None, [1, 8, 7]),
         (0.45, 16, None, [1, 4, 4, 4, 3]),
-        (0, 1, "earlier release", [1, 8, *15 * [1]]),
         (0, 4, "proxy", [1, 8, 1, 4, 4, 4, 2]),
         (0, 4, "silence", [1, 8, 1, 4, 4, 4, 2]),
         (0, 4, "slowdown", [1, 8, 2, 5]),
@@ -247,9 +245,6 @@ async def test_runs_of_chunks_fit_the_link_and_the_node(cluster, chunk_s, max_ch
             seen.append(chunks)
         await trio.sleep(chunks * chunk_s)
         match failure if chunks > max_chunks else None:
-            case "earlier release":
-                problem = {"type": "urn:telegraft:problem:body-too-large", "limit_bytes": CHUNK_BYTES}
-                return httpx2.Response(413, json=problem)
             case "proxy":
                 return httpx2.Response(413, text="<html>")
             case "silence":
@@ -276,13 +271,6 @@ async def test_ranges_grow_to_their_bound_and_are_yielded_in_pieces(cluster, mon
     cluster.requests.clear()
     assert [piece async for piece in cluster.ann.download(cluster.chat, file)] == pieces
     assert len(cluster.requests) == 4
-
-
-async def test_node_without_files_is_named_as_an_earlier_release(autojump_clock):
-    ann, _ = client(scripted.problem(404, "not-found"), timeout_s=0.2)
-    for call in (lambda: ann.send(9, files=FILES), lambda: joined(ann.download(9, 4)), ann.file_usage):
-        with pytest.raises(NotDone, match="earlier release"):
-            await call()
 
 
 async def test_commands_for_files_can_be_executed(cluster):

@@ -2,7 +2,6 @@
 
 import dataclasses
 import inspect
-import pickle
 from datetime import UTC, datetime
 from functools import cache
 from types import UnionType
@@ -94,8 +93,3 @@ def test_replacing_the_text_or_the_target_of_a_reply_keeps_the_other():
 def test_reply_that_an_earlier_release_saved_keeps_its_meaning(saved):
     for way, reply in copies_of(msgspec.json.decode(saved, type=Message)):
         assert (reply.about, reply.remark) == (3, "40 cups"), way
-
-
-def test_reply_that_an_earlier_release_pickled_keeps_its_meaning():
-    saved = b"cimpl.client.messages\nMessageAbout\n(I5\nI6\nVreply\nI7\nVt\nV40 cups\nI0\nI3\ntR."
-    assert pickle.loads(saved) == Message(5, 6, "reply", 7, "t", "40 cups", about=3)

@@ -6,8 +6,9 @@ import trio
 
 from telegraft.impl.api.event_stream import _message
 from telegraft.impl.chat import commands
-from telegraft.impl.client.client import Client, SyncClient
+from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone, RequestRejected
+from telegraft.impl.client.sync import SyncClient
 from telegraft.impl.client.tests.addresses import refusing_address
 from telegraft.impl.client.tests.nodes import serving
 from telegraft.impl.client.tests.scripted import ScriptedTransport

@@ -13,7 +13,9 @@ from telegraft.impl.api.app import create_app
 from telegraft.impl.api.tests.in_memory_service import InMemoryService
 from telegraft.impl.chat.commands import AskForSessions, Unchanged
 from telegraft.impl.chat.secrets import digest_of
-from telegraft.impl.client.client import Client, SyncClient
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import ClientClosed
+from telegraft.impl.client.sync import SyncClient
 from telegraft.impl.http.header_formats import ID_MAX
 
 PASSWORD = "correct horse"
@@ -157,7 +159,7 @@ def test_closed_client_raises_an_error(client):
     other = client.as_user(7)
     client.close()
     client.close()
-    with pytest.raises(trio.RunFinishedError):
+    with pytest.raises(ClientClosed):
         other.chats()
     assert not [thread for thread in threading.enumerate() if thread.name == "telegraft client"]
 

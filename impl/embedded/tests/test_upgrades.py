@@ -119,12 +119,6 @@ async def test_joining_node_with_other_results_stops(tmp_path):
         assert await retried(one.query) == ["marmalade"]
 
 
-async def test_commands_keep_the_released_layout_while_a_member_announces_format_6(tmp_path, monkeypatch):
-    monkeypatch.setattr("telegraft.impl.node.node.FORMAT", 6)
-    async with running(tmp_path, count=2, machine=Stamps, version=2) as cluster:
-        assert await retried(cluster.nodes[1].execute, None) == [1, 0]
-
-
 async def test_documented_lock_service_survives_a_node_replacement_and_a_rolling_upgrade(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(Path(__file__).resolve().parents[3] / "docs/examples")
     upgraded = {"machine": import_module("lock_v2").LocksV2, "version": 2}

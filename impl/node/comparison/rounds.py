@@ -13,8 +13,6 @@ pace. Snapshots, rebuilds and operators still compare everything.
 
 *Pace.* The pause after a full round is a multiple of the time that an export has taken, which bounds the share of the
 time spent on them. An export also seems slow if the process was frozen, so a long pause needs several slow rounds.
-
-No comparison takes place while a member runs an earlier release.
 """
 
 from __future__ import annotations
@@ -36,7 +34,6 @@ from telegraft.impl.node import reasons
 from telegraft.impl.node.alarms import DISPUTED, DIVERGED, FENCED, Alarms
 from telegraft.impl.node.comparison.tally import TRUSTED, Reading, Round, Tally
 from telegraft.impl.node.environment import Environment
-from telegraft.impl.node.membership.member_versions import MemberVersions
 from telegraft.impl.node.replication.applier import Applier
 from telegraft.impl.node.replication.driver import Driver
 from telegraft.impl.node.service import ComparisonResult, ComparisonView, LastComparison, NotDone
@@ -45,7 +42,6 @@ from telegraft.impl.node.threads.disk_io import RunBlocking
 from telegraft.impl.raft.messages import NOBODY, Configuration, NodeId
 from telegraft.impl.raft.progress import Progress
 from telegraft.impl.runtime.event_loop import current_time
-from telegraft.impl.runtime.formats import FORMAT_6
 from telegraft.impl.runtime.stall import run_until_stalled
 
 COMPARISON_KIND = 105
@@ -181,7 +177,6 @@ class Comparisons:
     driver: Driver
     applier: Applier[Any]
     application: Application
-    versions: MemberVersions
     alarms: Alarms
     environment: Environment
     run_blocking: RunBlocking
@@ -233,8 +228,8 @@ class Comparisons:
 
     @property
     def is_possible(self) -> bool:
-        """Whether this node is a member, and all members take part in comparisons."""
-        return self.driver.core.configuration.member(self._node_id) is not None and self.versions.supports(FORMAT_6)
+        """Whether this node is a member, and so takes part in comparisons."""
+        return self.driver.core.configuration.member(self._node_id) is not None
 
     @property
     def needs_peers(self) -> bool:
@@ -339,10 +334,6 @@ class Comparisons:
 
     async def compare_all(self) -> ComparisonView:
         """Run a full round, and return the result of every member. Raises ``NotDone``."""
-        if not self.versions.supports(FORMAT_6):
-            raise NotDone(
-                reasons.EARLIER_RELEASE, "a member runs an earlier release that cannot compare states: upgrade it"
-            )
         for attempt in range(OPERATOR_ATTEMPTS):
             if attempt:
                 await trio.sleep(ASK_S)

@@ -221,7 +221,7 @@ class LogGuard:
         self._conflicts.pop(peer, None)
         self._check_incarnation(hello.expects)
         history = _decode(hello.history, _History)
-        if history is None:  # the peer runs an earlier release, which sends no history
+        if history is None:  # it is malformed
             self._sent_marks.pop(peer, None)
             return
 

@@ -28,7 +28,7 @@ from telegraft.impl.node.comparison.rounds import Comparisons
 from telegraft.impl.node.comparison.suspicion import Suspicion
 from telegraft.impl.node.comparison.tally import TRUSTED
 from telegraft.impl.node.disk.data_directory import FETCHED
-from telegraft.impl.node.disk.state_marker import DIFFERED, UNVERIFIED, create_marker, remove_marker
+from telegraft.impl.node.disk.state_marker import DIFFERED, create_marker, remove_marker
 from telegraft.impl.node.environment import Environment
 from telegraft.impl.node.replication.applier import Applier
 from telegraft.impl.node.replication.driver import Driver
@@ -42,7 +42,6 @@ from telegraft.impl.node.threads.disk_io import RunBlocking
 from telegraft.impl.raft.chunk_schedule import ChunkSchedule
 from telegraft.impl.raft.messages import Base, NodeId
 from telegraft.impl.runtime import log_events
-from telegraft.impl.runtime.formats import FORMAT_6
 from telegraft.impl.storage.errors import DiskFull
 from telegraft.impl.storage.snapshots import MAX_CHUNK_BYTES, Snapshot
 
@@ -69,7 +68,7 @@ class _Fetch(msgspec.Struct, frozen=True, array_like=True):
     index: int
     offset: int
     accepts_stored: bool = False  # the newest snapshot will do, even if no majority can confirm it again
-    limit_bytes: int = MAX_CHUNK_BYTES  # from format 10 on; the sender has its own limit too
+    limit_bytes: int = MAX_CHUNK_BYTES  # the sender has its own limit too
 
 
 class _Chunk(msgspec.Struct, frozen=True, array_like=True):
@@ -148,10 +147,6 @@ class Rebuilder:
             await self.run_blocking(create_marker, self.environment.disk, self.data_dir, DIFFERED)
             sources = evidence.tally.agreeing()
             await self._rebuild(sources[attempt % len(sources)], evidence.round.index)
-
-        if self.suspicion.reason == UNVERIFIED and not self.comparisons.versions.supports(FORMAT_6):
-            self.alarms.clear(DIVERGED)  # a mere suspicion must not keep the node down for a whole upgrade
-            return
 
         await self.driver.leader_known.wait()
         part = await self.comparisons.compare(is_full=True)

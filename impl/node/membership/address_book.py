@@ -3,7 +3,7 @@
 A node that joined without ``peers`` has no address for an initial member. Usually that member dials it and announces
 one. A member that was down during the join does not know the new node, however, and if the new node leads, nobody tells
 it. So a node asks the other members for each address that it lacks. The answers are the last resort, because an address
-may be valid only on the node that gives it, and they are not stored. Earlier releases reject the question harmlessly.
+may be valid only on the node that gives it, and they are not stored.
 
 An address that a member announced itself is stored, and dialed after a restart until a newer one is learned. If that
 member has lost its disk and formed a cluster of its own, it dials nobody, and only this tells it of the real cluster.

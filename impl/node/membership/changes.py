@@ -69,11 +69,6 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
     force: bool = False  # skip the quorum check
     keeps_urls: bool = False  # leave the members' URLs as the log has them; a view fills in the missing ones
 
-    def encode(self) -> bytes:
-        """Serialize the change, omitting the two flags unless one is set. Older releases ignore them."""
-        fields = msgspec.structs.astuple(self)
-        return msgspec.msgpack.encode(fields if self.force or self.keeps_urls else fields[:-2])
-
 
 class MembershipStatistics(msgspec.Struct):
     """Counters of the membership changes and leadership transfers that this node handled as leader since it started."""
@@ -95,9 +90,8 @@ class Membership:
         health: HealthMonitor,
         claims_vote: Callable[[Member], bool],
     ) -> None:
-        decode_change = msgspec.msgpack.Decoder(Change).decode
         self.views = RequestKind(1, self.view, _encode_confirm, bool, *msgpack_codec(ClusterView), has_effect=False)
-        self.changes = RequestKind(2, self.change, Change.encode, decode_change, *msgpack_codec(int))
+        self.changes = RequestKind(2, self.change, *msgpack_codec(Change), *msgpack_codec(int))
         self.transfers = RequestKind(3, self.transfer, *msgpack_codec(int), *msgpack_codec(int), has_effect=False)
         self.on_change_request: list[Callable[[Change, float], None]] = []
         """Observers of each change that this node begins to check, with its deadline. They must not block."""
@@ -290,7 +284,7 @@ def check_dialable(config: NodeConfig, node_id: NodeId, address: str) -> None:
 
 
 def _encode_confirm(confirm: bool) -> bytes:
-    """Encode a request for the leader's view. Earlier releases send an empty body, and ignore it."""
+    """Encode a request for the leader's view."""
     return b"\1" if confirm else b""
 
 

@@ -11,8 +11,6 @@ The *cluster time* is the median of the voters' clocks, or this node's clock if 
 An even number of clocks has two medians. If they disagree, no majority contradicts either, and the node takes the one
 that continues the last undisputed time. If it has never known one, it takes the earlier, unless that precedes the log:
 a time that is too early is cheaper to correct. While it hears no majority, it continues the time that it last chose.
-
-Nodes of earlier releases are not asked, and have no say.
 """
 
 from __future__ import annotations
@@ -26,11 +24,9 @@ import msgspec
 from telegraft.impl.node import reasons
 from telegraft.impl.node.alarms import CLOCK_SKEW, Alarms
 from telegraft.impl.node.environment import Environment
-from telegraft.impl.node.membership.member_versions import MemberVersions
 from telegraft.impl.node.service import NotDone
 from telegraft.impl.raft import Core
 from telegraft.impl.raft.messages import NodeId
-from telegraft.impl.runtime.formats import FORMAT_6
 
 TIME_REQUEST_KIND = 110
 TIME_KIND = 111
@@ -76,7 +72,6 @@ class ClusterClock:
         core: Core,
         run_id: str,
         environment: Environment,
-        versions: MemberVersions,
         alarms: Alarms,
         notify: Callable[[NodeId, int, bytes], None],
     ) -> None:
@@ -84,7 +79,6 @@ class ClusterClock:
         self._run_id = run_id
         self._wall_ms = environment.clock_ms
         self._monotonic_ms = environment.monotonic_ms
-        self._versions = versions
         self._alarms = alarms
         self._notify = notify
         self.on_check: list[Callable[[], None]] = []
@@ -123,9 +117,8 @@ class ClusterClock:
 
     def check_compared(self) -> None:
         """Raise ``NotDone`` unless the clocks of a majority are known. Call it before the first timestamp of a term."""
-        earlier_releases = [member.node_id for member in self._versions.members() if member.format < FORMAT_6]
         voters = self._core.configuration.voters
-        heard = {self._core.node_id, *self._bases, *earlier_releases}.intersection(voters)
+        heard = {self._core.node_id, *self._bases}.intersection(voters)
         if 2 * len(heard) <= len(voters):
             raise NotDone(
                 reasons.NOT_READY, "the leader is still comparing its clock with the other nodes'; retry shortly"
@@ -262,9 +255,8 @@ class ClusterClock:
         self._asked_ms.pop(peer, None)
 
     def _send_request(self, peer: NodeId, *, is_mutual: bool) -> None:
-        if self._versions.peer_supports(peer, FORMAT_6):
-            request = TimeRequest(self._run_id, self._monotonic_ms(), is_mutual)
-            self._notify(peer, TIME_REQUEST_KIND, msgspec.msgpack.encode(request))
+        request = TimeRequest(self._run_id, self._monotonic_ms(), is_mutual)
+        self._notify(peer, TIME_REQUEST_KIND, msgspec.msgpack.encode(request))
 
     def receive_request(self, source: NodeId, body: bytes) -> None:
         with suppress(*_UNDECODABLE):

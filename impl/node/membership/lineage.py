@@ -26,9 +26,6 @@ from telegraft.impl.storage.incarnation_file import is_same_directory
 from telegraft.impl.storage.peer_pins import Pin, peer_key
 from telegraft.impl.transport.framing import Hello, Lineage
 
-UNANNOUNCED = Lineage()
-"""Stands in for the lineage of an earlier release."""
-
 
 def lineage_of(core: Core, known: Iterable[Pin]) -> Lineage:
     """Return the summary of this node's origin that it sends in handshakes.
@@ -57,7 +54,7 @@ def _owners(pins: Iterable[Pin]) -> set[tuple[int, int]]:
 
 
 def _lineage(hello: Hello) -> Lineage:
-    return hello.lineage or UNANNOUNCED
+    return hello.lineage or Lineage()  # only a node without a data directory has none
 
 
 def _directories(hello: Hello) -> set[tuple[tuple[int, int], str]]:
@@ -129,7 +126,7 @@ def _omits_initial_member(holder: Hello, node: Hello) -> bool:
     """Whether ``node`` was formatted as an initial member, but the cluster of ``holder`` never had it."""
     if not _is_initial(node) or _lists(holder, node):
         return False
-    if holder.lineage is not None and not holder.lineage.voters:
+    if not _lineage(holder).voters:
         return False  # it has no configuration until the leader sends one
     if not holder.configuration_index:
         return _is_initial(holder)
@@ -172,7 +169,7 @@ def is_superseded_by(ours: Hello, witness: Hello) -> bool:
     if not _lineage(ours).is_established:
         return True
     is_member = _lists(ours, witness)
-    is_up_to_date = witness.lineage is None or witness.lineage.last_index >= _lineage(ours).last_index
+    is_up_to_date = _lineage(witness).last_index >= _lineage(ours).last_index
     return is_member and is_up_to_date
 
 
@@ -182,4 +179,4 @@ def is_outvoted(ours: Hello, witnesses: Collection[Hello]) -> bool:
     if not here.voters or not here.is_established or len(witnesses) <= here.pinned_voters:
         return False
     node_ids = [witness.source for witness in witnesses]
-    return any(witness.lineage is None or has_majority(witness.lineage.voters, node_ids) for witness in witnesses)
+    return any(has_majority(_lineage(witness).voters, node_ids) for witness in witnesses)

@@ -1,9 +1,8 @@
 """Tracks the health of each member on the leader, and logs when a peer becomes unreachable or returns.
 
-Reachability comes from Raft's heartbeats, so it is known for members of every release, also in an idle cluster. A
+Reachability comes from Raft's heartbeats, so it is known even in an idle cluster. A
 member is *reachable* if it has answered this leader within the quorum check's timeout, and no message to it has been
 lost since. Once per timeout, the leader also asks for a ``Report`` from each member whose last one may be outdated.
-Earlier releases reject the question harmlessly, so their applied index and version stay unknown.
 
 A reachable member is *lagging* if it is catching up, or has not stored and applied the log that the leader had one
 check earlier. Unlike a limit on the number of entries, this holds for any write rate.

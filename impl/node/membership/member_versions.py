@@ -1,10 +1,11 @@
 """Tracks which release each member runs, so that nothing is sent or logged that one of them cannot read.
 
 A peer announces its release in its ``Hello``. The record is stored with the pins and passed on in handshakes, so it
-outlasts restarts and leader changes: a member that is down counts as what it ran last. Without a record:
+outlasts restarts and leader changes: a member that is down counts as what it ran last.
 
-- A pinned member last connected before releases were recorded. It counts as the last such release, or as the oldest
-  one that another member was seen to run.
+- A stored record may be older than ``OLDEST_PEER_FORMAT``. That member can return only with this format or a later one,
+  so it holds back just the features that are newer.
+- The same goes for a pinned member without a record, which last connected before releases were recorded.
 - A member without a pin has never connected and holds no data. It holds nothing back, so a new cluster works before
   all its nodes have started, and adding a node turns no feature off.
 """
@@ -16,13 +17,13 @@ from contextlib import suppress
 
 from telegraft.impl.node.threads.disk_io import RunBlocking
 from telegraft.impl.raft.messages import Configuration, NodeId
-from telegraft.impl.runtime.formats import CHAT_VERSIONS
+from telegraft.impl.runtime.formats import CHAT_VERSIONS, OLDEST_PEER_FORMAT
 from telegraft.impl.storage.errors import DiskFull
 from telegraft.impl.storage.peer_pins import PeerVersion, Pins, peer_key
 from telegraft.impl.transport.framing import Hello
 
-LAST_UNRECORDED_SCHEMA = CHAT_VERSIONS[5].commands
-"""The schema version of the last release that did not record its peers' versions."""
+OLDEST_PEER_SCHEMA = CHAT_VERSIONS[OLDEST_PEER_FORMAT].commands
+"""The schema version of chat commands that every admitted peer knows."""
 
 ASSUMED = 0
 """The revision of a record that no node has observed."""
@@ -39,22 +40,15 @@ class MemberVersions:
         self._connected: dict[NodeId, int] = {}  # the incarnation of each peer whose own announcement is current
         self._members: tuple[PeerVersion, ...] = ()
         self._members_of: Configuration | None = None  # the configuration for which ``_members`` is valid
-        self._assume(LAST_UNRECORDED_SCHEMA)
+        self._match_pins()
 
     def check_invariants(self) -> None:
         if self._members_of is not None:
             assert all(member in self._records.values() for member in self._members), "the cached records are current"
 
     def supports(self, format_number: int) -> bool:
-        """Return whether every member can read a format. This changes back if a node of an earlier release connects."""
+        """Return whether every member can read a format after ``OLDEST_PEER_FORMAT``. A downgrade changes this back."""
         return all(member.format >= format_number for member in self.members())
-
-    def peer_supports(self, node_id: NodeId, format_number: int) -> bool:
-        """Return whether a member or a connected peer has announced that it can read a format."""
-        if node_id in self._connected:
-            incarnation = self._connected[node_id]
-            return self._records[peer_key(node_id, incarnation)].format >= format_number
-        return any(member.node_id == node_id and member.format >= format_number for member in self.members())
 
     def members(self) -> tuple[PeerVersion, ...]:
         """Return the records of the other members that have ever connected."""
@@ -74,7 +68,7 @@ class MemberVersions:
 
         The peer's directory must already be pinned. The caller ensures that no other task changes the pins meanwhile.
         """
-        self._assume(min(hello.schema, LAST_UNRECORDED_SCHEMA))
+        self._match_pins()
         for reported in hello.versions:
             if self._is_newer(reported):
                 self._records[reported.key] = reported
@@ -95,18 +89,14 @@ class MemberVersions:
         """Note that a peer may have restarted, so that other nodes may know better what it runs."""
         self._connected.pop(peer, None)
 
-    def _assume(self, schema: int) -> None:
-        """Make sure that exactly the pinned peers have a version record.
-
-        A peer whose release no node has observed is assumed to support at most schema version ``schema``.
-        """
+    def _match_pins(self) -> None:
+        """Make sure that exactly the pinned peers have a version record."""
         records = {}
         for pin in self._pins.all:
-            assumed = PeerVersion(pin.node_id, pin.incarnation, ASSUMED, format=0, schema=schema, has_program=True)
-            known = self._records.get(assumed.key, assumed)
-            if known.revision == ASSUMED:
-                known = min(known, assumed)
-            records[assumed.key] = known
+            assumed = PeerVersion(
+                pin.node_id, pin.incarnation, ASSUMED, format=0, schema=OLDEST_PEER_SCHEMA, has_program=True
+            )
+            records[pin.key] = self._records.get(pin.key, assumed)
         self._records = records
 
     def _is_newer(self, reported: PeerVersion) -> bool:
@@ -118,6 +108,4 @@ class MemberVersions:
             # Take only the count of changes that this node has missed. Otherwise the next change that it observes
             # would look older than the third node's record.
             return reported.revision > known.revision and reported._replace(revision=known.revision) == known
-        if reported.revision == known.revision == ASSUMED:
-            return reported.schema < known.schema
         return reported.revision > known.revision

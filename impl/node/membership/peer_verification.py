@@ -15,8 +15,8 @@ configuration names its incarnation, or its configuration names ours. Then:
 
 The incarnations that one directory takes in repairs count as one here. Only the Raft core tells them apart.
 
-A peer from another bootstrap or restore is rejected before anything about it is recorded
-(``telegraft.impl.node.membership.foreign_peers``).
+A peer whose release is too old, or that is from another bootstrap or restore
+(``telegraft.impl.node.membership.foreign_peers``), is rejected before anything about it is recorded.
 
 The application may record more about each peer of this cluster before it is accepted (``Application.record_peer``).
 """
@@ -36,6 +36,7 @@ from telegraft.impl.node.state_machine import Application
 from telegraft.impl.node.threads.disk_io import RunBlocking
 from telegraft.impl.raft.messages import Configuration, NodeId
 from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.formats import OLDEST_PEER_FORMAT, OLDEST_PEER_VERSION
 from telegraft.impl.storage.errors import DiskFull
 from telegraft.impl.storage.identity import Identity
 from telegraft.impl.storage.incarnation_file import is_same_directory
@@ -60,11 +61,18 @@ STOP_ONE_ADVICE = (
     "one of the two nodes was replaced, or belongs to a cluster that was restored under the same name: stop it"
 )
 
+TOO_OLD = f"it runs a version of Telegraft before {OLDEST_PEER_VERSION}"
+
+UPGRADE_ADVICE = (
+    "stop node {node_id}, and start it with this node's version, which opens its data directory. Until then, it has "
+    "no vote here. See `telegraft manual operations/upgrading`"
+)
+
 NO_INCARNATION = 0
 """Presented by a node without a data directory, which asks how to format one (``telegraft.impl.cli.bootstrap``)."""
 
 MAX_REMEMBERED_WARNINGS = 1000
-"""Limit on rejected directories that are logged. Each is logged once, although it retries twice a second."""
+"""Limit on refusals that are logged. Each is logged once, although the peer retries twice a second."""
 
 log = structlog.get_logger()
 
@@ -122,7 +130,7 @@ class PeerVerifier:
         self._lock = trio.Lock()
         self._present: dict[NodeId, MemberAt] = {}  # newest incarnation shown by each accepted peer
         self._refused: Counter[NodeId] = Counter()
-        self._warned: set[Pin] = set()
+        self._warned: set[tuple[Pin, str]] = set()  # each refused directory, with the advice that was given
 
     @property
     def superseded(self) -> bool:
@@ -134,7 +142,7 @@ class PeerVerifier:
         return (*self._pins.all, Pin(self._identity.node_id, self._identity.incarnation, self.directory_id))
 
     async def admit(self, hello: Hello, index: int = 0, configuration: Configuration = EMPTY_CONFIGURATION) -> None:
-        """Accept a peer unless it has been replaced, or its data directory id differs from the one recorded earlier.
+        """Accept a peer unless it is too old or was replaced, or its data directory differs from the recorded one.
 
         ``configuration`` is the local active configuration, from log index ``index``. Raises ``NotAdmitted``, or the
         fatal ``StorageFailed`` if the directory cannot be recorded.
@@ -143,6 +151,9 @@ class PeerVerifier:
             raise NotAdmitted  # the peer has no data directory yet, and needs only the handshake in the refusal
 
         presented = Pin(hello.source, hello.incarnation, hello.directory_id)
+        if hello.format < OLDEST_PEER_FORMAT:
+            self._refuse(presented, TOO_OLD, UPGRADE_ADVICE)
+
         listed = member_at(index, configuration, presented.node_id)
         own_incarnation = self._identity.incarnation
         is_member = is_same_directory(
@@ -220,8 +231,8 @@ class PeerVerifier:
     def _refuse(self, presented: Pin, problem: str, advice: str, **known: str | int) -> NoReturn:
         """Reject a peer by raising ``NotAdmitted``. The peer keeps retrying, so log the problem only once."""
         self._refused[presented.node_id] += 1
-        if presented not in self._warned and len(self._warned) < MAX_REMEMBERED_WARNINGS:
-            self._warned.add(presented)
+        if (presented, advice) not in self._warned and len(self._warned) < MAX_REMEMBERED_WARNINGS:
+            self._warned.add((presented, advice))
             log.error(
                 f"{log_events.PEER_REFUSED}: {problem}",
                 peer=presented.node_id,

@@ -5,7 +5,7 @@ for longer than an election timeout. Pings have a connection of their own. A lea
 answered its previous heartbeat, and both pass the contact to their cores (``events.Contact``).
 
 Every node also pings each peer until it has measured a short round trip, and while it has no leader. It raises an alarm
-if the shortest recent round trip leaves no room in the election timeout. Releases before format 10 get no pings.
+if the shortest recent round trip leaves no room in the election timeout.
 
 A node that has given way as a leader also sends the large pings of ``stalled_links``.
 """
@@ -58,19 +58,12 @@ class _RoundTrips:
 class Pings:
     """Sends and answers the pings of one node."""
 
-    def __init__(
-        self,
-        config: NodeConfig,
-        driver: Driver,
-        alarms: Alarms,
-        send: Callable[[Ping], bool],
-        takes_probes: Callable[[NodeId], bool],
-    ) -> None:
+    def __init__(self, config: NodeConfig, driver: Driver, alarms: Alarms, send: Callable[[Ping], bool]) -> None:
         self._driver = driver
         self._core = driver.core
         self._alarms = alarms
         self._send = send
-        self._stalled_links = StalledLinks(config, driver, alarms, takes_probes)
+        self._stalled_links = StalledLinks(config, driver, alarms)
         self._tick_s = config.tick_ms / 1000
         self._election_timeout_s = config.election_ticks * self._tick_s
         self._max_round_trip_s = MAX_TIMEOUT_SHARE * self._election_timeout_s

@@ -35,13 +35,10 @@ MAX_WAIT_ELECTION_TIMEOUTS = 128
 class StalledLinks:
     """The alarm and the probes of one node."""
 
-    def __init__(
-        self, config: NodeConfig, driver: Driver, alarms: Alarms, takes_probes: Callable[[NodeId], bool]
-    ) -> None:
+    def __init__(self, config: NodeConfig, driver: Driver, alarms: Alarms) -> None:
         self._driver = driver
         self._core = driver.core
         self._alarms = alarms
-        self._takes_probes = takes_probes
         self._election_timeout_s = config.election_ticks * config.tick_ms / 1000
 
         self._wait_timeouts = MIN_WAIT_ELECTION_TIMEOUTS
@@ -75,11 +72,11 @@ class StalledLinks:
         self._next_probe_s.clear()
 
     def probe(self, now_s: float, send: Callable[[NodeId, bytes], bool]) -> None:
-        """Send the probes that are due. If a peer's release accepts none, assume that its link works."""
+        """Send the probes that are due. The link to a member that was removed no longer counts as stalled."""
         for peer in self._core.stalled_links:
             if now_s < max(self._first_probe_s, self._next_probe_s.get(peer, -math.inf)):
                 continue
-            if not self._takes_probes(peer):
+            if peer not in self._core.peers:
                 self._driver.post(_passed(peer))
             elif send(peer, bytes(PROBE_BYTES)):
                 self._next_probe_s[peer] = now_s + PROBE_INTERVAL_S

@@ -98,8 +98,8 @@ class Chat:
         return [message.text for message in reply.items]
 
 
-BEFORE_ADOPTION = {"schema": RULES_V10 - 1}
-"""A release under which a cluster adopts no rules for good, so that a test can make a member older still."""
+LAST_RELEASE = {"format": 11, "schema": RULES_V10 - 1}
+"""What a node of 0.10.0 announces. A cluster with such a member adopts no rules for good."""
 
 
 async def readable(subscriber):

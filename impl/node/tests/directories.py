@@ -16,6 +16,7 @@ from telegraft.impl.node.membership.peer_verification import PeerVerifier
 from telegraft.impl.raft import Core, Settings
 from telegraft.impl.raft.messages import Base, Configuration, HardState, Member
 from telegraft.impl.runtime import log_events
+from telegraft.impl.runtime.formats import FORMAT
 from telegraft.impl.storage.identity import Identity
 from telegraft.impl.storage.peer_pins import Pins
 from telegraft.impl.transport.framing import WIRE_VERSION, Hello
@@ -54,7 +55,6 @@ class Directory:
         self.member = member
         self.log = log
         self.disk = empty_disk()
-        self.announces_lineage = True
         self.recorded = set()  # the directories that the application has been told of
         self._announced = set()
         self._nursery = nursery
@@ -91,7 +91,8 @@ class Directory:
             pins=self.verifier.known(),
             configuration_index=log.configuration_index,
             expects=listed.incarnation if listed else 0,
-            lineage=lineage_of(core, self.verifier.known()) if self.announces_lineage else None,
+            lineage=lineage_of(core, self.verifier.known()),
+            format=FORMAT,
         )
 
     def lose_power(self):

@@ -26,12 +26,8 @@ def leaders_seen(cluster):
     return [node.statistics().driver.leader_changes for node in cluster.nodes.values()]
 
 
-@pytest.mark.parametrize(("format_number", "is_bridged"), [(10, True), (9, False)])
-async def test_pings_keep_the_leader_while_messages_are_held_up(format_number, is_bridged, tmp_path, virtual_clock):
+async def test_pings_keep_the_leader_while_messages_are_held_up(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
-        for machine in chat.cluster.machines.values():
-            machine.release = {"format": format_number}
-            machine.restart()
         machines = await chat.cluster.by_role()
         await trio.sleep(0.5)
         before = leaders_seen(chat.cluster)
@@ -39,7 +35,7 @@ async def test_pings_keep_the_leader_while_messages_are_held_up(format_number, i
         for machine in machines:
             machine.route = lambda message: direct(message) if type(message) is Ping else []
         await trio.sleep(2.0)
-        assert all(machine.node.status().leader_id for machine in machines) == is_bridged
+        assert all(machine.node.status().leader_id for machine in machines)
         assert leaders_seen(chat.cluster) == before
 
         await trio.sleep(2.0)
@@ -124,12 +120,8 @@ async def test_a_bad_link_to_the_only_other_voter_causes_no_elections(tmp_path, 
         await until(lambda: leader.node.status().role == "leader" and not leader.node.status().alarms, within_s=6)
 
 
-@pytest.mark.parametrize("format_number", [10, 11])
-async def test_elections_become_rare_if_probes_miss_the_fault(format_number, tmp_path, virtual_clock):
+async def test_elections_become_rare_if_probes_miss_the_fault(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
-        for machine in chat.cluster.machines.values():
-            machine.release = {"format": format_number}
-            machine.restart()
         leader, follower, stopped = await chat.cluster.by_role()
         await chat.cluster.stop(stopped.node_id)
         term = leader.node.status().term

@@ -30,7 +30,7 @@ async def log_in(
     except RequestInvalid as error:
         if error.status != 401:
             raise
-    if await _is_registration_closed(client):
+    if not await client.is_registration_open():
         raise ChatStartError(
             "wrong username or password. Registration is closed; with a join link, create an account by running "
             "`telegraft auth register NAME --link -`"
@@ -49,13 +49,6 @@ async def _is_name_free(client: Client, username: str) -> bool:
     except RequestRejected as error:
         if error.reply.reason != "session-needed":
             raise
-        return False
-
-
-async def _is_registration_closed(client: Client) -> bool:
-    try:
-        return not await client.is_registration_open()
-    except RequestInvalid:  # an earlier release lacks the route
         return False
 
 

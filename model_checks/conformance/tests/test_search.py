@@ -10,9 +10,10 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from telegraft.impl.chat import search_index as search
-from telegraft.impl.chat.search_index import SearchIndex, SearchQuery, words_in
+from telegraft.impl.chat.search_index import SearchIndex, SearchQuery
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.store.snapshots import prepare_state
+from telegraft.impl.chat.text import words_in
 from telegraft.impl.runtime.limits import Limits
 from telegraft.model_checks.conformance.chat_lockstep import Lockstep
 from telegraft.spec import chat as spec

@@ -16,12 +16,10 @@ from telegraft.harness.chat.workloads.client_calls import PASSWORD
 from telegraft.harness.chat.workloads.scenarios import SCENARIOS, Scenarios
 from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
 from telegraft.impl.api.slack import messages as slack_messages
-from telegraft.impl.chat.commands import Done, RevokeJoinLink, SendAsBot, in_session
+from telegraft.impl.chat.commands import Done, RevokeJoinLink
 from telegraft.impl.chat.rules import accounts, admission, chats, reset_codes
 from telegraft.impl.chat.rules.dispatch import HANDLERS
 from telegraft.impl.chat.store import mentions, reactions
-from telegraft.impl.node.reasons import EARLIER_RELEASE
-from telegraft.impl.node.service import NotDone
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.node import BUGS
 from telegraft.spec.chat import account_types
@@ -204,23 +202,3 @@ def test_message_that_a_summary_does_not_count_is_invalid(tmp_path, monkeypatch,
     result = checked(tmp_path)
     assert result.verdict == "invalid"
     assert re.search(explanation, result.reason)
-
-
-@pytest.mark.long
-def test_alerts_in_a_cluster_with_an_earlier_release_are_valid_but_cover_no_bot(tmp_path):
-    async def play(run):
-        execute = run.node.execute
-
-        async def refuse_bots(command, **options):
-            _, request = in_session(command)
-            if isinstance(request, SendAsBot):
-                raise NotDone(EARLIER_RELEASE, "upgrade node 2")
-            return await execute(command, **options)
-
-        run.node.execute = refuse_bots
-        await play_scenarios(run, names=["notifications"])
-
-    record(tmp_path, play)
-    result = checked(tmp_path)
-    assert result.verdict == "valid", result.reason
-    assert not result.coverage["SendAsBot"]["checked"]

@@ -3,7 +3,6 @@
 import inspect
 import textwrap
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -65,7 +64,7 @@ HTTP_BUGS = {
     "service-call: open at first": (routes.read_lists, ChatEndpoints.create_chat, "private=private", ""),
     "service-call: private twice": (routes.read_lists, ChatEndpoints.create_chat, "as_of == 1", "True"),
     "service-call: cursor": (routes.change_chat, AccountEndpoints.forget_own_messages, "actor, 0", "actor, 1"),
-    "service-call: no bot": (pressure.alert_during_upgrade, Authenticator._authenticate, '== "webhook"', "is None"),
+    "service-call: no bot": (pressure.alert_through_webhook, Authenticator._authenticate, '== "webhook"', "is None"),
     "token-cache: no expiry": (pressure.read_too_much, Authenticator.cached, "current_time()", "0"),
     "export: no retry": (pressure.interrupt_exports, ExportEndpoints._page, "PAGE_RETRIES", "0"),
 }
@@ -76,13 +75,6 @@ def test_a_bug_of_the_http_layer_violates_its_property(name, inject, run_action)
     action, *bug = HTTP_BUGS[name]
     inject(*bug)
     assert run_action(action).failure.property == name.partition(":")[0]
-
-
-def test_a_webhook_must_post_while_a_member_runs_an_earlier_release(monkeypatch, run_action):
-    assert run_action(pressure.alert_during_upgrade).failure is None
-
-    monkeypatch.setattr("telegraft.impl.api.auth.sessions.reasons", SimpleNamespace(EARLIER_RELEASE="misspelled"))
-    assert "during an upgrade" in run_action(pressure.alert_during_upgrade).failure.detail
 
 
 def test_a_request_in_a_counterexample_shows_the_detail_of_its_response(inject, run_action):

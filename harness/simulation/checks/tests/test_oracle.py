@@ -61,7 +61,7 @@ async def script(client, http, cluster):
     bob = client.as_user((await client.create_user("bob")).user_id)
     headers = {"Authorization": f"Bearer {ann.token}"}
     url = cluster.machines[1].url
-    created = await http.post(f"{url}/v1/chats", json={"name": "a", "is_private": True}, headers=headers)
+    created = await http.post(f"{url}/v1/chats", json={"name": "a", "private": True}, headers=headers)
     chat = int(created.json()["chat_id"])
     await ann.send_many([(chat, "one word"), (chat, "two words")])
     for _ in range(2):

@@ -25,7 +25,7 @@ ACTIONS: dict[str, tuple[Action, ...]] = {
         pressure.log_in_at_once,
         pressure.open_too_many_streams,
         pressure.fail_at_each_step,
-        pressure.alert_during_upgrade,
+        pressure.alert_through_webhook,
         pressure.overtake_subscribers,
         pressure.interrupt_exports,
         pressure.send_unfinished_bodies,

@@ -18,10 +18,9 @@ from telegraft.harness.simulation.faults.service_errors import Effect, disturbin
 from telegraft.harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, handshake
 from telegraft.impl.api.auth.passwords import MAX_WAITING
 from telegraft.impl.api.endpoints.exports import PAGE_RETRIES
-from telegraft.impl.chat.commands import SendAsBot, UseSession
+from telegraft.impl.chat.commands import UseSession
 from telegraft.impl.client.credentials import session_of
 from telegraft.impl.http.limits import BODY_DRAIN_MAX_BYTES, BODY_TIMEOUT_S, RETRY_AFTER_S
-from telegraft.impl.node.reasons import EARLIER_RELEASE
 
 HOUR_MS = 3_600_000
 
@@ -205,18 +204,15 @@ async def fail_at_each_step(caller: Caller) -> None:
         await caller.attempt(deletion)
 
 
-async def alert_during_upgrade(caller: Caller) -> None:
-    """Post to a webhook while a member seems to run an earlier release, and afterward retry and post anew."""
+async def alert_through_webhook(caller: Caller) -> None:
+    """Post to a webhook, retry that, and post anew."""
     user = await caller.new_user()
     chat_id = await caller.new_chat(user)
     webhook = await caller.new_token(user, "webhook", chat_id=str(chat_id))
     old, new = (caller.write(None, "POST", f"/v1/webhooks/{webhook.token}", {"text": "@all"}) for _ in range(2))
 
     async with caller.listening(caller.subscription(user, "events")):
-        with disturbing(caller.cluster, lambda command: "earlier release" if type(command) is SendAsBot else ""):
-            response = await caller.attempt(old)
-        caller.require(EARLIER_RELEASE not in response.text, "http-refusal", "a webhook fails during an upgrade")
-        for draft in (old, new, Draft(user, "GET", f"/v1/chats/{chat_id}")):
+        for draft in (old, old, new, Draft(user, "GET", f"/v1/chats/{chat_id}")):
             await caller.send(draft)
 
 

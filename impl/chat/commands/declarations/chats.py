@@ -21,8 +21,7 @@ class CreateUser(msgspec.Struct, frozen=True, array_like=True, tag=1):
 @declare(
     1,
     replies.ChatCreated,
-    Route("POST /v1/chats", {"name": "name", "is_private": "private"}, when=("private", True)),
-    Route("POST /v1/chats", {"name": "name"}),
+    Route("POST /v1/chats", {"name": "name", "private": "private"}),
     private=Values({False: 1}, others=6),
     access=Access.SESSION,
     tokens=True,
@@ -119,7 +118,7 @@ class SendAsBot(msgspec.Struct, frozen=True, array_like=True, tag=130):
 @declare(
     2,
     replies.Posted,
-    Route("DELETE /v1/chats/{chat_id}/messages/{seq}", when=("kind", "delete")),
+    Route("DELETE /v1/chats/{chat_id}/messages-by-seq/{seq}", when=("kind", "delete")),
     Route("PUT /v1/chats/{chat_id}/messages/{txn_id}", {"text": "remark", "kind": "kind", "about": "seq"}),
     kind=Values({"reply": 2, "edit": 2, "delete": 2, "react": 2}),
     access=Access.MEMBER,

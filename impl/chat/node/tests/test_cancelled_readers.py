@@ -9,8 +9,9 @@ import pytest
 import trio
 
 from telegraft.impl.chat import state_machine
-from telegraft.impl.chat.search_index import SearchQuery, words_in
+from telegraft.impl.chat.search_index import SearchQuery
 from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.text import words_in
 from telegraft.impl.http.header_formats import ID_MAX
 from telegraft.impl.node.service import NotDone
 from telegraft.impl.node.tests.applier_task import Task

@@ -4,7 +4,6 @@ import sqlite3
 from contextlib import closing
 from dataclasses import replace
 
-import msgspec
 import pytest
 import trio
 
@@ -21,14 +20,10 @@ from telegraft.impl.chat.commands import (
 )
 from telegraft.impl.chat.node import maintenance
 from telegraft.impl.chat.node.file_quota import RESERVED_BYTES
-from telegraft.impl.chat.node.tests.log_entries import entries_after
 from telegraft.impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
 from telegraft.impl.chat.node.tests.uploads import begin, send_file
-from telegraft.impl.node.node import Node
-from telegraft.impl.node.service import NotDone
 from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.node.tests.scripted_cluster import ScriptedMachine, ask, until
-from telegraft.impl.runtime.formats import CHAT_VERSIONS
 
 pytestmark = pytest.mark.long
 
@@ -69,33 +64,6 @@ async def test_low_disk_refuses_only_new_uploads(tmp_path, virtual_clock, monkey
 
         free = 2 * RESERVED_BYTES
         assert isinstance(await begin(chat, "fourth", MIB), UploadBegun)
-
-
-async def test_no_command_for_files_enters_the_log_beside_an_earlier_release(tmp_path, virtual_clock, monkeypatch):
-    introduce = Node.introduce
-    schema = CHAT_VERSIONS[8].commands
-    earlier = 3
-
-    def announce(node, peer):
-        hello = introduce(node, peer)
-        return msgspec.structs.replace(hello, schema=schema) if node.config.node_id == earlier else hello
-
-    monkeypatch.setattr(Node, "introduce", announce)
-    async with chatting(tmp_path) as chat:
-        (upgraded,) = set(chat.followers) - {earlier}
-        for node in (chat.leader, chat.cluster.nodes[upgraded]):
-            for write in (
-                BeginUpload(chat.user, chat.chat, "t", "a", 1),
-                PutChunk(chat.user, chat.chat, 1, 0, b"a"),
-                commands.SendFiles(chat.user, chat.chat, "t", "", (1,)),
-                commands.CancelUpload(chat.user, chat.chat, 1),
-                commands.RemoveFiles(chat.user, (1,)),
-                commands.ExpireUploads(),
-            ):
-                with pytest.raises(NotDone, match=f"node {earlier} .* does not support files: upgrade"):
-                    await ask(node, write)
-        await chat.post()
-        assert max(entries_after(chat.leader, 0)) <= schema
 
 
 async def test_chunk_is_stored_although_its_leader_crashes(tmp_path, virtual_clock):

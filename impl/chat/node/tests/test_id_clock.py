@@ -16,9 +16,8 @@ from telegraft.impl.chat.commands import (
     Manage,
     Send,
 )
-from telegraft.impl.chat.node.id_clock import CORRECTIONS_SINCE, LAST_MS
+from telegraft.impl.chat.node.id_clock import LAST_MS
 from telegraft.impl.chat.node.maintenance import HOUR_MS
-from telegraft.impl.chat.node.version_gate import VersionGate
 from telegraft.impl.chat.snowflake import EPOCH_MS, TIME_SHIFT, unix_ms
 from telegraft.impl.client import requests
 from telegraft.impl.node.tests.chatting import chatting
@@ -106,19 +105,6 @@ async def test_jump_forward_without_a_write_leaves_no_trace(tmp_path, virtual_cl
         await chat.cluster.set_clocks(0)
         posted = await chat.send(chat.leader, "later")
         assert unix_ms(posted.message_id) - START_MS < 60_000
-
-
-async def test_correction_waits_until_every_member_is_upgraded(tmp_path, virtual_clock, monkeypatch):
-    async with chatting(tmp_path, 1) as chat:
-        with monkeypatch.context() as patch:
-            patch.setattr(VersionGate, "supports", lambda _, schema: schema < CORRECTIONS_SINCE)
-            await write_ahead(chat)
-            await chat.cluster.set_clocks(0)
-            assert await chat.date_error_s(chat.leader) > YEAR_MS / 1000
-
-        await trio.sleep(0.5)
-        assert chat.leader.raft.machine.progress.correction.ahead_ms, "it needs no write"
-        assert await chat.date_error_s(chat.leader) == 0
 
 
 async def test_new_leader_uses_a_correction_that_it_has_not_applied(tmp_path, virtual_clock, monkeypatch):

@@ -12,13 +12,13 @@ from telegraft.impl.api.costs import SEARCH
 from telegraft.impl.api.quotas import Quotas
 from telegraft.impl.chat import search_index
 from telegraft.impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, Rejected, Send, SendAbout
-from telegraft.impl.chat.node.id_clock import CORRECTIONS_SINCE
+from telegraft.impl.chat.node.id_clock import IdClock
 from telegraft.impl.chat.node.tests.sole_voter import INDEXED_S, LIMITS, sole_voter
-from telegraft.impl.chat.node.version_gate import VersionGate
 from telegraft.impl.chat.out_of_process import server
-from telegraft.impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_in
+from telegraft.impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery
 from telegraft.impl.chat.snowflake import TIME_SHIFT
 from telegraft.impl.chat.state_machine import ChatStateMachine
+from telegraft.impl.chat.text import words_in
 from telegraft.impl.http.header_formats import ID_MAX
 from telegraft.impl.node.service import NotDone
 from telegraft.impl.node.tests.chatting import OFTEN, chatting
@@ -209,8 +209,8 @@ async def test_deleted_words_leave_the_files_in_time(case, tmp_path, virtual_clo
 
 
 async def test_stamps_in_the_future_get_the_index_replaced_once_per_check(tmp_path, virtual_clock, monkeypatch):
-    """They stay in the future while a member of an earlier release prevents a correction."""
-    monkeypatch.setattr(VersionGate, "supports", lambda _, schema: schema < CORRECTIONS_SINCE)
+    """They stay in the future until the leader corrects its clock."""
+    monkeypatch.setattr(IdClock, "_correction", lambda *_: None)
     async with chatting(tmp_path, 1, limits=Limits(max_erase_s=32.0, search_index_period_s=0.1)) as chat:
         chat.leader._stamper._snowflakes.next(chat.leader.raft.machine.last_id + (10**9 << TIME_SHIFT))
         await chat.send_many(chat.leader, "tea ", 10)

@@ -35,7 +35,7 @@ from telegraft.impl.chat.node.node import MAX_ENTRY_BYTES
 from telegraft.impl.chat.recovery import VERIFY_BATCH, replayed
 from telegraft.impl.chat.state_machine import NO_ORIGIN, writes_of
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
-from telegraft.impl.node.tests.chatting import BEFORE_ADOPTION, chatting
+from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.node.tests.scripted_cluster import ask
 from telegraft.impl.raft.messages import Entry
 from telegraft.impl.runtime.limits import Limits
@@ -257,19 +257,6 @@ def test_replay_for_a_verification_bounds_its_batches_by_their_writes():
         assert copy.progress.batches == 3
 
 
-@pytest.mark.parametrize(("schema", "entry_sizes"), [(2, [1, 1]), (6, [2])])
-async def test_writes_share_an_entry_only_if_all_members_can_apply_it(schema, entry_sizes, tmp_path, virtual_clock):
-    async with chatting(tmp_path, 2, release=BEFORE_ADOPTION) as chat:
-        versions = chat.leader.raft.versions
-        (member,) = versions.members()
-        versions.members = lambda: (member._replace(schema=schema),)
-        async with burst_in(chat) as burst:
-            await burst.add(send(chat, "a"))
-            await burst.add(send(chat, "b"))
-        assert burst.entry_sizes == entry_sizes
-        assert [reply.seq for reply in burst.outcomes] == [2, 3]
-
-
 async def webhook_at_follower(chat):
     token = await ask(chat.leader, MakeToken(chat.user, "secret", "monitor", True, chat.chat, 0, scope="webhook"))
     (follower,) = [node for node in chat.cluster.nodes.values() if node is not chat.leader]
@@ -288,21 +275,14 @@ async def test_messages_of_webhooks_share_an_entry_with_those_of_users(tmp_path,
         assert [message.bot for message in messages] == ["monitor", "", "monitor", "monitor"]
 
 
-@pytest.mark.parametrize("sees_older_member", ["nobody", "leader", "follower"])
-async def test_full_batch_of_a_webhook_takes_one_entry_even_during_an_upgrade(
-    sees_older_member, tmp_path, virtual_clock
-):
-    async with chatting(tmp_path, 2, release=BEFORE_ADOPTION) as chat:
-        follower, webhook = await webhook_at_follower(chat)
-        if node := {"leader": chat.leader, "follower": follower}.get(sees_older_member):
-            (member,) = node.raft.versions.members()
-            node.raft.versions.members = lambda: (member._replace(schema=7),)
-
+async def test_full_batch_of_a_webhook_takes_one_entry(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2) as chat:
+        _, webhook = await webhook_at_follower(chat)
         async with burst_in(chat) as burst:
             await burst.add([send(chat, f"{number}") for number in range(512)], webhook, timeout_s=0.3)
         assert burst.entry_sizes == [512]
         assert [reply.seq for reply in burst.outcomes[0]] == [*range(2, 514)]
-        assert (await ask(chat.leader, FindOwnChat(chat.user, chat.chat))).unread == (0 if node else 100)
+        assert (await ask(chat.leader, FindOwnChat(chat.user, chat.chat))).unread == 100
 
 
 async def test_limits_on_unapplied_entries_and_on_batches_count_each_shared_write(tmp_path, virtual_clock):

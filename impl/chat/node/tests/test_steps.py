@@ -10,9 +10,9 @@ import trio
 from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.tests.asgi import call
-from telegraft.impl.chat.commands import STEPS_SINCE, CreateChat, ListChats, Rejected
+from telegraft.impl.chat.commands import CreateChat, ListChats, Rejected
 from telegraft.impl.chat.node.tests.log_entries import entries_after
-from telegraft.impl.node.tests.chatting import BEFORE_ADOPTION, chatting
+from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.node.tests.scripted_cluster import ask
 
 pytestmark = pytest.mark.long
@@ -47,16 +47,11 @@ async def test_a_deletion_continues_after_its_leader_crashes(tmp_path, virtual_c
         assert len(set(chat.cluster.digests().values())) == 1
 
 
-async def test_entries_have_a_step_limit_once_all_members_know_it(tmp_path, virtual_clock):
-    async with chatting(tmp_path, limits=LIMITS, release=BEFORE_ADOPTION) as chat:
-        other, app = chat.followers[0], create_app(chat.leader)
-        for schema, wanted in ((STEPS_SINCE - 1, [2]), (STEPS_SINCE, [STEPS_SINCE] * 3), (6, [6] * 3)):
-            chat.cluster.machines[other].release = {"schema": schema}
-            await chat.cluster.stop(other)
-            await chat.cluster.start(other)
-            await chat.cluster.settled()
-            await chat.send_many(chat.leader, f"text {schema} ", 3)
-            begin = chat.leader.status().last_index
-            assert (await call(app, "DELETE", "/v1/users/me/messages", user=str(chat.user))).status == 200
-            assert entries_after(chat.leader, begin) == wanted
-            assert set(await chat.texts(chat.leader)) == {""}
+async def test_each_step_of_a_deletion_is_an_entry(tmp_path, virtual_clock):
+    async with chatting(tmp_path, limits=LIMITS) as chat:
+        await chat.send_many(chat.leader, "text ", 3)
+        begin = chat.leader.status().last_index
+        response = await call(create_app(chat.leader), "DELETE", "/v1/users/me/messages", user=str(chat.user))
+        assert response.status == 200
+        assert entries_after(chat.leader, begin) == [6] * 3
+        assert set(await chat.texts(chat.leader)) == {""}

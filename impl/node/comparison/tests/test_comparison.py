@@ -10,10 +10,9 @@ import trio
 from telegraft.harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from telegraft.impl.chat.search_index import SearchQuery
 from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.node.comparison.rounds import COMPARISON_KIND, MIN_PEER_TIMEOUT_S
+from telegraft.impl.node.comparison.rounds import MIN_PEER_TIMEOUT_S
 from telegraft.impl.node.disk.state_marker import MARKER_FILE
 from telegraft.impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
-from telegraft.impl.node.membership.member_versions import MemberVersions
 from telegraft.impl.node.service import NotDone
 from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.node.tests.scripted_cluster import (
@@ -189,22 +188,6 @@ async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_r
         await until(lambda: not node.status().alarms)
         assert any(b"pay 9000" in file.read_bytes() for file in machine.database_dir.glob("set-aside/*/chat.db"))
         assert await chat.texts(node) == [TEXT]
-
-
-@pytest.mark.long
-async def test_cluster_with_an_earlier_release_takes_snapshots_without_comparing(tmp_path, virtual_clock, monkeypatch):
-    monkeypatch.setattr(MemberVersions, "supports", lambda *_: False)
-    async with chatting(tmp_path, **OFTEN) as chat:
-        kinds = set()
-        chat.cluster.observe_send = lambda _, message: kinds.add(getattr(message, "kind", None))
-        await send_and_commit(chat)
-        await trio.sleep(6)
-        assert not await is_backup_confirmed(chat.leader)
-        with pytest.raises(NotDone, match="earlier release"):
-            await chat.leader.compare()
-        assert chat.leader.statistics().snapshots.taken
-        assert COMPARISON_KIND not in kinds
-        assert not chat.leader.status().alarms
 
 
 @pytest.mark.long

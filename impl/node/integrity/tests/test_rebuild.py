@@ -7,11 +7,8 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from telegraft.harness.simulation.cluster.machines import DATA_DIR
-from telegraft.impl.node import reasons
 from telegraft.impl.node.alarms import DISPUTED
 from telegraft.impl.node.comparison.rounds import COMPARISON_KIND, MIN_PAUSE_S, MIN_PEER_TIMEOUT_S
-from telegraft.impl.node.disk.state_marker import UNVERIFIED, create_marker
 from telegraft.impl.node.integrity.rebuild import CHUNK_KIND, FETCH_KIND
 from telegraft.impl.node.integrity.tests.summing_cluster import (
     DELIVERY_S,
@@ -22,7 +19,6 @@ from telegraft.impl.node.integrity.tests.summing_cluster import (
     summing,
 )
 from telegraft.impl.node.tests.scripted_cluster import altering, delaying, direct, losing, until
-from telegraft.impl.runtime.formats import FORMAT_6
 
 pytestmark = pytest.mark.long
 
@@ -145,25 +141,6 @@ async def test_peer_whose_snapshot_is_damaged_sends_a_new_one(tmp_path, virtual_
         assert await leader.compare() == {odd: "diverged"}
         await until(lambda: odd.rebuilds, 2 * MIN_PEER_TIMEOUT_S)
         await cluster.write(SNAPSHOT_ENTRIES)  # replaces the other damaged snapshot
-
-
-async def test_unverified_node_serves_during_an_upgrade_and_is_confirmed_after_it(tmp_path, virtual_clock):
-    async with summing(tmp_path) as (cluster, leader, suspect, old):
-        suspect.was_damaged = True
-        create_marker(suspect.disk, DATA_DIR, UNVERIFIED)
-        for old.release in ({"format": FORMAT_6 - 1}, None):
-            old.restart()
-            await trio.sleep(2 * SLACK_S)
-            rounds = len(leader.state.verified_s)
-            suspect.kill()
-            await cluster.start(suspect.node_id)
-            await until(lambda: suspect.serves, 3 * SLACK_S)
-
-            assert suspect.has_marker == bool(old.release)
-            if old.release:
-                assert (await leader.compare()).reason == reasons.EARLIER_RELEASE
-                assert len(leader.state.verified_s) == rounds
-    assert suspect.rebuilds == []
 
 
 async def test_two_voters_that_differ_keep_comparing_and_take_no_snapshot(tmp_path, virtual_clock):

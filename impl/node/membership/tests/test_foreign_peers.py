@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import pytest
 import trio
-from msgspec.structs import replace
 
 from telegraft.harness.simulation.cluster.machines import DATA_DIR
 from telegraft.impl.chat.commands import CreateUser
-from telegraft.impl.node.node import Node
 from telegraft.impl.node.tests.chatting import OFTEN, chatting, open_chat
 from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
 
@@ -75,25 +73,6 @@ async def test_single_node_and_peers_that_did_not_join_stay_apart(tmp_path, virt
         await trio.sleep(4.0)
         assert await chat.texts(cluster.nodes[2]) == sent
         assert not with_alarm(cluster, "foreign-peer")
-
-
-@pytest.mark.parametrize("earlier", [{1}, {2, 3}])
-@pytest.mark.long
-async def test_foreign_nodes_of_an_earlier_release_are_refused(tmp_path, virtual_clock, monkeypatch, earlier):
-    introduce = Node.introduce
-
-    def as_before(node, peer):
-        hello = introduce(node, peer)
-        return replace(hello, lineage=None) if hello.source in earlier else hello
-
-    async with chatting(tmp_path, 1) as chat:
-        await chat.cluster.stop(1)
-        monkeypatch.setattr(Node, "introduce", as_before)
-        await bootstrap(chat.cluster, (2, 3), (1, 2, 3))
-        await start(chat.cluster, 1)
-        for node_id in {1, 2, 3} - earlier:
-            assert not pinned_by(chat.cluster, node_id) & earlier
-            assert node_id in with_alarm(chat.cluster, "foreign-peer")
 
 
 @pytest.mark.long

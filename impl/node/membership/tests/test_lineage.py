@@ -168,18 +168,6 @@ async def test_node_that_waits_to_join_is_refused_without_an_alarm(cluster, memb
     assert cluster.members[0].alarms.details() == {}
 
 
-@pytest.mark.parametrize("node_id", [1, 2])
-async def test_member_of_an_earlier_release_is_admitted_and_exposes_reformatted_nodes(cluster, node_id, autojump_clock):
-    earlier = cluster.members[node_id - 1]
-    earlier.announces_lineage = False
-    for member in cluster.others(node_id):
-        await member.must_admit(earlier)
-    for stray in await cluster.bootstrap((3 - node_id, 3)):
-        await stray.must_refuse(earlier)
-        assert not stray.is_serving
-    earlier.announces_lineage = True
-
-
 async def test_peer_is_admitted_only_once_there_is_space_to_record_it(cluster, autojump_clock):
     first, second = (cluster.format(Member(node_id)) for node_id in (1, 2))
     first.disk.capacity_bytes = 0

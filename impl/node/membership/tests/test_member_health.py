@@ -6,7 +6,7 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from telegraft.impl.node.membership.member_health import REPORT_KIND, REPORT_REQUEST_KIND
+from telegraft.impl.node.membership.member_health import REPORT_KIND
 from telegraft.impl.node.service import MemberHealth, NotDone, cluster_status
 from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.node.tests.monitoring import assert_true_metrics, readiness
@@ -110,19 +110,6 @@ async def test_a_transfer_and_a_removal_log_no_failure(tmp_path, virtual_clock):
             await chat.cluster.stop(other)
             await trio.sleep(4)
         assert changes(logged) == []
-
-
-@pytest.mark.long
-async def test_a_member_of_an_earlier_release_is_reachable_with_unknown_details(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        old = chat.followers[0]
-        assert (await members(chat.leader))[old].health.version
-        await chat.cluster.stop(old)
-        handlers = (await chat.cluster.start(old)).raft.on_broadcast
-        del handlers[REPORT_REQUEST_KIND], handlers[REPORT_KIND]
-        await trio.sleep(3)
-        health = (await members(chat.leader))[old].health
-        assert (health.state, health.applied_index, health.version) == ("healthy", None, None)
 
 
 @pytest.mark.long

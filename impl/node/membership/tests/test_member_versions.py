@@ -4,38 +4,20 @@ from __future__ import annotations
 
 import pytest
 import trio
-from msgspec.structs import replace
+from structlog.testing import capture_logs
 
-from telegraft.impl.chat.commands import SCHEMA_VERSION
-from telegraft.impl.node.membership.member_versions import LAST_UNRECORDED_SCHEMA, MemberVersions
-from telegraft.impl.node.node import Node
+from telegraft.impl.chat.commands import SCHEMA_VERSION, Register, UserCreated
+from telegraft.impl.node.membership.member_versions import OLDEST_PEER_SCHEMA
+from telegraft.impl.node.tests.chatting import LAST_RELEASE
 from telegraft.impl.node.tests.scripted_cluster import (
+    DATA_DIR,
     QUIET,
     ScriptedCluster,
+    ask,
 )
-from telegraft.impl.runtime.formats import FORMAT, FORMAT_6
-
-
-@pytest.fixture
-def old(monkeypatch):
-    """The schema version of each node that acts like an earlier release: it neither announces nor records formats."""
-    schemas = {}
-    introduce = Node.introduce
-    record = MemberVersions.record
-
-    def introduce_by_release(node, peer):
-        hello = introduce(node, peer)
-        if hello.source in schemas:
-            return replace(hello, schema=schemas[hello.source], format=0, versions=())
-        return hello
-
-    async def record_by_release(versions, hello):
-        if hello.target not in schemas:
-            await record(versions, hello)
-
-    monkeypatch.setattr(Node, "introduce", introduce_by_release)
-    monkeypatch.setattr(MemberVersions, "record", record_by_release)
-    return schemas
+from telegraft.impl.runtime.formats import FORMAT, OLDEST_PEER_FORMAT
+from telegraft.impl.runtime.log_events import PEER_REFUSED
+from telegraft.impl.storage.peer_pins import PeerVersion, Pins
 
 
 async def restart(cluster, *node_ids):
@@ -50,22 +32,49 @@ async def restart(cluster, *node_ids):
 
 def is_upgraded(cluster):
     """Return what all running nodes agree on."""
-    (answer,) = {node.raft.versions.supports(FORMAT_6) for node in cluster.nodes.values()}
-    assert not answer or all(node.supports_schema(SCHEMA_VERSION) for node in cluster.nodes.values())
+    (answer,) = {node.raft.versions.supports(FORMAT) for node in cluster.nodes.values()}
+    assert {node._versions.supports(SCHEMA_VERSION) for node in cluster.nodes.values()} == {answer}
     return answer
 
 
+def cluster_with(tmp_path, release):
+    """Return a cluster whose node 3 announces another release."""
+    cluster = ScriptedCluster(tmp_path, 3)
+    cluster.machines[3].release = release
+    return cluster
+
+
 @pytest.mark.long
-async def test_old_member_that_is_down_holds_features_back_until_it_is_removed(tmp_path, virtual_clock, old):
-    old[3] = 5
-    async with ScriptedCluster(tmp_path, 3).running() as cluster:
+@pytest.mark.parametrize("format_number", [0, OLDEST_PEER_FORMAT - 1])
+async def test_peer_that_is_too_old_is_refused_with_the_reason_until_it_is_upgraded(
+    tmp_path, virtual_clock, format_number
+):
+    cluster = cluster_with(tmp_path, {"format": format_number})
+    with capture_logs() as logs:
+        async with cluster.running():
+            await trio.sleep(3)
+            for node in (cluster.nodes[1], cluster.nodes[2]):
+                assert node.statistics().peer_verifier.refused[3] > 1
+                assert 3 not in {pin.node_id for pin in node.raft.peer_verifier.known()}
+
+            cluster.machines[3].release = None
+            await restart(cluster, 3)
+            assert [len(node.raft.versions.members()) for node in cluster.nodes.values()] == [2, 2, 2]
+
+    refusals = [line for line in logs if line["event"].startswith(PEER_REFUSED)]
+    assert [line["peer"] for line in refusals] == [3, 3]
+    assert all("before 0.8.0" in line["event"] and "stop node 3" in line["do"] for line in refusals)
+
+
+@pytest.mark.long
+async def test_old_member_that_is_down_holds_features_back_until_it_is_removed(tmp_path, virtual_clock):
+    async with cluster_with(tmp_path, LAST_RELEASE).running() as cluster:
         await cluster.settled()
         await cluster.stop(3)
         await restart(cluster, 1, 2)
         await cluster.join(4, votes=False)
         await cluster.settled()
-        assert not is_upgraded(cluster)
-        assert not any(node.supports_schema(6) for node in cluster.nodes.values())
+        assert not any(node.raft.versions.supports(FORMAT) for node in cluster.nodes.values())
 
         await cluster.change(remove=[3])
         await cluster.settled()
@@ -73,32 +82,33 @@ async def test_old_member_that_is_down_holds_features_back_until_it_is_removed(t
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("schema", [5, LAST_UNRECORDED_SCHEMA])
-async def test_member_that_is_down_throughout_an_upgrade_counts_as_the_release_before(
-    tmp_path, virtual_clock, old, schema
+@pytest.mark.parametrize("stored", [(), (PeerVersion(3, 1, 1, format=0, schema=1, has_program=False),)])
+async def test_dead_member_with_a_stale_record_holds_back_only_what_is_newer_than_the_oldest_peer(
+    tmp_path, virtual_clock, stored
 ):
-    old.update(dict.fromkeys((1, 2, 3), schema))
-    async with ScriptedCluster(tmp_path, 3).running() as cluster:
+    async with cluster_with(tmp_path, LAST_RELEASE).running() as cluster:
         await cluster.settled()
         await cluster.stop(3)
         for node_id in (1, 2):
-            del old[node_id]
-            await restart(cluster, node_id)
+            await cluster.stop(node_id)
+        for node_id in (1, 2):
+            Pins(cluster.machines[node_id].disk, DATA_DIR).set_versions(stored)
+        await restart(cluster, 1, 2)
+
         assert not is_upgraded(cluster)
-        for node in cluster.nodes.values():
-            assert node.supports_schema(schema)
-            assert not node.supports_schema(schema + 1)
+        assert all(node._versions.supports(OLDEST_PEER_SCHEMA) for node in cluster.nodes.values())
+        assert isinstance(await ask(cluster.nodes[1], Register("t", "ann", "hash")), UserCreated)
+        compared = await cluster.nodes[1].compare()
+        assert list(compared.members.values()).count("confirmed") == 2
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("before", "after"), [({3: 5}, {}), ({}, {3: 5})], ids=["upgrade", "downgrade"])
-async def test_node_that_missed_a_change_of_release_learns_it_from_a_peer(tmp_path, virtual_clock, old, before, after):
-    old.update(before)
-    async with ScriptedCluster(tmp_path, 3).running() as cluster:
+@pytest.mark.parametrize(("before", "after"), [(LAST_RELEASE, None), (None, LAST_RELEASE)], ids=["up", "down"])
+async def test_node_that_missed_a_change_of_release_learns_it_from_a_peer(tmp_path, virtual_clock, before, after):
+    async with cluster_with(tmp_path, before).running() as cluster:
         await cluster.settled()
         await cluster.stop(1)
-        old.clear()
-        old.update(after)
+        cluster.machines[3].release = after
         await restart(cluster, 3)
         await cluster.stop(3)
         await restart(cluster, 1, 2)
@@ -114,8 +124,6 @@ async def test_members_that_never_connected_disable_no_feature(tmp_path, virtual
         cluster.format(4)
         await cluster.change(add=[4])
         assert is_upgraded(cluster)
-        assert not cluster.nodes[1].raft.versions.peer_supports(3, FORMAT_6)
-        assert cluster.nodes[1].raft.versions.peer_supports(2, FORMAT_6)
 
 
 HANDSHAKE_S = 1.5
@@ -123,7 +131,7 @@ HANDSHAKE_S = 1.5
 
 
 async def install(machine, schema):
-    machine.release = {"format": 0, "schema": schema}
+    machine.release = {"format": OLDEST_PEER_FORMAT, "schema": schema}
     machine.restart()
     await trio.sleep(HANDSHAKE_S)
 
@@ -162,6 +170,4 @@ async def test_peers_agree_on_the_last_release_of_a_member_that_is_down(history,
             versions = machine.raft.versions
             known = {member.node_id: (member.schema, member.has_program) for member in versions.members()}
             assert known == {peer.node_id: (SCHEMA_VERSION, False), changed.node_id: (4, False)}
-            assert versions.peer_supports(peer.node_id, FORMAT)
-            assert not versions.peer_supports(changed.node_id, FORMAT)
             assert not versions.supports(FORMAT)

@@ -28,6 +28,7 @@ from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.node.tests.directories import DATA_DIR, empty_disk, run_blocking
 from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster
 from telegraft.impl.raft.messages import AppendEntriesResponse, Configuration, Member
+from telegraft.impl.runtime.formats import FORMAT
 from telegraft.impl.storage.identity import Identity as Owner
 from telegraft.impl.storage.peer_pins import Pin, Pins
 from telegraft.impl.transport.framing import WIRE_VERSION, Hello, WireMessage
@@ -44,7 +45,7 @@ def peer_verifier(node_id: int, incarnation: int = 1) -> PeerVerifier:
 
 
 def hello(incarnation: int, configuration_index: int = 0, **fields: Any) -> Hello:
-    presented = {"source": 3, "target": 1, "run_id": f"r{incarnation}", **fields}
+    presented = {"source": 3, "target": 1, "run_id": f"r{incarnation}", "format": FORMAT, **fields}
     directory_id = f"{presented['source']}-{incarnation}"
     return Hello(
         WIRE_VERSION,

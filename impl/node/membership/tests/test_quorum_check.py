@@ -6,7 +6,6 @@ import msgspec
 import pytest
 import trio
 
-from telegraft.impl.node.membership.changes import Change, msgpack_codec
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
 from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.raft.messages import Member
@@ -146,14 +145,3 @@ class ReleasedChange(msgspec.Struct, array_like=True):
     members: tuple[Member, ...]
     voters: tuple[int, ...]
     expected_term: int
-
-
-def test_forwarded_changes_are_compatible_with_the_previous_release():
-    fields = (7, (Member(1), Member(2, 5, "host:1", "http://host")), (1, 2), 3)
-    (encode_released, decode_released), (_, decode) = msgpack_codec(ReleasedChange), msgpack_codec(Change)
-    released = encode_released(ReleasedChange(*fields))
-    assert Change(*fields).encode() == released
-    assert decode(released) == Change(*fields, force=False)
-    forced = Change(*fields, force=True)
-    assert decode(forced.encode()) == forced
-    assert decode_released(forced.encode()) == ReleasedChange(*fields)

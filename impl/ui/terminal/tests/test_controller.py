@@ -6,9 +6,10 @@ import pytest
 import trio
 
 from telegraft.impl.chat import commands
-from telegraft.impl.client.client import CALL_TIMEOUT_S, Client
+from telegraft.impl.client.client import Client
 from telegraft.impl.client.tests.addresses import refusing_address
 from telegraft.impl.client.tests.nodes import serving
+from telegraft.impl.client.timeouts import CALL_TIMEOUT_S
 from telegraft.impl.ui.terminal.tests.people import Person
 from telegraft.impl.ui.terminal.tty import handle_key
 

@@ -21,7 +21,8 @@ RECEIVE = "(item) => tea.receive(item)"
 def listed(as_of, *, read=1, unread=0, mentions=0):
     """The chat in the list of the user's chats."""
     counts = {"as_of": as_of, "read": read, "unread": unread, "mentions": mentions}
-    return {"chat_id": "5", "name": "tea", "topic": "", "user_id": None, **counts}
+    notifications = {"notify": "addressed", "muted": False, "notifications": 0, "last_notification": None}
+    return {"chat_id": "5", "name": "tea", "topic": "", "user_id": None, **counts, **notifications}
 
 
 def entry(seq, text="hello", *, kind="text", author="8", about=None):

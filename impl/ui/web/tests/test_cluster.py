@@ -40,21 +40,18 @@ def test_a_page_from_a_node_fails_over(origin):
     assert f"{PEERS[3]}/v1/sessions" in {request["url"] for request in requests_of_login(origin)}
 
 
-@pytest.mark.parametrize(
-    "failure", [{"isCut": True}, {"status": 404, "content": {"type": "not-found"}}], ids=["down", "earlier release"]
-)
-def test_requests_that_fail_together_all_move_to_the_next_node(failure):
+def test_requests_that_fail_together_all_move_to_the_next_node():
     urls = []
 
     def answer(request):
         urls.append(request["url"])
-        return failure if request["url"] == "http://a/new" else {"status": 200, "content": {}}
+        return {"isCut": True} if request["url"] == "http://a/new" else {"status": 200, "content": {}}
 
     page = Engine("cluster.js", answer=answer)
     page.call("""() => {
       const nodes = new cluster.Cluster("http://a");
       nodes.urls.push("http://b", "http://c");
-      nodes.urls.forEach(() => nodes.request("GET", "/new", { isNewRoute: true }));
+      nodes.urls.forEach(() => nodes.request("GET", "/new"));
     }""")
     page.run(1000)
     assert urls == 3 * ["http://a/new"] + 3 * ["http://b/new"]

@@ -117,9 +117,9 @@ def test_a_message_is_sent_although_the_storage_is_full(node):
     assert any("/messages/" in request for request in node.requests)
 
 
-def test_a_page_of_an_earlier_release_finds_no_key_of_an_unchecked_photo(node):
-    node.do("all.outbox.store({ transaction: 't', message: { files: [{ key: 'photo', isUnchecked: true }] } })")
-    assert '"key":""' in node.page.storage["telegraft.outbox.7.t"]
+def test_an_unchecked_photo_that_an_earlier_release_stored_keeps_its_key(node):
+    photo = "{ key: '', hiddenKey: 'photo', isUnchecked: true }"
+    node.do(f"all.outbox.store({{ transaction: 't', message: {{ files: [{photo}] }} }})")
     assert node.page.call("() => all.outbox.stored()[0].message.files") == [{"key": "photo", "isUnchecked": True}]
 
 

@@ -117,16 +117,6 @@ def test_a_restore_ends_the_stream_and_holds_back_requests_about_its_messages(se
     assert len(marked) == (not is_restored)
 
 
-def test_a_node_that_does_not_know_invitations_still_delivers_messages():
-    nodes = Nodes()
-    page = Engine(
-        "event_stream.js", answer=lambda one: {"status": 400} if "invitations" in one["url"] else nodes.answer(one)
-    )
-    page.call(OPEN)
-    page.run(5000)
-    assert page.call("() => received") == [0, *range(1, MESSAGES + 1)]
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("ends", [True, False], ids=["closed", "silent"])
 def test_sockets_resume_on_the_next_node_and_need_no_event_stream(ends):

@@ -72,7 +72,7 @@ def test_many_and_long_texts_are_split_within_the_limits():
     assert len(page.call(FIND, "em")) == len(texts)
 
 
-def test_a_node_without_markdown_is_asked_rarely_until_it_is_upgraded():
+def test_a_node_that_fails_to_parse_markdown_is_asked_rarely_until_it_succeeds():
     node = Node()
     node.has_markdown = False
     page = showing(node, "*a*")

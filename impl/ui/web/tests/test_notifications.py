@@ -2,7 +2,7 @@
 
 import pytest
 
-from telegraft.impl.ui.web.tests.fake_chat import ANN, CHAT, FakeChat
+from telegraft.impl.ui.web.tests.fake_chat import ANN, FakeChat
 from telegraft.impl.ui.web.tests.fake_node import page_of
 
 pytestmark = pytest.mark.long
@@ -183,13 +183,3 @@ def test_logging_out_clears_the_title_and_notifies_no_more(tab):
     tab.post("@ann 2")
     tab.do("all.onMessage(values[0]); all.stop()", *tab.events)
     assert (tab.value("[notified.length, displayed]"), tab.title) == ([1, None], "Telegraft")
-
-
-@pytest.mark.parametrize(
-    ("label", "methods"), [("Nothing", ["PUT"]), ("Addressed to me", ["DELETE"]), ("Every message", [])]
-)
-def test_a_cluster_without_levels_still_mutes_and_unmutes(tab, label, methods):
-    tab.routes["PUT /v1/chats/5/notifications"] = lambda _: "not-found"
-    tab.do(f"{CHAT}.header.bell['on click']()")
-    tab.click(label)
-    assert [route.split()[0] for route in tab.requests if route.endswith("/muted")] == methods

@@ -124,11 +124,11 @@ def test_files_arrive_whole_and_once_despite_failures_and_an_expiry(outcomes, ex
     ("max_bytes", "refusal", "sizes"),
     [
         (100, None, [4, 32, 4]),
-        (4, rejection("body-too-large", 413), [4, 32, *9 * [4]]),
+        (16, rejection("body-too-large", 413), [4, 32, 4, 16, 16]),
         (16, {"isCut": True}, [4, 32, 4, 16, 16]),
         (16, {}, [4, 32, 4, 16, 16]),
     ],
-    ids=["fast", "earlier release", "proxy", "timeout"],
+    ids=["fast", "proxy refuses", "proxy cuts", "timeout"],
 )
 def test_runs_of_chunks_grow_as_far_as_they_succeed(max_bytes, refusal, sizes):
     service = Service()
@@ -210,8 +210,6 @@ def test_a_message_discarded_in_another_tab_is_not_revived():
         (rejection("file-quota-full"), 100, "free space"),
         (rejection("file-quota-full"), 0, "turned off"),
         (rejection("too-many-uploads"), 100, "Send or remove some"),
-        (rejection("not-found", 404), 100, "finish the upgrade"),
-        (rejection("unavailable", 503, reason="earlier-release"), 100, "finish the upgrade"),
     ],
 )
 def test_a_refused_file_says_what_to_do_and_can_be_tried_again(refusal, quota_bytes, advice):

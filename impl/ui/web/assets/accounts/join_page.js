@@ -44,7 +44,7 @@ export function joinPage(cluster, session, { onJoin, logOut }) {
 
     let offer;
     try {
-      offer = await cluster.request("POST", "/v1/join-offers", { body: { secret }, isNewRoute: true });
+      offer = await cluster.request("POST", "/v1/join-offers", { body: { secret } });
     } catch (error) {
       if (error.kind === "invalid-join-link") return explainEnd();
       return explain("The link could not be checked", error.message, h("button", { onclick: load }, "Try again"));

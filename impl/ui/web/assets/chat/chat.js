@@ -119,7 +119,7 @@ export class Chat {
 
   async readTimeline(query) {
     const summary = this.item; // it must not be newer than the page
-    const page = await this.request("GET", `/timeline?${query}`, { timeout_ms: FAILOVER_MS, isNewRoute: true });
+    const page = await this.request("GET", `/timeline?${query}`, { timeout_ms: FAILOVER_MS });
     this.marker.locateUnread(summary, page.items);
     return page;
   }
@@ -151,7 +151,7 @@ export class Chat {
 
   /** Take the chat's summary from the list of the user's chats. */
   update(item) {
-    this.item = { notify: item.muted ? "none" : "addressed", ...item }; // a node of an earlier release has no levels
+    this.item = item;
     if (item.as_of > this.length) this.skipTo(item.as_of);
     this.marker.update(item);
     this.drawPresence();

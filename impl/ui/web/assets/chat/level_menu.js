@@ -1,17 +1,12 @@
 // The menu in which a member chooses which messages of a chat notify them.
 
-import { NoResponse } from "../cluster/cluster.js";
 import { h, showModal } from "../widgets/dom.js";
-import { describeOutage } from "../cluster/problems.js";
 
 export const LEVELS = {
   all: { label: "Every message", sign: "ringing" },
   addressed: { label: "Addressed to me", sign: "bell" },
   none: { label: "Nothing", sign: "muted" },
 };
-
-/** A node runs an earlier release, which can only mute and unmute. */
-class NotUpgraded extends NoResponse {}
 
 export function showLevelMenu(chat) {
   const notes = { addressed: chat.other ? "In a direct chat, every message" : "Mentions, @all and replies", none: "Mutes this chat" };
@@ -33,15 +28,7 @@ export function showLevelMenu(chat) {
 
 async function setLevel(chat, level) {
   const { stream, refresher } = chat.chats;
-  const onFailure = (reason) => {
-    if (reason === "earlier-release") throw new NotUpgraded(describeOutage(reason));
-  };
-  try {
-    await chat.request("PUT", "/notifications", { body: { notify: level }, isNewRoute: true, onFailure });
-  } catch (error) {
-    if (!(error instanceof NotUpgraded) || level === "all") throw error;
-    await chat.request(level === "none" ? "PUT" : "DELETE", "/muted");
-  }
+  await chat.request("PUT", "/notifications", { body: { notify: level } });
   refresher.tellOtherTabs(chat);
   await stream.refreshChats([chat.id]);
 }

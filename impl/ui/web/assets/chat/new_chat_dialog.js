@@ -35,7 +35,7 @@ export function showNewChat({ cluster, stream, names, me }) {
   async function submit() {
     const guests = invitesEveryone.checked ? await everyoneElse() : [];
     if (closed.signal.aborted) return;
-    const body = { name: name.value.trim(), is_private: isPrivate.checked }; // every release knows this field name
+    const body = { name: name.value.trim(), private: isPrivate.checked };
     const { chat_id: id } = await cluster.request("POST", "/v1/chats", { body, transaction });
     await invite(id, guests);
     await stream.refresh();

@@ -175,14 +175,13 @@ export class Cluster {
 
   /**
    * Return the response to a request. A write is retried under the same transaction id until a node reports its outcome,
-   * so it takes effect only once. ``onRetry`` receives each problem that leads to a retry. With ``isNewRoute``, a node
-   * that lacks the route counts as unavailable, because another one may be upgraded already. ``onFailure`` is called
-   * after every failed attempt, even without a response, and may throw to give up. ``bytes`` is a body that is not JSON.
+   * so it takes effect only once. ``onRetry`` receives each problem that leads to a retry. ``onFailure`` is called after
+   * every failed attempt, even without a response, and may throw to give up. ``bytes`` is a body that is not JSON.
    *
    * An attempt ends after ``attempt_ms`` of silence. If more than a minority of the nodes seem silent, the link is the
    * likelier cause, so that time doubles. Later requests may keep it until one gets a prompt response.
    */
-  async request(method, path, { body, bytes, transaction, timeout_ms = 20_000, attempt_ms = REQUEST_TIMEOUT_MS, signal, onRetry, onFailure, isNewRoute = false } = {}) {
+  async request(method, path, { body, bytes, transaction, timeout_ms = 20_000, attempt_ms = REQUEST_TIMEOUT_MS, signal, onRetry, onFailure } = {}) {
     const writes = method !== "GET";
     const cancels = [this.session.signal, ...(signal ? [signal] : [])];
     const headers = this.headers({
@@ -212,11 +211,10 @@ export class Cluster {
         this.fastest_ms = Math.min(this.fastest_ms ?? took_ms, took_ms);
         this.learnTimeout(attempt_ms, Math.min(silence_ms, 2 * took_ms), { began_ms, isLarge: Boolean(bytes) });
         if (response.ok) return content;
-        const lacksRoute = isNewRoute && kindOf(content) === "not-found";
         const isTemporary = response.status >= 500 || response.status === 429 || (bytes && response.status === 408);
-        if (!isTemporary && !lacksRoute) throw new RequestRejected(response.status, content);
+        if (!isTemporary) throw new RequestRejected(response.status, content);
         if (response.status === 429 && timeout_ms < 60_000) throw new RequestRejected(response.status, content);
-        reason = lacksRoute ? "earlier-release" : content.reason;
+        reason = content.reason;
         onRetry?.(content);
       } catch (error) {
         if (error instanceof RequestRejected) error.isAfterRetry = attempt > 0; // an earlier attempt may have taken effect

@@ -20,7 +20,7 @@ export class ClusterView {
   constructor(cluster) {
     this.cluster = cluster;
     this.states = new Map(); // by URL
-    this.health = null; // the leader's view; null without a leader, or if the node runs an earlier release
+    this.health = null; // the leader's view; null without a leader
     this.isPollingHealth = false;
     this.isPolling = false;
     this.timeout_ms = REQUEST_TIMEOUT_MS;

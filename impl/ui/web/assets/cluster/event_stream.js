@@ -4,7 +4,7 @@
 // messages.
 //
 // Each tab has a WebSocket, which does not count toward a browser's six connections to a node. Server-sent events do. So
-// where a proxy or an earlier release refuses the socket, only the tab that was focused last keeps a stream open, and the
+// where a proxy refuses the socket, only the tab that was focused last keeps a stream open, and the
 // others poll. No tab depends on another.
 //
 // A restore from a backup gives the sequence numbers of lost messages to new ones. The stream then calls ``restored`` and

@@ -75,8 +75,7 @@ function eventsIn({ items, people, invitations, progress, gap }) {
 export async function* serverSentEvents(subscription, signal) {
   const watchdog = new Watchdog(signal, IDLE_TIMEOUT_MS);
   try {
-    let response = await requestEvents("GET", "?people=true&invitations=true", subscription, watchdog.signal);
-    if (response.status === 400) response = await requestEvents("GET", "?people=true", subscription, watchdog.signal); // a node of an earlier release
+    const response = await requestEvents("GET", "?people=true&invitations=true", subscription, watchdog.signal);
     checkStatus(response);
 
     let buffer = "";

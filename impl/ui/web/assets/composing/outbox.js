@@ -19,8 +19,7 @@ const keyOf = (userId) => `telegraft.outbox.${userId}`;
 export const uploadsOf = (one) => one.message.files ?? [];
 export const isUploading = (one) => uploadsOf(one).some((upload) => !upload.isComplete);
 
-// A page of 0.6.0 shares the outbox. It must not find the bytes of a photo that may still have its location.
-const withHiddenKey = (_, value) => (value?.isUnchecked ? { ...value, key: "", hiddenKey: value.key } : value);
+// Up to version 0.10.0, the key of a photo that may still have its location was stored as ``hiddenKey``.
 const withKey = (_, value) => (value?.hiddenKey ? { ...value, key: value.hiddenKey, hiddenKey: undefined } : value);
 
 function storedUnder(prefix) {
@@ -79,7 +78,7 @@ export class Outbox {
   }
 
   write(one) {
-    localStorage.setItem(`${this.key}.${one.transaction}`, JSON.stringify(one, withHiddenKey));
+    localStorage.setItem(`${this.key}.${one.transaction}`, JSON.stringify(one));
   }
 
   /** Whether another tab has sent or discarded a message with files. Repeating its uploads would revive it. */
@@ -180,10 +179,10 @@ export class Outbox {
     const { chatId, message, epoch = "0", rejections } = one;
     const transaction = rejections ? `${one.transaction}-${rejections}` : one.transaction; // a rejection is final for its id
     const isDeletion = message.kind === "delete";
-    const place = isDeletion ? message.about : transaction;
+    const place = isDeletion ? `messages-by-seq/${message.about}` : `messages/${transaction}`;
     const request = (...all) => (message.about ? this.stream.requestInEpoch(epoch, ...all) : this.cluster.request(...all));
     try {
-      await request(isDeletion ? "DELETE" : "PUT", `/v1/chats/${chatId}/messages/${place}`, {
+      await request(isDeletion ? "DELETE" : "PUT", `/v1/chats/${chatId}/${place}`, {
         body: isDeletion ? undefined : bodyOf(message),
         transaction,
         timeout_ms: Infinity,

@@ -31,7 +31,6 @@ const NOT_SHRUNK = "This browser cannot shrink this photo or remove its location
 const LARGE_ORIGINAL = "The original is too large. Clear the checkbox to send the smaller copy.";
 const ALREADY_SENT = "This file was already sent. Try again only if you want to send it twice.";
 const FILES_OFF = "Files are turned off on this server. Send a link, or ask an administrator to turn them on.";
-const NOT_UPGRADED = "Files need a newer version on all nodes. Ask an administrator to finish the upgrade.";
 
 /** The upload cannot continue. The message is meant for the user. */
 class UploadFailed extends Error {}
@@ -219,11 +218,11 @@ export class Upload {
     try {
       await this.request("PUT", `/${fileId}/chunks/${sentBytes / chunkBytes}`, { bytes, isRun, attempt_ms: CHUNK_TIMEOUT_MS });
     } catch (error) {
-      const takesNoRuns = isRun && error.status === 413; // a node of an earlier release
-      if (!takesNoRuns && !(error instanceof RunFailed)) throw error;
-      this.maxRunBytes = takesNoRuns ? 0 : (end - sentBytes) / 2; // a proxy may have any limit
+      const isTooLarge = isRun && error.status === 413;
+      if (!isTooLarge && !(error instanceof RunFailed)) throw error;
+      this.maxRunBytes = (end - sentBytes) / 2; // a proxy may have any limit
       this.failedRuns += 1;
-      this.shortRunsLeft = takesNoRuns ? Infinity : SHORT_RUNS ** this.failedRuns;
+      this.shortRunsLeft = SHORT_RUNS ** this.failedRuns;
       this.runBytes = 0;
       return;
     }
@@ -239,19 +238,16 @@ export class Upload {
     this.update({ sentBytes: end });
   }
 
-  /** Make a request, for however long the cluster is unavailable. An upgrade may take days, so it is not awaited. */
+  /** Make a request, for however long the cluster is unavailable. */
   request(method, path, { isRun = false, ...options }) {
     const { cluster, signal } = this;
-    let outdated = 0;
-    const onFailure = (reason, attempt) => {
+    const onFailure = (_reason, attempt) => {
       if (isRun) throw new RunFailed();
-      if (reason === "earlier-release") outdated += 1;
-      if (outdated > cluster.urls.length) throw new UploadFailed(NOT_UPGRADED);
       this.isStalled = attempt > cluster.urls.length;
       this.card.draw();
     };
     const send = (interrupted) =>
-      cluster.request(method, this.path + path, { ...options, timeout_ms: Infinity, isNewRoute: true, signal: AbortSignal.any([signal, interrupted]), onFailure });
+      cluster.request(method, this.path + path, { ...options, timeout_ms: Infinity, signal: AbortSignal.any([signal, interrupted]), onFailure });
     return cluster.transfers.run("up", send);
   }
 

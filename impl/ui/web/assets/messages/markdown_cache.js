@@ -5,7 +5,7 @@ import { sleep } from "../cluster/cluster.js";
 const MAX_TREES = 600; // more than the texts and quotes in a full window
 const MAX_TEXTS = 100; // per request
 const MAX_BYTES = 60_000; // of the texts in a request
-const RETRY_MS = 15_000; // the pause after a failure, such as the 404 of a node of an earlier release
+const RETRY_MS = 15_000; // the pause after a failure
 const MARKUP = /[*`\\]|~~|(?<![a-z0-9_])_|\]\(|<(?:https?|mailto):|^(?: {4}|\t)|^[ \t]*(?:>|(?:[-+]|\d+[.)])(?:\s|$))/im;
 const NO_MENTIONS = { names: [], broadcasts: [] };
 

@@ -46,7 +46,7 @@ export function reactionsOf(chat, message) {
 async function readReactions(chat, seq, signal) {
   const reactions = new Map();
   for (let after = 0; after !== null; ) {
-    const page = await chat.request("GET", `/timeline/${seq}/reactions?after=${after}&limit=${PAGE}`, { signal, isNewRoute: true });
+    const page = await chat.request("GET", `/timeline/${seq}/reactions?after=${after}&limit=${PAGE}`, { signal });
     for (const entry of page.items) {
       const reaction = reactions.get(keyOf(entry.text)) ?? { text: entry.text, users: new Set(), entries: [] };
       reaction.entries.push(entry);

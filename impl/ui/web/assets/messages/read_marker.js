@@ -67,10 +67,8 @@ export class ReadMarker {
   update(summary) {
     const { as_of: length, read, unread, mentions, notifications, last_notification: last } = summary;
     const isCurrent = length === this.chat.length && read >= this.read;
-    if (notifications !== undefined || summary.muted) { // a node of an earlier release reports none
-      this.notifications = notifications ?? 0;
-      this.lastNotification = last?.seq ?? 0;
-    }
+    this.notifications = notifications;
+    this.lastNotification = last?.seq ?? 0;
     this.mentions = this.read < length ? mentions : 0;
     this.setRead(Math.max(read, this.read));
     this.saved = Math.max(read, this.saved);
@@ -176,9 +174,8 @@ export class ReadMarker {
   }
 }
 
-/** Return the ranges in which a summary rules out notifications. A node of an earlier release may name neither end. */
+/** Return the ranges in which a summary rules out notifications. */
 function quietRangesOf({ as_of: length, notifications, first_addressed: first = 0, last_notification: newest }) {
-  if (newest === undefined) return [];
   if (newest === null) return [{ after: 0, last: length }];
   const oldest = notifications === 1 ? newest.seq : first;
   return [{ after: 0, last: oldest - 1 }, { after: newest.seq, last: length }];

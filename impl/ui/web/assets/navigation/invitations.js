@@ -28,7 +28,7 @@ export class Invitations {
       this.items = items;
       this.isLoaded = true;
     } catch (error) {
-      if (error instanceof RequestRejected && error.status !== 404) throw error; // 404: a node of an earlier release
+      if (error instanceof RequestRejected) throw error;
     }
     this.draw();
     this.chats.draw();

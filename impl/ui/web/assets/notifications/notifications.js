@@ -102,7 +102,7 @@ export class Notifications {
   /** Announce the invitations that are newer than those ``before``, and withdraw those that have ended. */
   receiveInvitations(items, before) {
     if (permission() !== "granted" || this.signal.aborted) return;
-    const earlier = new Map(before.map((item) => [item.chat_id, item.notification?.seq ?? Infinity])); // a node of an earlier release reports none
+    const earlier = new Map(before.map((item) => [item.chat_id, item.notification?.seq ?? Infinity]));
     for (const { chat_id: id, name, invited_by, notification } of items) {
       if (notification?.seq > (earlier.get(id) ?? 0)) {
         const title = `${this.chats.nameOf(invited_by)} invited you to ${isolate(name)}`;
@@ -116,7 +116,6 @@ export class Notifications {
   /** Consider a chat's new summary. */
   receive(chat, { isBacklog }) {
     const { as_of: length, last_notification: last } = chat.item;
-    if (last === undefined && !isBacklog) return; // from a node of an earlier release; an upgraded one will tell
     const covered = isBacklog ? length : (this.covered.get(chat) ?? 0);
     this.covered.set(chat, Math.max(covered, length));
     if (!last || last.seq <= covered || permission() !== "granted") return;

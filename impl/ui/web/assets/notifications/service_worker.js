@@ -21,7 +21,7 @@ async function showPush(payload) {
   const { registration } = self;
   if (await claimAlert(payload)) {
     await replaceNotification(registration, payload);
-    const { chat_id, count = 1 } = payload; // a leader of an earlier release sends no count
+    const { chat_id, count } = payload;
     return updateAppBadge((counts) => ({ ...counts, [chat_id]: count }));
   }
 

@@ -13,13 +13,12 @@ export async function filesSection(context) {
   const section = (...children) => h("div", { className: "file-usage" }, h("h3", null, "Files"), ...children);
   let usage;
   try {
-    usage = await context.cluster.request("GET", "/v1/files/usage", { timeout_ms: 1000, isNewRoute: true });
+    usage = await context.cluster.request("GET", "/v1/files/usage", { timeout_ms: 1000 });
   } catch (error) {
-    return section(h("p", { className: "note" }, error.message)); // the rest of the page also works during an upgrade
+    return section(h("p", { className: "note" }, error.message)); // the rest of the page still works
   }
 
-  const { files, used_bytes: used, quota_bytes: quota, max_file_bytes: max } = usage;
-  const effective = usage.effective_quota_bytes ?? quota; // version 0.6.0 does not report it
+  const { files, used_bytes: used, quota_bytes: quota, effective_quota_bytes: effective, max_file_bytes: max } = usage;
   const reduction = effective < quota ? ` Low disk space has reduced the quota from ${formatSize(quota)}.` : "";
   const share = quota ? `${formatSize(used)} of ${formatSize(effective)}` : formatSize(used);
   const limit = quota ? `A file can have up to ${formatSize(max)}.` : "New files are turned off.";

@@ -81,7 +81,7 @@ export function createJoinLink(chats) {
   async function submit() {
     const body = { chat_ids: choices.read(), label: label.value.trim(), lasts_s: Number(lifetime.value) };
     earlier ??= (await cluster.request("GET", LINKS)).items;
-    const created = await cluster.request("POST", LINKS, { body, isNewRoute: true, onFailure: () => (hasFailed = true) });
+    const created = await cluster.request("POST", LINKS, { body, onFailure: () => (hasFailed = true) });
     if (hasFailed) await revokeTwins(chats, [...earlier, created], body).catch(() => {}); // the list shows any that remain
     showLink(created);
   }
