@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import json
 
-import msgspec
 import pytest
-from structlog.testing import capture_logs
 
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.tests.asgi import call
-from telegraft.impl.chat.commands import RULES_V6, RULES_V7, RULES_V10, SCHEMA_VERSION, STEPS_SINCE, CreateUser
+from telegraft.impl.chat.commands import RULES_V6, CreateUser
 from telegraft.impl.chat.node.tests.log_entries import entries_after
-from telegraft.impl.node.node import Node
 from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.node.tests.scripted_cluster import ask
 
@@ -34,8 +31,6 @@ class Api:
         return response.status, response.json, entries_after(self.chat.leader, begin)
 
 
-
-
 async def test_private_chat_is_created_in_one_entry_and_a_retry_completes_an_open_one(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster = Api(chat)
@@ -48,10 +43,6 @@ async def test_private_chat_is_created_in_one_entry_and_a_retry_completes_an_ope
         for created in (unfinished, atomic):
             _, page, _ = await cluster.request(chat.user, "GET", f"/chats/{created['chat_id']}/messages")
             assert [item["kind"] for item in page["items"]] == ["create", "private"]
-
-
-
-
 
 
 async def test_invitations_and_bans_work_in_a_cluster(tmp_path, virtual_clock):
