@@ -344,7 +344,7 @@ class FileUsage(msgspec.Struct, frozen=True):
     used_bytes: int
     quota_bytes: int  # as configured; 0 if files are turned off
     max_file_bytes: int
-    effective_quota_bytes: int | None = None  # less than the quota if the disk is low; None from version 0.6.0
+    effective_quota_bytes: int  # less than the quota if the disk is low
 
 
 class PushSettings(msgspec.Struct, frozen=True):

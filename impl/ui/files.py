@@ -23,7 +23,7 @@ def format_size(size_bytes: int) -> str:
 def format_quota(usage: FileUsage) -> str:
     """Return the quota that is in effect, and the reason if it is not the configured one."""
     configured = format_size(usage.quota_bytes)
-    if usage.effective_quota_bytes is None or usage.effective_quota_bytes >= usage.quota_bytes:
+    if usage.effective_quota_bytes >= usage.quota_bytes:
         return configured
     return f"{format_size(usage.effective_quota_bytes)} (reduced from {configured} by low disk space)"
 

@@ -66,9 +66,9 @@ def _about(message: Message) -> int:
     return _about_field(message) or int(message.text.partition(" ")[0])
 
 
-# A client sets the field ``about``. Nodes leave it unset and start the text with the number, as do messages that a
-# program saved before version 0.3.0. msgspec encodes and copies the field itself, so each form stays as it is, while
-# the attribute understands both. ``__post_init__`` would cost a call for every message that is read.
+# A client sets the field ``about``. Nodes leave it unset and start the text with the number. msgspec encodes and
+# copies the field itself, so each form stays as it is, while the attribute understands both. ``__post_init__`` would
+# cost a call for every message that is read.
 _about_field: Callable[[Message], int] = vars(Message)["about"].__get__
 setattr(Message, "about", property(_about))  # noqa: B010 (to type checkers, it remains a field)
 

@@ -11,6 +11,7 @@ from structlog.testing import capture_logs
 
 from telegraft.embedded import NotDone, OutcomeUnknown, Refused, ReplayMismatch, StateMachineError
 from telegraft.impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
+from telegraft.impl.runtime.formats import OLDEST_PEER_FORMAT
 from telegraft.impl.transport.tests.endpoints import free_port
 
 pytestmark = pytest.mark.long
@@ -117,6 +118,15 @@ async def test_joining_node_with_other_results_stops(tmp_path):
         with pytest.raises(ReplayMismatch, match="command 'marmalade'"):
             await join()
         assert await retried(one.query) == ["marmalade"]
+
+
+async def test_node_that_is_too_old_is_not_added(tmp_path, monkeypatch):
+    monkeypatch.setattr("telegraft.impl.node.node.FORMAT", OLDEST_PEER_FORMAT - 1)
+    address = f"127.0.0.1:{free_port()}"
+    joining = alone(tmp_path / "2", node_id=2, peers={2: address}, bootstrap=False, join=True)
+    async with alone(tmp_path / "1", tick_ms=10) as one, joining:
+        with pytest.raises(NotDone, match=r"before 0\.8\.0: upgrade it"):
+            await one.add_member(2, address)
 
 
 async def test_documented_lock_service_survives_a_node_replacement_and_a_rolling_upgrade(tmp_path, monkeypatch):

@@ -100,7 +100,7 @@ function accountRow({ cluster, me, reload }, { user_id, username, name }, hasRol
 
   async function changeRole() {
     const [question, note, action, method, notice] = hasRole
-      ? [`Take the administrator role from ${username}?`, "Their join links and backup tokens stop working. So do their unused reset codes, unless a node still runs version 0.2. Only an administrator can give the role back.", "Remove role", "DELETE", "is no longer an administrator"]
+      ? [`Take the administrator role from ${username}?`, "Their join links, backup tokens and unused reset codes stop working. Only an administrator can give the role back.", "Remove role", "DELETE", "is no longer an administrator"]
       : [`Make ${username} an administrator?`, "Administrators can reset any password, close any account and delete any chat.", "Make administrator", "PUT", "is an administrator"];
     const submit = () => cluster.request(method, `/v1/administrators/${user_id}`);
     if (await confirmAction(question, { note, action, submit })) await reload(`${username} ${notice}.`);
