@@ -146,6 +146,9 @@ def campaign(stored: Any) -> Any:
         lost.setdefault("like", first_seeds.setdefault(_NUMBER.sub("0", str(lost.get("reason"))), lost.get("seed")))
     for finding in _objects(stored, "crash_findings"):
         finding.setdefault("lost_files", [finding["lost"]] if finding.get("lost") else [])
+    for key in ("retired_workloads", "retired_checks"):
+        if isinstance(stored, dict) and isinstance(stored.get(key), dict):  # each name had the files of some tests
+            stored[key] = list(stored[key])
     return stored
 
 

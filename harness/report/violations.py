@@ -151,7 +151,7 @@ class InvalidHistory(Violation, code="invalid-history"):
 
 
 class Loss(Violation, code="loss"):
-    """The updates that an invalid history lacks, in the words of an earlier release."""
+    """The updates that an invalid history lacks, as a sentence that a saved run has stored."""
 
     detail: str = ""
     is_first: bool = Field(default=True, exclude=True)  # whether that is the history's earliest violation

@@ -20,7 +20,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from hashlib import blake2b
 from pathlib import Path
-from typing import TypeAlias
 
 import msgspec
 
@@ -58,9 +57,6 @@ PLAN_FILE = "plan.json"
 DIGEST_FILE = "digest.txt"
 VERSIONS_FILE = "versions.json"
 
-RetiredNames: TypeAlias = list[str] | dict[str, list[str]]
-"""In the verdicts of releases up to 0.10.0, the names are the keys of a dictionary."""
-
 
 class Summary(BaseSummary, kw_only=True):
     counterexample: Counterexample | None = None
@@ -71,9 +67,9 @@ class Summary(BaseSummary, kw_only=True):
     """None if the campaign did not have every theme, or ran a user's state machine."""
     kept_plans: int = 0
     """The size of a guided campaign's corpus."""
-    retired_workloads: RetiredNames = msgspec.field(default_factory=list)
+    retired_workloads: list[str] = msgspec.field(default_factory=list)
     """The workloads of a saved plan that the simulator no longer has."""
-    retired_checks: RetiredNames = msgspec.field(default_factory=list)
+    retired_checks: list[str] = msgspec.field(default_factory=list)
     """The same for the properties that a saved run violated."""
 
     def omissions(self) -> str:

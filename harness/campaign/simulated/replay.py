@@ -28,7 +28,6 @@ from telegraft.harness.campaign.simulated.campaign import (
     PLAN_FILE,
     VERSIONS_FILE,
     Campaign,
-    RetiredNames,
     Summary,
     replay_command,
     save_plan,
@@ -60,7 +59,7 @@ Saved = TypeVar("Saved", Plan, Summary)
 class _AnySummary(BaseSummary, kw_only=True):
     """Reads the verdict of any release, whatever the form of its counterexample and code coverage."""
 
-    retired_checks: RetiredNames = msgspec.field(default_factory=list)
+    retired_checks: list[str] = msgspec.field(default_factory=list)
 
 
 def load_plan(path: Path, finder: CodeFinder | None = None) -> Plan:

@@ -166,7 +166,7 @@ def _outcome_of(response: Json) -> Outcome:
 def _requested_type(command: Any) -> type:
     """Return the type that a command has in ``api_model``.
 
-    A webhook's ``Send`` is committed as ``SendAsBot`` unless a member runs an earlier release, which no log shows.
+    A webhook's ``Send`` is committed as ``SendAsBot``.
     """
     return chat.Send if isinstance(command, chat.SendAsBot) else type(command)
 

@@ -7,7 +7,7 @@ from typing import Any, get_args, get_origin
 
 from telegraft.harness.report import result_keys as keys
 from telegraft.harness.report.remarks import KINDS, Doubt, Hint, Remark, Suspicion
-from telegraft.harness.report.result import Result
+from telegraft.harness.report.result_keys import ResultKeys
 from telegraft.harness.report.violations import Violation
 from telegraft.harness.tools.reference.declarations import attributes, docstring
 from telegraft.harness.tools.reference.json_types import json_type
@@ -33,7 +33,7 @@ def blocks() -> Iterator[str]:
             yield table(("field", "type", "meaning"), _common_rows(base))
         yield table(("code", "fields", "meaning"), (_remark_row(kind, base) for kind in kinds))
 
-    for group in reversed(Result.__bases__):
+    for group in reversed(ResultKeys.__bases__):
         yield f"## {HEADINGS[group]}"
         yield from_docstring(docstring(group))
         yield table(("key", "type", "meaning"), _key_rows(group, ""))
