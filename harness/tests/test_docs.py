@@ -74,7 +74,8 @@ def test_a_mistake_in_a_command_is_found(line: str, mistake: str) -> None:
 
 def test_flags_that_stand_alone_exist() -> None:
     known = all_flags(telegraft())
-    for name, text in TEXTS.items():
+    manual = {name: text for name, text in TEXTS.items() if name != "CHANGELOG.md"}  # which names removed ones
+    for name, text in manual.items():
         our_text = OTHER_PROGRAMS.sub("", text.replace("\\\n", " "))
         assert set(re.findall(r"(?<![\w-])--[a-z][a-z-]+", our_text)) - known == set(), name
 

@@ -77,11 +77,15 @@ def test_the_replay_command_of_a_mixed_run_keeps_what_a_kill_loses(lose_unsynced
     assert ("--lose-unsynced" in command) == lose_unsynced
 
 
-def test_an_adapters_fault_named_power_loss_replaces_the_family():
+def test_an_adapters_fault_named_power_loss_is_refused_but_replaces_the_family_in_a_saved_run():
     class Adapter:
         def unplug(self, site): ...
 
-    params = system(faults=("power-loss",)).with_adapter_faults(Adapter, [AdapterFault("power-loss", "unplug")], [])
+    own = AdapterFault("power-loss", "unplug")
+    with pytest.raises(ValueError, match="needs an unused name"):
+        system().with_adapter_faults(Adapter, [own], [])
+
+    params = system(faults=("power-loss",), adapter_faults=(own,))
     assert not params.loses_power
     assert {(fault.family, fault.crashes) for fault in draw_schedule(params).faults} == {("power-loss", ())}
 

@@ -87,7 +87,7 @@ def test_ctrl_c_inside_a_nursery_ends_a_command_without_a_traceback(monkeypatch)
         async with trio.open_nursery():
             raise KeyboardInterrupt
 
-    monkeypatch.setattr(members.Group, "look", look)
+    monkeypatch.setattr(members.ClusterAdmin, "look", look)
     monkeypatch.setattr(sys, "argv", ["telegraft", "member", "list"])
     with pytest.raises(SystemExit) as ended:
         cli.main()

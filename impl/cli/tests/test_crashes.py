@@ -36,7 +36,7 @@ def test_a_crash_of_a_command_is_unknown(monkeypatch, capsys, error, message):
     async def look(group):
         raise error
 
-    monkeypatch.setattr(members.Group, "look", look)
+    monkeypatch.setattr(members.ClusterAdmin, "look", look)
     assert exit_code(monkeypatch, app.main, "member", "list") == 3
     printed = capsys.readouterr().err
     assert type(error).__name__ in printed

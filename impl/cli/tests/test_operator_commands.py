@@ -58,4 +58,4 @@ def test_membership_changes_are_forced_only_with_the_flag(command, flags, monkey
 
     monkeypatch.setattr(Transport, "handle_async_request", answer)
     assert CliRunner().invoke(app, ["member", *command.split(), *flags]).exit_code == 0
-    assert {change.get("force") for change in played.changes} == {True if flags else None}
+    assert {change["force"] for change in played.changes} == {bool(flags)}
