@@ -26,6 +26,7 @@ from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
+from linearizability.saved_runs.run_format import format_of
 from telegraft.harness.report import upgrade
 from telegraft.harness.report.result import Result
 
@@ -281,7 +282,7 @@ def read_verdict(run_dir: Path) -> Result:
 def _read_params(path: Path) -> Mapping[str, Any]:
     try:
         params = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
-        upgrade.format_of(params)
+        format_of(params)
     except FileNotFoundError:
         return {}
     except OSError as error:

@@ -25,6 +25,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from linearizability.report.headline import faults_at
 from linearizability.saved_runs.model_names import stable_name
+from linearizability.saved_runs.run_format import FORMAT, format_of
 from telegraft.harness.report.doubts import FaultsMissed
 from telegraft.harness.report.hints import JobsNotArrived, ProcessingStopped
 from telegraft.harness.report.remarks import HARNESS_RUN, Problem, Suspicion
@@ -51,9 +52,6 @@ if TYPE_CHECKING:
     from linearizability.history import Operation
     from linearizability.report.history_view import HistoryView
 
-FORMAT = 2
-"""The format of new run folders."""
-
 _QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z]|#\d)""")
 _LOG_INTRODUCTION = re.compile(r"(; [^;:]*)?:$")
 _ALL_LINEARIZABLE = re.compile(r"all [\d,]+ operations( that did not fail \(of [\d,]+\))? could have run one at a time")
@@ -66,14 +64,6 @@ _FAILED_RESTART = re.compile(
     r"(?P<name>.+?) cannot (?P<cannot>.+?) after (kill -9|a power loss: (?P<lost>.+?))\. Its error: (?P<error>.*)"
 )
 _NUMBER = re.compile(r"(?<!status )(?<!code )\b\d+([.,]\d+)*")
-
-
-def format_of(params: Mapping[str, Any]) -> int:
-    """Return the format of the folder with this params.json. Raises ``ValueError`` for one that cannot be read."""
-    number = params.get("format", 1)
-    if type(number) is not int or not 1 <= number <= FORMAT:
-        raise ValueError(f"its format is {number!r}, but this release reads 1 to {FORMAT}. Upgrade Telegraft")
-    return number
 
 
 def params(stored: dict[str, Any]) -> dict[str, Any]:

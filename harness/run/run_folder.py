@@ -41,6 +41,7 @@ from typing import Any
 import msgspec
 
 from linearizability.saved_runs.model_names import LOAD_MODEL
+from linearizability.saved_runs.run_format import FORMAT
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.report import upgrade
 from telegraft.harness.report.configuration import ADAPTER_COPY
@@ -116,7 +117,7 @@ def create(out: Path, params: Params, schedule: Schedule, now: datetime | None =
         "system": f"{platform.system()} {platform.release()} {platform.machine()}",
         "started": datetime.now(UTC).isoformat(timespec="seconds"),
     }
-    folder.write_json(folder.params, {"format": upgrade.FORMAT} | params.saved() | environment)
+    folder.write_json(folder.params, {"format": FORMAT} | params.saved() | environment)
     save_code(path, params.user_file, params.workdir, params.subject.options.values())
     if params.subject.has_adapter and os.path.isfile(params.user_file):
         shutil.copyfile(params.user_file, path / ADAPTER_COPY)

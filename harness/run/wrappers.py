@@ -19,7 +19,6 @@ from types import ModuleType
 import msgspec
 
 from linearizability.python_file import run_file
-from telegraft.harness.report import upgrade
 from telegraft.impl.cli.portable_paths import portable
 
 FOLDER = "adapters"
@@ -112,6 +111,8 @@ def read_wrapper(file: Path) -> Wrapper | None:
     content = file.read_bytes()
     if file.parent.name != _digest(content):
         return None
+
+    from telegraft.harness.report import upgrade  # most files are no wrappers, and need not wait for this import
 
     wrapper = msgspec.convert(upgrade.wrapper_file(file.stem, content.decode()), Wrapper)
     wrapper = wrapper.with_paths(lambda path: os.path.normpath(file.resolve().parent / path))

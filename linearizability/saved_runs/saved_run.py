@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from io import BytesIO
 from pathlib import Path
+from typing import Any
 
 from linearizability import formats
 from linearizability.formats import jsonl
@@ -28,6 +29,7 @@ from linearizability.saved_runs.folders import (
 from linearizability.saved_runs.jepsen_settings import Settings, read_settings
 from linearizability.saved_runs.maelstrom import WORKLOADS, with_final_reads
 from linearizability.saved_runs.model_names import LOAD_MODEL, stable_name
+from linearizability.saved_runs.run_format import format_of
 from linearizability.verdict import Verdict
 
 CHECK_COMMAND = "telegraft check "
@@ -84,8 +86,9 @@ def read_run(
 
     run = SavedRun(folder, History(str(files[0]), ()), notes=location.notes)
     if replay := saved_file(folder, REPLAY):
+        params = _params(folder)
         run = replace(run, options=_check_options(replay), notes=(*run.notes, ONLY_HISTORY))
-        run = replace(run, has_load=stable_name(_model_name(run)) == LOAD_MODEL)
+        run = replace(run, has_load=stable_name(_model_name(run, params)) == LOAD_MODEL)
         run = _with_own_verdict(run)
     if log := saved_file(folder, LOG):
         run = replace(run, settings=read_settings(log))
@@ -116,10 +119,24 @@ def _check_options(replay: Path) -> dict[str, str]:
     return {name: stable_name(value) if name == "model" else value for name, value in options.items()}
 
 
-def _model_name(run: SavedRun) -> str:
+def _params(folder: Path) -> dict[str, Any]:
+    """Return a Telegraft run's params.json, which is optional. Raise ``HistoryError`` for a later format."""
     try:
-        return run.options.get("model") or str(json.loads((run.folder / PARAMS).read_bytes())["checker"]["model"])
-    except (OSError, ValueError, KeyError, TypeError):
+        params = dict(json.loads((folder / PARAMS).read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return {}
+
+    try:
+        format_of(params)
+    except ValueError as error:
+        raise HistoryError(f"cannot be read: {error}", source=str(folder)) from None
+    return params
+
+
+def _model_name(run: SavedRun, params: dict[str, Any]) -> str:
+    try:
+        return run.options.get("model") or str(params["checker"]["model"])
+    except (KeyError, TypeError):
         return ""
 
 

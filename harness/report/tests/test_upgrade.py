@@ -5,6 +5,7 @@ import json
 import pytest
 
 from linearizability.models.register import CasRegister
+from linearizability.saved_runs.run_format import FORMAT
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.report import upgrade
@@ -64,11 +65,11 @@ def test_a_new_folder_has_a_format_and_names_a_built_in_class_without_its_module
     folder = create(tmp_path / "runs", params, draw_schedule(params))
 
     stored = json.loads(folder.params.read_text())
-    assert (stored["format"], stored["checker"]["model"]) == (upgrade.FORMAT, "cas-register")
+    assert (stored["format"], stored["checker"]["model"]) == (FORMAT, "cas-register")
     assert "--model cas-register " in (folder.path / "replay.txt").read_text()
 
 
-@pytest.mark.parametrize("number", [upgrade.FORMAT + 1, 0, "2", True, None])
+@pytest.mark.parametrize("number", [FORMAT + 1, 0, "2", True, None])
 def test_an_unknown_format_is_refused(tmp_path, number):
     (tmp_path / "params.json").write_text(json.dumps({"format": number, "kind": "run", "seed": 1}))
     (tmp_path / "verdict.json").write_text('{"verdict": "valid"}')
@@ -82,7 +83,7 @@ def test_no_violation_is_recovered_from_a_sentence_in_the_current_format(tmp_pat
     (tmp_path / "verdict.json").write_text('{"verdict": "invalid", "reason": "two leaders"}')
     assert read_verdict(tmp_path).violation.detail == "two leaders"
 
-    (tmp_path / "params.json").write_text(json.dumps({"format": upgrade.FORMAT}))
+    (tmp_path / "params.json").write_text(json.dumps({"format": FORMAT}))
     with pytest.raises(ReportError, match="needs `coded_violations`"):
         read_verdict(tmp_path)
 

@@ -318,6 +318,13 @@ def test_a_run_with_load_is_unknown_and_names_its_own_verdict(tmp_path, own, nam
         assert checked(folder.history, "--model", model)["code"] == 3
 
 
+def test_a_run_of_a_later_format_is_refused(tmp_path):
+    (tmp_path / "params.json").write_text('{"format": 99}')
+    result = checked(telegraft_run(tmp_path, "--model register --partition name --initial 5"))
+    assert result["code"] == 2
+    assert "its format is 99" in result["error"]
+
+
 def test_a_built_in_model_is_found_although_the_module_that_a_run_names_has_moved(tmp_path):
     result = checked(
         telegraft_run(tmp_path, "--model linearizability.models.moved:Register --partition name --initial 5")

@@ -1,0 +1,17 @@
+"""The format number of a Telegraft run's folder, which the harness writes and the checker reads too."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+FORMAT = 2
+"""The format of new run folders. ``telegraft.harness.report.upgrade`` lists the formats, and converts earlier ones."""
+
+
+def format_of(params: Mapping[str, Any]) -> int:
+    """Return the format of the folder with this params.json. Raises ``ValueError`` for one that cannot be read."""
+    number = params.get("format", 1)
+    if type(number) is not int or not 1 <= number <= FORMAT:
+        raise ValueError(f"its format is {number!r}, but this release reads 1 to {FORMAT}. Upgrade Telegraft")
+    return number
