@@ -81,6 +81,8 @@ $(RUNTIME) $(READY): pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Telegraft needs Python 3.11 or newer; " + sys.executable + " is " + sys.version.split()[0] + ". Choose another with: make PYTHON=python3.12 ...")'
 	@$(PYTHON) -c 'import ensurepip, venv' 2> /dev/null || \
 		{ echo "FAILED: $(PYTHON) cannot create a virtual environment. On Debian or Ubuntu: apt install python3-venv"; exit 1; }
+	@test -d src/telegraft/impl || \
+		{ echo "FAILED: src/ lacks its symbolic links. Use a git clone, made with -c core.symlinks=true"; exit 1; }
 	@echo "Installing Telegraft into $(VENV); this may take a few minutes"
 	@mkdir -p $(VENV) && rm -f $@
 	@{ $(PYTHON) -m venv $(VENV) && \

@@ -4,5 +4,5 @@ Start at docs/reference/promises.md, which lists each promise to users with the 
 """
 
 # With the checkout on the import path, the folder's own name would load a second copy of every module.
-if __name__ != "telegraft.spec":
-    raise ImportError("this package is named telegraft.spec")
+if __name__ == "spec":
+    raise ImportError("write telegraft.spec instead of spec, in imports and after `python -m`")

@@ -17,9 +17,11 @@ def linked(argument: str, config: pytest.Config) -> str:
     if not absolute.is_relative_to(config.rootpath):
         return argument
 
-    through_link = config.rootpath / "src" / "telegraft" / absolute.relative_to(config.rootpath)
-    if not through_link.exists():
+    inside = absolute.relative_to(config.rootpath)
+    import_root = config.rootpath / "src" / "telegraft"
+    if not import_root.joinpath(*inside.parts[:1]).is_symlink():
         return argument
+    through_link = import_root / inside
     return os.path.relpath(through_link, config.invocation_params.dir) + separator + test
 
 
@@ -46,6 +48,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
     config.args = collected(config.args, config)
     config.option.ignore = [linked(path, config) for path in config.option.ignore or ()]
+    config.option.ignore_glob = [linked(pattern, config) for pattern in config.option.ignore_glob or ()]
 
 
 def pytest_pycollect_makemodule(module_path: Path, parent: pytest.Collector) -> pytest.Module:

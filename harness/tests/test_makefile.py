@@ -32,6 +32,7 @@ def make(tmp_path):
     for environment in ("python3.15", "python3.15-venv"):
         shutil.copytree(tools, tmp_path / ".venv" / environment / "bin")
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
+    (tmp_path / "src/telegraft/impl").mkdir(parents=True)
 
     def make(goals, failing="nothing", then="", program="make"):
         """Run make, in which the command that contains ``failing`` runs the shell code ``then``, and fails."""

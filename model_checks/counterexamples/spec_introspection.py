@@ -30,9 +30,6 @@ from telegraft.model_checks.counterexamples.notation import (
     text_of,
 )
 
-LABELS = {"telegraft.model_checks.profiles.two_phase": "model_checks.models.two_phase"}
-"""The specifications whose label in saved paths is not their module's name below ``telegraft``."""
-
 
 class ModelInstance(NamedTuple):
     """A specification with its constants, and the name of the profile that they come from."""
@@ -44,13 +41,13 @@ class ModelInstance(NamedTuple):
     def specification_name(self) -> str:
         """Return the label of the specification's module or class. Saved paths store it, so it must not change."""
         if isinstance(self.specification, ModuleType):
-            return _label(self.specification.__name__)
+            return str(getattr(self.specification, "_SAVED_AS", _label(self.specification.__name__)))
         kind = type(self.specification)
         return f"{_label(kind.__module__)}.{kind.__qualname__}"
 
 
 def _label(module: str) -> str:
-    return LABELS.get(module, module.removeprefix("telegraft."))
+    return module.removeprefix("telegraft.")
 
 
 class NarrationHooks(Protocol):

@@ -15,6 +15,9 @@ from typing import Any, NamedTuple
 
 from telegraft.spec.language import Always, Disabled, Group, Property, Sometimes
 
+_SAVED_AS = "model_checks.models.two_phase"
+"""The label of this specification in saved paths."""
+
 WORKING = "working"
 PREPARED = "prepared"
 COMMITTED = "committed"

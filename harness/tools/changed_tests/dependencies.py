@@ -27,6 +27,9 @@ DISPATCHERS = ("impl/cli/app.py", "src/telegraft/__init__.py")
 """These name most of the project, but load only what a caller asks for. Nearly every module imports one of them in the
 end, so following their names from there would select two thirds of the tests for any change."""
 
+COMMAND = "telegraft.impl"
+"""Runs any command after ``-m``. Following that name would select most tests for any change, too."""
+
 MODULE_NAME = re.compile(r"""["'](\w+(?:\.\w+)+)(?=["':])""")
 """As in ``import_module("telegraft.impl.cli.app")`` and ``"models.kv:Map"``."""
 
@@ -119,7 +122,7 @@ class Dependencies:
         own_package = own_name if file.endswith("/__init__.py") else own_name.rpartition(".")[0]
         source = self._sources[file].replace("{__package__}", own_package)
 
-        for name in MODULE_NAME.findall(source):
+        for name in set(MODULE_NAME.findall(source)) - {COMMAND}:
             yield from self._defining(name)
             yield from (self._modules[each] for each in (f"{top}.{name}", f"{name}.__main__") if each in self._modules)
 
