@@ -74,7 +74,7 @@ class DamageFamily(NodeFamily):
             raise FaultMissed("no file in the node's folder has any data, or `data_files` matches none")
 
         # The nodes run for the rest of the fault. Otherwise they would barely rejoin before the next damage, and might
-        # fall so far behind that a snapshot replaces the damaged files. Schedules from before 0.6 keep their downtime.
+        # fall so far behind that a snapshot replaces the damaged files. A plan without a seed keeps them down.
         if plan.seed is not None:
             with trio.CancelScope(shield=True):  # the start of a node has a time limit of its own
                 await target.cluster.start(number for number in hit if target.cluster.nodes[number].may_exit)

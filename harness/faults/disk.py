@@ -187,7 +187,7 @@ class DiskFailing(SyncFamily):
 
 
 def _is_transient(plan: FaultPlan) -> bool:
-    """Schedules from before 0.6 have no seed, and replay as they ran."""
+    """Unless its kind says so, a plan without a seed is not transient."""
     if plan.kind in DiskFailing.variants:
         return plan.kind == "transient"
     return plan.seed is not None and bool(plan.select((False, True)))

@@ -68,7 +68,7 @@ class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
     count: int  # how many nodes it hits
     order: tuple[int, ...]  # all node ids of ``tier``, in order of preference as victims
     reset: bool  # whether connections it held are reset when it heals, instead of resuming
-    seed: int | None = None  # of the choices that can be made only during the run; None in schedules before 0.6
+    seed: int | None = None  # of the choices that can be made only during the run; a saved plan may have none
     strength_offset: int = 0  # see ``select``
     crashes: tuple[CrashPoint, ...] = ()  # see ``telegraft.harness.faults.kill``
     chain: Chain | None = None

@@ -228,7 +228,7 @@ def read_run(run_dir: Path) -> RecordedRun:
     name = None if verdict.system else RUN_CLASSES.get(str(params.get("model", "chat")))
     run_class: type[RecordedRun] = resolve_name(name) if name else RecordedRun
     run = run_class(run_dir, history, ends, verdict, params, wall_clock)
-    run.verdict = upgrade.with_history(verdict, params, run, run.core)
+    run.verdict = upgrade.for_page(verdict, params, run, run.core)
 
     missing = set(verdict.core) - {op.index for op in run.operations} if verdict.verdict == "invalid" else set()
     if missing:

@@ -8,7 +8,7 @@ params.json has the folder's format. The files on disk never change.
 | 2 | since 0.11.0 | names no module of ours |
 
 Format 1 has some facts only inside sentences. Their wording can no longer change, so the patterns here never have to
-follow today's. No other module may parse a sentence of ours.
+follow today's. No other module may recover a fact from a sentence of ours.
 """
 
 from __future__ import annotations
@@ -169,14 +169,19 @@ def result(content: bytes, params: Mapping[str, Any]) -> Result:
     return upgraded
 
 
-def with_history(result: Result, params: Mapping[str, Any], history: HistoryView, core: Sequence[Operation]) -> Result:
-    """Add what format 1 may have only in the history: the faults, and which were active at the violation."""
+def for_page(result: Result, params: Mapping[str, Any], history: HistoryView, core: Sequence[Operation]) -> Result:
+    """Return the result for a report. Format 1 may have the faults only in the history, and repeat its reason."""
     if format_of(params) == FORMAT:
         return result
 
     result = result.model_copy()
     if core:
         result.fault_context = faults_at(history.faults, core, history.origin).sentence
+    if result.verdict == "unknown" and not result.coded_doubts:  # its reason quotes one of these, without saying which
+        result.crashes = [text for text in result.crashes if text not in result.reason]
+        result.problems = [text for text in result.problems if text not in result.reason]
+        result.liveness = "" if result.liveness in result.reason else result.liveness
+        result.progress = "" if result.progress in result.reason else result.progress
     if not result.faults:
         result.faults = Counter(fault.family for fault in history.faults)
         result.fault_outcomes = _fault_outcomes(result)

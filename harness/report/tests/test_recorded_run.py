@@ -9,6 +9,7 @@ import pytest
 
 from linearizability.report.outcome_symbols import DisplayOutcome
 from telegraft.harness.report import write_report
+from telegraft.harness.report.page import statements
 from telegraft.harness.report.recorded_run import RecordedRun, ReportError, read_run
 from telegraft.harness.report.tests.fixtures import MS, History
 
@@ -176,3 +177,10 @@ def test_a_verdict_with_more_keys_is_read(tmp_path: Path) -> None:
     path = folder / "verdict.json"
     path.write_text(json.dumps({"verdict": "unknown", "something_new": {"x": 1}, "class": "stale-read"}))
     assert read_run(folder).verdict.violation_class == "stale-read"
+
+
+def test_a_crash_that_the_reason_of_an_old_run_quotes_is_shown_once(tmp_path: Path) -> None:
+    folder = History().write(tmp_path)
+    keys = {"verdict": "unknown", "reason": "all nodes exited: node 1 broke", "crashes": ["node 1 broke", "so did 2"]}
+    (folder / "verdict.json").write_text(json.dumps(keys))
+    assert statements(read_run(folder)) == ["all nodes exited: node 1 broke", "so did 2"]

@@ -189,4 +189,4 @@ def test_modules_of_this_checkout_reach_their_tests_through_the_links():
     importer = "harness/mutation/tests/test_chat_check.py"
     assert importer in graph.tests_reaching(["harness/mutation/mutants.py"])
     assert importer not in graph.tests_reaching(["harness/mutation/__main__.py"])
-    assert importer not in graph.tests_reaching(["impl/cli/manual.py"])
+    assert "spec/raft_tla/tests/test_raft_tla.py" not in graph.tests_reaching(["impl/cli/manual.py"])

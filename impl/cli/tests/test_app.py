@@ -116,8 +116,8 @@ def imported(*words):
 def test_help_imports_no_heavy_module():
     modules = imported("--help")
     assert "typer" in modules
-    heavy = {"rich", "trio", "pydantic", "msgspec", "structlog", "sqlite3", "linearizability", "harness", "spec"}
-    assert modules & heavy == set()
+    heavy = {"rich", "trio", "pydantic", "msgspec", "structlog", "sqlite3", "linearizability"}
+    assert modules & {*heavy, "telegraft.harness", "telegraft.spec"} == set()
 
 
 def test_the_list_of_commands_shows_the_first_sentence_about_each_in_full():
@@ -140,7 +140,7 @@ def test_node_start_imports_no_module_of_other_commands(tmp_path):
         "pydantic_settings",
         "linearizability",
     }
-    assert modules & {*heavy, "harness", "spec", "model_checks"} == set()
+    assert modules & {*heavy, "telegraft.harness", "telegraft.spec", "telegraft.model_checks"} == set()
 
 
 @pytest.mark.long
