@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Any
 
 from pydantic import TypeAdapter, ValidationError
 
+from linearizability.models import stable_name
 from linearizability.report.headline import faults_at
-from linearizability.saved_runs.model_names import stable_name
 from linearizability.saved_runs.run_format import FORMAT, format_of
 from telegraft.harness.report.doubts import FaultsMissed
 from telegraft.harness.report.hints import JobsNotArrived, ProcessingStopped

@@ -165,8 +165,8 @@ def load_model(
     ``ModelError`` or ``ValueError``."""
     from linearizability import models
     from linearizability.model import initial_operations
+    from linearizability.models import LOAD_MODEL
     from linearizability.models.keyed import Keyed
-    from linearizability.saved_runs.model_names import LOAD_MODEL
 
     if name == LOAD_MODEL:
         from telegraft.harness.run.load_workload import LoadCalls

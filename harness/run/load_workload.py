@@ -7,7 +7,7 @@ from typing import Any
 
 from linearizability.history import Operation, Outcome
 from linearizability.model import Model
-from linearizability.saved_runs.model_names import LOAD_MODEL
+from linearizability.models import LOAD_MODEL
 from linearizability.verdict import Decision, Verdict
 from telegraft.harness.run.workload import Client, Request, Workload
 

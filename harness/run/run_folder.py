@@ -40,7 +40,7 @@ from typing import Any
 
 import msgspec
 
-from linearizability.saved_runs.model_names import LOAD_MODEL
+from linearizability.models import LOAD_MODEL
 from linearizability.saved_runs.run_format import FORMAT
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.report import upgrade

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Self
 import pydantic
 
 from linearizability.history import CheckError
-from linearizability.saved_runs.model_names import stable_name
+from linearizability.models import stable_name
 from telegraft.harness.faults.adapter_fault import AdapterFault
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.rolling_restart import RollingRestart

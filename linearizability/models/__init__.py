@@ -76,10 +76,29 @@ WITH_LEVELS: LazyTable[Callable[[str], Model[Any]]] = LazyTable(
 WITH_SEQUENTIAL = ("register", "cas-register", "kv", "map")
 """The built-in models that take the level ``sequential``."""
 
+LOAD_MODEL = "load-calls"
+"""The model of a Telegraft run with ``load``. It accepts every history, so only the harness can load it."""
+
 
 def names() -> list[str]:
     """Return the names of all available models, sorted."""
     return sorted({*BUILT_IN, *OTHER_GUARANTEES, *_external()})
+
+
+def stable_name(model: str) -> str:
+    """Return the name of one of our models that is given as ``MODULE:CLASS``. Any other model stays as it is.
+
+    Only the class counts, because the module may have moved since a run has stored it.
+    """
+    module, _, kind = model.rpartition(":")
+    if module.removeprefix("telegraft.").startswith("harness.") and kind == "LoadCalls":
+        return LOAD_MODEL
+
+    if module.partition(".")[0] == "linearizability" and not module.endswith(".py"):
+        for name, reference in (BUILT_IN.data | OTHER_GUARANTEES.data).items():
+            if str(reference).endswith(f":{kind}"):
+                return name
+    return model
 
 
 def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelName | Literal[""] = "") -> Model[Any]:

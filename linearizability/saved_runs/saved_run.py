@@ -16,6 +16,7 @@ from linearizability.formats import jsonl
 from linearizability.formats.files import HEAD_BYTES, open_history
 from linearizability.formats.reader import END_OF_RUN, read_stream
 from linearizability.history import PENDING, History, HistoryError, Outcome
+from linearizability.models import LOAD_MODEL, stable_name
 from linearizability.saved_runs.folders import (
     LOG,
     PARAMS,
@@ -28,7 +29,6 @@ from linearizability.saved_runs.folders import (
 )
 from linearizability.saved_runs.jepsen_settings import Settings, read_settings
 from linearizability.saved_runs.maelstrom import WORKLOADS, with_final_reads
-from linearizability.saved_runs.model_names import LOAD_MODEL, stable_name
 from linearizability.saved_runs.run_format import format_of
 from linearizability.verdict import Verdict
 

@@ -11,8 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from linearizability.models import BUILT_IN as BUILT_IN_MODELS
-from linearizability.models import OTHER_GUARANTEES, find
-from linearizability.saved_runs.model_names import stable_name
+from linearizability.models import OTHER_GUARANTEES, find, stable_name
 from telegraft.harness.run.wrappers import import_file, read_wrapper, restore_import_path
 from telegraft.harness.simulation.service.definition import Service
 from telegraft.harness.simulation.service.diagnosis import ServiceUnusable, described

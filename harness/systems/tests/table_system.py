@@ -58,7 +58,8 @@ class Table(System):
 
 def system_run(system, folder, history, **changes):
     params = SystemParams(seed=1, clients=4, adapter=str(SMALL), model="register", operations=("read", "write"))
-    checker = Checker(model=changes.get("model", "register"), partition_by="key")
+    model = changes.get("model", "register")
+    checker = Checker(model=model, partition_by="" if model == "kv" else "key")
     params = params.model_copy(update={"checker": checker} | changes)
     schedule = draw_schedule(params)
     run = SystemRun(params, schedule, create(folder, params, schedule), Recorder(history, lanes=4), Display())

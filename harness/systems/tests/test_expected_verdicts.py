@@ -116,7 +116,8 @@ def test_a_package_adds_a_system_and_replaces_none(monkeypatch):
 
 
 VALID = {"verdict": "valid", "reason": "all is explained"}
-BRIEF = {"verdict": "invalid", "reason": "a stale read", "core": [1, 2]}
+STALE = {"code": "violation", "anomaly": "stale-read", "detail": "a stale read"}
+BRIEF = {"verdict": "invalid", "reason": "a stale read", "core": [1, 2], "coded_violations": [STALE]}
 LONG = BRIEF | {"core": [1, 2, 3, 4, 5]}
 UNKNOWN = {"verdict": "unknown", "reason": "too few leader changes"}
 

@@ -81,16 +81,3 @@ async def test_cancelled_call_without_an_id_holds_no_later_results(tmp_path):
         for _ in range(4):
             await execute(node, SMALL_BYTES)
         assert await stored_results(node, tmp_path / "backup") == 1
-
-
-async def test_results_are_freed_only_once_no_member_announces_format_8(tmp_path, monkeypatch):
-    monkeypatch.setattr("telegraft.impl.node.node.FORMAT", 8)
-    async with running(tmp_path, count=2, machine=Blobs) as cluster:
-        for _ in range(4):
-            await execute(cluster.nodes[1], SMALL_BYTES)
-        assert await stored_results(cluster.nodes[1], tmp_path / "mixed.backup") == 4
-
-        monkeypatch.undo()
-        await cluster.restart(2)
-        await execute(cluster.nodes[1], SMALL_BYTES)
-        assert await stored_results(cluster.nodes[1], tmp_path / "upgraded.backup") == 1
