@@ -107,13 +107,13 @@ verify: $(READY)
 	$(BIN)/telegraft verify --junit $(REPORTS)/junit.xml --markdown $(REPORTS)/summary.md
 
 nightly: $(READY)
-	$(BIN)/python -m telegraft.harness.verify.nightly --minutes $(MINUTES) $(if $(value SEED),--seed "$$SEED")
+	$(BIN)/python -m telegraft.dev.nightly --minutes $(MINUTES) $(if $(value SEED),--seed "$$SEED")
 
 # The first two refuse to change anything that is released.
 generate: $(READY)
-	$(BIN)/python -m telegraft.harness.tools.released_commands
-	$(BIN)/python -m telegraft.harness.tools.stored_formats
-	$(BIN)/python -m telegraft.harness.tools.api_reference
+	$(BIN)/python -m telegraft.dev.released_commands
+	$(BIN)/python -m telegraft.dev.stored_formats
+	$(BIN)/python -m telegraft.dev.api_reference
 	$(BIN)/python -m telegraft.impl.api.tests.test_recorded_responses
 
 check: style types
@@ -149,7 +149,7 @@ test-long: $(READY)
 		-o faulthandler_timeout=$(TEST_LIMIT_S)
 
 test-changed: $(READY)
-	@$(BIN)/python -m telegraft.harness.tools.changed_tests --base='$(BASE)' -- -m "not nightly and not slow and not deploy" \
+	@$(BIN)/python -m telegraft.dev.changed_tests --base='$(BASE)' -- -m "not nightly and not slow and not deploy" \
 		-n $(WORKERS) --dist worksteal --continue-on-collection-errors -o faulthandler_timeout=$(TEST_LIMIT_S)
 
 test-nightly: $(READY)
@@ -181,9 +181,9 @@ test-browser: $(READY)
 	@command -v chromium > /dev/null || { echo "This needs Chromium. On Debian: apt install chromium"; exit 1; }
 	@$(BIN)/python -c "import playwright" 2> /dev/null || $(BIN)/python -m pip install --disable-pip-version-check \
 		--quiet --constraint constraints.txt --editable '.[browser]'
-	$(BIN)/python -m telegraft.harness.tools.browser_check
-	$(BIN)/python -m telegraft.harness.tools.browser_check --files
-	$(BIN)/python -m telegraft.harness.tools.browser_check --seeds $(SEEDS)
+	$(BIN)/python -m telegraft.dev.browser_check
+	$(BIN)/python -m telegraft.dev.browser_check --files
+	$(BIN)/python -m telegraft.dev.browser_check --seeds $(SEEDS)
 
 # One test also builds the container image and its base.
 test-deploy: TEST_LIMIT_S = 1200
@@ -193,7 +193,7 @@ test-deploy: $(READY)
 	$(BIN)/python -m pytest -m deploy -rs -o faulthandler_timeout=$(TEST_LIMIT_S)
 
 mutation: $(READY)
-	$(BIN)/python -m telegraft.harness.mutation
+	$(BIN)/python -m telegraft.dev.mutation
 
 track-record: $(RUNTIME)
 	$(BIN)/python -m pip install --disable-pip-version-check --quiet --constraint constraints.txt --editable '.[systems]'

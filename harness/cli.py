@@ -23,18 +23,7 @@ import typer
 from linearizability.display.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 from telegraft.harness.faults.family import TARGETS
-from telegraft.harness.run.defaults import DEFAULT_CLIENTS, MAX_CLIENTS, RUNS
-from telegraft.harness.run.options import (
-    campaign_command,
-    parse_fault_duration,
-    parse_faults,
-    parse_shape,
-    parse_targets,
-    require_system,
-    split_names,
-    validated_params,
-)
-from telegraft.harness.run.params import (
+from telegraft.harness.params.base import (
     ALL_FAULTS,
     DEFAULT_CHATS,
     DEFAULT_FAULTS,
@@ -45,7 +34,18 @@ from telegraft.harness.run.params import (
     OPTIONAL_FAULTS,
     Params,
 )
-from telegraft.harness.shape import Shape, part_name
+from telegraft.harness.params.defaults import DEFAULT_CLIENTS, MAX_CLIENTS, RUNS
+from telegraft.harness.params.shape import Shape, part_name
+from telegraft.harness.run.options import (
+    campaign_command,
+    parse_fault_duration,
+    parse_faults,
+    parse_shape,
+    parse_targets,
+    require_system,
+    split_names,
+    validated_params,
+)
 from telegraft.impl.cli.help import Application, PlainCommand, PlainGroup
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error
@@ -54,7 +54,7 @@ from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FA
 
 if TYPE_CHECKING:
     from telegraft.harness.faults.schedule import Schedule
-    from telegraft.harness.report.result import Result
+    from telegraft.harness.verdict.result import Result
 
 SEEDS = 1_000_000
 """Upper bound of randomly chosen seeds, which keeps them easy to type."""
@@ -402,7 +402,7 @@ def run_command(
         telegraft harness run --system my_service.py --faults none --duration 5
         telegraft harness run --faults kill,partition --duration 60
     """
-    from telegraft.harness.systems.run_setup import check_shape, with_schedule_file, with_system
+    from telegraft.harness.run.run_setup import check_shape, with_schedule_file, with_system
 
     if list_systems:
         from telegraft.harness.systems.registry import describe_systems
@@ -544,7 +544,7 @@ def simulate_command(
         telegraft harness simulate --minutes 30 --keep-going
         telegraft harness simulate --service my_simulation.py
     """
-    from telegraft.harness.campaign.simulated.processes import FORK_SERVER, SERVICE_FORK_SERVER
+    from telegraft.harness.simulation.campaign.processes import FORK_SERVER, SERVICE_FORK_SERVER
 
     if service is not None and (state_machine or guided or bug):
         raise typer.BadParameter("it excludes --state-machine, --guided and --bug", param_hint="--service")
@@ -554,8 +554,8 @@ def simulate_command(
     if scheduler is None:
         (SERVICE_FORK_SERVER if service else FORK_SERVER).start()  # it warms up during the imports below
     from telegraft.harness.campaign.cli import choose_seeds
-    from telegraft.harness.campaign.simulated.campaign import Campaign
-    from telegraft.harness.campaign.simulated.cli import (
+    from telegraft.harness.simulation.campaign.campaign import Campaign
+    from telegraft.harness.simulation.campaign.cli import (
         DEFAULT_BUDGET_S,
         DEFAULT_SEEDS,
         DEFAULT_SERVICE_SEEDS,
@@ -655,14 +655,20 @@ def replay_command(
         telegraft harness replay runs/latest
         telegraft harness replay downloads/failed-run --code ../my-project
     """
-    from telegraft.harness.run.run_folder import NotARunFolder, is_simulated, load_params, load_schedule, single_run
+    from telegraft.harness.saved_runs.run_folder import (
+        NotARunFolder,
+        is_simulated,
+        load_params,
+        load_schedule,
+        single_run,
+    )
 
     if is_simulated(run_dir):
-        from telegraft.harness.campaign.simulated.cli import repeat
+        from telegraft.harness.simulation.campaign.cli import repeat
 
         raise typer.Exit(repeat(run_dir, code=code, out=out, json=json, report=not no_report))
-    from telegraft.harness.run.user_code import CodeFinder
-    from telegraft.harness.systems.run_setup import with_local_code
+    from telegraft.harness.run.run_setup import with_local_code
+    from telegraft.harness.saved_runs.user_code import CodeFinder
 
     try:
         params = load_params(single_run(run_dir))
@@ -711,16 +717,16 @@ def shrink_command(
     Examples:
         telegraft harness shrink runs/latest --deadline 600
     """
-    from telegraft.harness.run.run_folder import single_run
+    from telegraft.harness.saved_runs.run_folder import single_run
 
     if os.path.isfile(single_run(run_dir) / "params.json"):
         from telegraft.harness.campaign.real.cli import execute_campaign, recorded_campaign
-        from telegraft.harness.run.user_code import CodeFinder
+        from telegraft.harness.saved_runs.user_code import CodeFinder
 
         finder = CodeFinder(single_run(run_dir), code, out)
         campaign = recorded_campaign(single_run(run_dir), finder, deadline_s or REAL_SHRINK_S, report=not no_report)
         raise typer.Exit(execute_campaign(campaign, out=out, json=json, jobs=jobs))
-    from telegraft.harness.campaign.simulated.cli import repeat
+    from telegraft.harness.simulation.campaign.cli import repeat
 
     raise typer.Exit(
         repeat(run_dir, code=code, out=out, json=json, report=not no_report, shrink_s=deadline_s or SHRINK_S, jobs=jobs)
@@ -735,11 +741,11 @@ def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
         telegraft harness report runs/latest
     """
     from telegraft.harness.report import ReportError, write_report
-    from telegraft.harness.run.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
+    from telegraft.harness.saved_runs.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
 
     try:
         if is_simulated(run_dir):
-            from telegraft.harness.campaign.simulated import report
+            from telegraft.harness.simulation.campaign import report
 
             path = report.write_report(run_dir)
         elif os.path.isfile(run_dir / CAMPAIGN_FILE):
@@ -803,12 +809,12 @@ def execute_run(
     from rich.console import Console
 
     from linearizability.display.output import OutputLost, writing_to
-    from telegraft.harness.report.remarks import Command
+    from telegraft.harness.report.summary import details_text, headline_text, show
     from telegraft.harness.run.display import LiveDisplay, PlainLines
+    from telegraft.harness.run.run_setup import enter_network, run_class
     from telegraft.harness.run.runner import run
-    from telegraft.harness.run.summary import details_text, headline_text, show
     from telegraft.harness.systems.registry import SystemUnusable
-    from telegraft.harness.systems.run_setup import enter_network, run_class
+    from telegraft.harness.verdict.remarks import Command
 
     started = time.monotonic()
     options = {option for parameter in context.command.params for option in parameter.opts}

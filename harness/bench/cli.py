@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from telegraft.harness.bench.load.generator import Stats
     from telegraft.harness.bench.load.results import Load, LoadRun, Report
     from telegraft.harness.cluster.network.wire import Distance
-    from telegraft.harness.run.checker_process import HistoryCheck
+    from telegraft.harness.verdict.checker_process import HistoryCheck
 
 MAX_TRIALS = 1000
 MAX_SECONDS = 3600.0

@@ -16,7 +16,7 @@ from linearizability.report.html_document import (
     table,
 )
 from telegraft.harness.campaign.seeds import BaseSummary, seed_name
-from telegraft.harness.report.result import without_images
+from telegraft.harness.verdict.result import without_images
 
 FAILURES_SHOWN = 10
 """Per property; verdict.json lists more."""

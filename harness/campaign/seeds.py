@@ -20,8 +20,8 @@ from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
 from telegraft.harness.campaign.processes import NoResult, P, R, Results, RunnerError
 from telegraft.harness.message import Message, as_message, beginning_with, joined, prefixed, suffixed
-from telegraft.harness.report import upgrade
-from telegraft.harness.run.run_folder import NotARunFolder, RunFolder
+from telegraft.harness.saved_runs import upgrade
+from telegraft.harness.saved_runs.run_folder import NotARunFolder, RunFolder
 
 MAX_FAILURES_PER_PROPERTY = 100
 """Further failures are only counted. The bound is per property, so that a common failure cannot hide a rare one."""

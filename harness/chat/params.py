@@ -11,8 +11,7 @@ from pydantic import Field, model_validator
 
 from telegraft.harness.cluster.network.wire import Distance
 from telegraft.harness.faults.schedule import FAULT_S
-from telegraft.harness.run.defaults import DEFAULT_CLIENTS
-from telegraft.harness.run.params import (
+from telegraft.harness.params.base import (
     DEFAULT_CHATS,
     DEFAULT_FAULTS,
     DEFAULT_NODES,
@@ -21,12 +20,13 @@ from telegraft.harness.run.params import (
     Params,
     Subject,
 )
+from telegraft.harness.params.defaults import DEFAULT_CLIENTS
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 if TYPE_CHECKING:
-    from telegraft.harness.run.user_code import CodeFinder
-    from telegraft.harness.run.workload import Workload
+    from telegraft.harness.saved_runs.user_code import CodeFinder
+    from telegraft.harness.workloads.workload import Workload
 
 MIN_LEADER_CHANGE_S = 20.0
 """Minimum duration at which a run has enough faults on the leader to require a leader change. Other systems need one in
@@ -132,7 +132,7 @@ class PluginParams(NodeParams):
         return self._subject(checker=checker, operations=("get", "put", "cas"), user_file=self.state_machine)
 
     def workload(self) -> Workload:
-        from telegraft.harness.run.built_in_workloads import MIXES
+        from telegraft.harness.workloads.built_in_workloads import MIXES
 
         return MIXES[self.model]
 

@@ -22,17 +22,17 @@ from telegraft.harness.chat.cluster import Cluster
 from telegraft.harness.chat.params import PluginParams
 from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
+from telegraft.harness.params.base import Params
 from telegraft.harness.randomness import substream
-from telegraft.harness.report.doubts import CheckIncomplete
-from telegraft.harness.report.violations import ReplicasDiffer
-from telegraft.harness.run.built_in_workloads import MIXES
-from telegraft.harness.run.checker_process import HistoryCheck
-from telegraft.harness.run.keyed_workload import KeyedWorkload
 from telegraft.harness.run.node_status import StatusObserver
-from telegraft.harness.run.params import Params
-from telegraft.harness.run.recorded_calls import PINNED_WRITERS, Completion
-from telegraft.harness.run.recorder import Value
-from telegraft.harness.run.verdict import Findings
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.doubts import CheckIncomplete
+from telegraft.harness.verdict.violations import ReplicasDiffer
+from telegraft.harness.workloads.built_in_workloads import MIXES
+from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorded_calls import PINNED_WRITERS, Completion
+from telegraft.harness.workloads.recorder import Value
 from telegraft.impl.cli.doctor.plugin_determinism import Comparison, ask, compare, difference
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.connections import open_http
@@ -55,7 +55,7 @@ DIGESTS_TIMEOUT_S = 2.0
 
 
 class KeyValueCaller:
-    """A ``telegraft.harness.run.recorded_calls.Caller`` for the key-value operations of ``docs/examples/kv.py``."""
+    """A ``Caller`` for the key-value operations of ``docs/examples/kv.py``."""
 
     def __init__(self, service: Service, lane: int) -> None:
         self._service = service

@@ -39,17 +39,17 @@ from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.ledger import Effect
 from telegraft.harness.faults.schedule import Schedule
 from telegraft.harness.message import suffixed
-from telegraft.harness.report.doubts import CheckIncomplete
-from telegraft.harness.report.violations import OtherViolation
-from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.params.base import Params
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.node_status import NodeView, StatusObserver
-from telegraft.harness.run.params import Params
-from telegraft.harness.run.recorded_calls import PINNED_WRITERS
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.run_folder import RunFolder, saving_evidence
 from telegraft.harness.run.runner import Run
-from telegraft.harness.run.verdict import Findings, SanityRow, success_row
+from telegraft.harness.saved_runs.run_folder import RunFolder, saving_evidence
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import Findings, SanityRow, success_row
+from telegraft.harness.verdict.doubts import CheckIncomplete
+from telegraft.harness.verdict.violations import OtherViolation
+from telegraft.harness.workloads.recorded_calls import PINNED_WRITERS
+from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.chat.secrets import CLAIM_REQUEST_FILE
 from telegraft.impl.chat.store.logical_state import UnusableEntry
 from telegraft.impl.cli.connection_hints import cluster_view_instructions, connection_instructions

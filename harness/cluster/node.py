@@ -36,7 +36,7 @@ from telegraft.harness.cluster.process_tree import ProcessTree
 from telegraft.harness.cluster.restart_policy import RestartPolicy
 from telegraft.harness.cluster.step_log import StepLog
 from telegraft.harness.cluster.stop_signal import StopSignal
-from telegraft.harness.cluster.tracer.refused_calls import ADVICE, describe_refusal
+from telegraft.harness.cluster.tracer.system_calls.refused_calls import ADVICE, describe_refusal
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.message import Message, as_message, joined, with_log
 from telegraft.impl.runtime.supervisor import (

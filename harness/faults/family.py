@@ -48,7 +48,7 @@ class FaultMissed(Exception):
 
 
 class Chain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What follows the kill of one node; see ``telegraft.harness.faults.chain``."""
+    """What follows the kill of one node; see ``telegraft.harness.faults.families.chain``."""
 
     source: ChainFault = "kill"  # what happens to the peer from which the node was copying
     after_bytes: Count = 2048  # the node is killed again once one peer has sent it this much more than any other
@@ -70,7 +70,7 @@ class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
     reset: bool  # whether connections it held are reset when it heals, instead of resuming
     seed: int | None = None  # of the choices that can be made only during the run; a saved plan may have none
     strength_offset: int = 0  # see ``select``
-    crashes: tuple[CrashPoint, ...] = ()  # see ``telegraft.harness.faults.kill``
+    crashes: tuple[CrashPoint, ...] = ()  # see ``telegraft.harness.faults.families.kill``
     chain: Chain | None = None
     tier: str = ALL_TIERS
     callers: Callers = ()  # see ``telegraft.harness.faults.tier_links``

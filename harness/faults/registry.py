@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from telegraft.harness.faults.client_link import ClientLink
-from telegraft.harness.faults.clock_step import ClockStep
-from telegraft.harness.faults.corrupt_file import CorruptFile
-from telegraft.harness.faults.crash_images import CrashImages
-from telegraft.harness.faults.disk import DiskFailing, DiskFull, DiskHung, DiskSlow
-from telegraft.harness.faults.double_request import DoubleRequest
+from telegraft.harness.faults.families.client_link import ClientLink
+from telegraft.harness.faults.families.clock_step import ClockStep
+from telegraft.harness.faults.families.corrupt_file import CorruptFile
+from telegraft.harness.faults.families.crash_images import CrashImages
+from telegraft.harness.faults.families.disk import DiskFailing, DiskFull, DiskHung, DiskSlow
+from telegraft.harness.faults.families.double_request import DoubleRequest
+from telegraft.harness.faults.families.kill import Kill, PowerCut
+from telegraft.harness.faults.families.partial_partition import PartialPartition
+from telegraft.harness.faults.families.partition import Partition
+from telegraft.harness.faults.families.pause import Pause
+from telegraft.harness.faults.families.rollback import Rollback
+from telegraft.harness.faults.families.rolling_restart import RollingRestart
+from telegraft.harness.faults.families.slow_link import SlowLink
+from telegraft.harness.faults.families.start_errors import StartErrors
 from telegraft.harness.faults.family import Family
-from telegraft.harness.faults.kill import Kill, PowerCut
-from telegraft.harness.faults.partial_partition import PartialPartition
-from telegraft.harness.faults.partition import Partition
-from telegraft.harness.faults.pause import Pause
-from telegraft.harness.faults.rollback import Rollback
-from telegraft.harness.faults.rolling_restart import RollingRestart
-from telegraft.harness.faults.slow_link import SlowLink
-from telegraft.harness.faults.start_errors import StartErrors
 
 FAMILIES: dict[str, Family] = {
     family.name: family

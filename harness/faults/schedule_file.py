@@ -12,12 +12,12 @@ import msgspec
 
 from telegraft.harness.cluster.topology import ALL_TIERS, FRONT, Topology
 from telegraft.harness.cluster.tracer.crash_points import CrashPoint
-from telegraft.harness.faults.client_link import ENDINGS, ClientLink
-from telegraft.harness.faults.crash_images import NOT_SCHEDULED
+from telegraft.harness.faults.families.client_link import ENDINGS, ClientLink
+from telegraft.harness.faults.families.crash_images import NOT_SCHEDULED
+from telegraft.harness.faults.families.kill import Kill
+from telegraft.harness.faults.families.rolling_restart import RollingRestart
 from telegraft.harness.faults.family import Chain, Draw, Family, FaultPlan, group_sizes, target_names
-from telegraft.harness.faults.kill import Kill
 from telegraft.harness.faults.outage import is_outage
-from telegraft.harness.faults.rolling_restart import RollingRestart
 from telegraft.harness.faults.schedule import GAP_S
 from telegraft.harness.faults.timeline import LEAD_IN_S, ScheduleParams, fault_length_s
 from telegraft.harness.randomness import substream

@@ -20,13 +20,13 @@ from itertools import cycle
 from typing import NamedTuple
 
 from telegraft.harness.cluster.topology import ALL_TIERS, FRONT
-from telegraft.harness.faults.client_link import ENDINGS, LOSE_REPLIES, ClientLink
+from telegraft.harness.faults.families.client_link import ENDINGS, LOSE_REPLIES, ClientLink
+from telegraft.harness.faults.families.kill import Kill
+from telegraft.harness.faults.families.partial_partition import PartialPartition
+from telegraft.harness.faults.families.partition import Partition
+from telegraft.harness.faults.families.rolling_restart import GRACEFUL, RollingRestart
 from telegraft.harness.faults.family import Callers, Draw, Family, group_sizes
-from telegraft.harness.faults.kill import Kill
 from telegraft.harness.faults.outage import OUTAGE_S, UNDER_LOAD, WHEN_IDLE
-from telegraft.harness.faults.partial_partition import PartialPartition
-from telegraft.harness.faults.partition import Partition
-from telegraft.harness.faults.rolling_restart import GRACEFUL, RollingRestart
 from telegraft.harness.faults.timeline import (
     Placed,
     ScheduleParams,

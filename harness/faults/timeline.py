@@ -18,7 +18,7 @@ LEAD_OUT_S = 1.0
 
 
 class ScheduleParams(Protocol):
-    """The parameters of a run that determine its schedule; see ``telegraft.harness.run.params.Params``."""
+    """The parameters of a run that determine its schedule; see ``telegraft.harness.params.base.Params``."""
 
     seed: int
     duration_s: float

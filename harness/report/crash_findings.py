@@ -11,10 +11,10 @@ import msgspec
 
 from linearizability.report.formatting import plural, shortened
 from linearizability.report.html_document import sentence
-from telegraft.harness.report import start_faults
-from telegraft.harness.report.result import Result
-from telegraft.harness.report.result_keys import CrashFinding, CrashOutcome
-from telegraft.harness.report.violations import FAILED_RESTART, NON_DURABLE_READ, CrashImage
+from telegraft.harness.verdict import start_faults
+from telegraft.harness.verdict.result import Result
+from telegraft.harness.verdict.result_keys import CrashFinding, CrashOutcome
+from telegraft.harness.verdict.violations import FAILED_RESTART, NON_DURABLE_READ, CrashImage
 from telegraft.impl.cli.portable_paths import portable
 
 FOLDER = "crash-images"

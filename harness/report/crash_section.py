@@ -8,7 +8,7 @@ from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, note, section
 from linearizability.report.sections import copyable
 from telegraft.harness.report.crash_findings import ATTACH, ShownFinding, reminders
-from telegraft.harness.report.result_keys import CrashOutcome
+from telegraft.harness.verdict.result_keys import CrashOutcome
 
 
 def crash_section(findings: Sequence[ShownFinding], notes: Iterable[str]) -> str:

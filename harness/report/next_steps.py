@@ -16,10 +16,10 @@ from linearizability.report.html_document import section
 from linearizability.report.sections import copyable
 from telegraft.harness.cluster.log_reading import contains
 from telegraft.harness.report.crash_findings import findings_of
-from telegraft.harness.report.hints import DoublingSuspected, FurtherSearch, ProcessingStopped, SyncSuspected
 from telegraft.harness.report.recorded_run import RecordedRun
-from telegraft.harness.report.result import FAILED_SYNCS
-from telegraft.harness.report.violations import FAILED_RESTART, REJOIN, FailedRestart, MissingJobs
+from telegraft.harness.verdict.hints import DoublingSuspected, FurtherSearch, ProcessingStopped, SyncSuspected
+from telegraft.harness.verdict.result import FAILED_SYNCS
+from telegraft.harness.verdict.violations import FAILED_RESTART, REJOIN, FailedRestart, MissingJobs
 from telegraft.impl.cli.portable_paths import portable
 
 TRACE_PURPOSE = "This finds the first step that violates the specification, if there is one."

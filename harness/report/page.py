@@ -17,10 +17,18 @@ from linearizability.report.html_document import Column, Html, note, section, se
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.verdict import AnomalyExample
 from telegraft.harness.cluster.topology import short_name
+from telegraft.harness.params.shape import format_parts
 from telegraft.harness.report import violation_headline
 from telegraft.harness.report.check_section import check_section
 from telegraft.harness.report.configuration import configuration
-from telegraft.harness.report.counts import (
+from telegraft.harness.report.crash_findings import cluster_recovery, method_notes, shown_findings, valid_outcome
+from telegraft.harness.report.crash_section import covered_section, crash_section
+from telegraft.harness.report.next_steps import next_steps
+from telegraft.harness.report.node_logs import node_logs
+from telegraft.harness.report.protocol_steps import protocol_steps
+from telegraft.harness.report.recorded_run import RecordedRun, as_text
+from telegraft.harness.report.scope import has_history
+from telegraft.harness.verdict.counts import (
     OPERATION_LABELS,
     crash_facts,
     operation_totals,
@@ -29,18 +37,10 @@ from telegraft.harness.report.counts import (
     survived,
     with_outcomes,
 )
-from telegraft.harness.report.crash_findings import cluster_recovery, method_notes, shown_findings, valid_outcome
-from telegraft.harness.report.crash_section import covered_section, crash_section
-from telegraft.harness.report.hints import FaultsEndedEarly, FaultsNotTried, MachineBusy, RateLimited, RequestsDoubled
-from telegraft.harness.report.next_steps import next_steps
-from telegraft.harness.report.node_logs import node_logs
-from telegraft.harness.report.protocol_steps import protocol_steps
-from telegraft.harness.report.recorded_run import RecordedRun, as_text
-from telegraft.harness.report.remarks import NO_COMMAND
-from telegraft.harness.report.result_keys import OperationCounts
-from telegraft.harness.report.scope import has_history
-from telegraft.harness.report.violations import FAILED_CHECK, IMPOSSIBLE_STEP
-from telegraft.harness.shape import format_parts
+from telegraft.harness.verdict.hints import FaultsEndedEarly, FaultsNotTried, MachineBusy, RateLimited, RequestsDoubled
+from telegraft.harness.verdict.remarks import NO_COMMAND
+from telegraft.harness.verdict.result_keys import OperationCounts
+from telegraft.harness.verdict.violations import FAILED_CHECK, IMPOSSIBLE_STEP
 
 COUNTS_DIFFER = (
     '<p class="warning">The counts in verdict.json differ from those of history.jsonl, which are shown here. '

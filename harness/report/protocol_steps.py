@@ -6,7 +6,7 @@ from linearizability.report.formatting import escaped
 from linearizability.report.html_document import note, section
 from telegraft.harness.report.event_chart import Event, event_chart
 from telegraft.harness.report.recorded_run import RecordedRun
-from telegraft.harness.report.result_keys import ProtocolOutcome
+from telegraft.harness.verdict.result_keys import ProtocolOutcome
 
 
 def protocol_steps(run: RecordedRun) -> str:

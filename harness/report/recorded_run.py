@@ -27,8 +27,8 @@ from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.saved_runs.run_format import format_of
-from telegraft.harness.report import upgrade
-from telegraft.harness.report.result import Result
+from telegraft.harness.saved_runs import upgrade
+from telegraft.harness.verdict.result import Result
 
 RUN_CLASSES = {
     "chat": "telegraft.harness.chat.report:ChatRecording",

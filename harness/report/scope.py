@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from linearizability.report.formatting import plural
-from telegraft.harness.report.result import Result
-from telegraft.harness.report.result_keys import CrashOutcome, VerdictName
+from telegraft.harness.verdict.result import Result
+from telegraft.harness.verdict.result_keys import CrashOutcome, VerdictName
 
 CHECK_COMMAND = "`check`"
 POWER_LOSS = "power-loss"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence
 from telegraft.harness.message import as_message
 from telegraft.harness.report.crash_findings import POWER_LOSS_NOT_TRIED, extent
-from telegraft.harness.report.hints import (
+from telegraft.harness.verdict.hints import (
     DoublingSuspected,
     FaultsEndedEarly,
     FilesLost,
@@ -13,9 +13,16 @@ from telegraft.harness.report.hints import (
     StartupNamesLost,
     SyncSuspected,
 )
-from telegraft.harness.report.remarks import Command
-from telegraft.harness.report.result import Result
-from telegraft.harness.report.violations import FAILED_RESTART, LOST_WRITE, CrashImage, InvalidHistory, Loss, LostWrites
+from telegraft.harness.verdict.remarks import Command
+from telegraft.harness.verdict.result import Result
+from telegraft.harness.verdict.violations import (
+    FAILED_RESTART,
+    LOST_WRITE,
+    CrashImage,
+    InvalidHistory,
+    Loss,
+    LostWrites,
+)
 
 COINCIDENCE = "A fault at that time need not be the cause; `telegraft harness shrink` shows which ones are needed."
 

@@ -8,14 +8,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from linearizability.report.formatting import plural, visible
 from telegraft.harness.cluster.topology import NO_TIERS, Topology, node_label
-from telegraft.harness.cluster.tracer.lost_files import DATA_DROPPED, DATA_LOST
+from telegraft.harness.cluster.tracer.files.lost_files import DATA_DROPPED, DATA_LOST
 from telegraft.harness.cluster.tracer.messages import LostFile, TracerStatus
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.message import joined, prefixed
-from telegraft.harness.report.hints import PowerLossesLeftOut, tier_label
-from telegraft.harness.report.remarks import Hint
-from telegraft.harness.report.result_keys import PowerLossKeys, UnjudgedFile
-from telegraft.harness.run.words import ADAPTER, Words
+from telegraft.harness.verdict.hints import PowerLossesLeftOut, tier_label
+from telegraft.harness.verdict.remarks import Hint
+from telegraft.harness.verdict.result_keys import PowerLossKeys, UnjudgedFile
+from telegraft.harness.workloads.words import ADAPTER, Words
 
 FILES_NAMED = 3
 """In the reason of a verdict. ``unjudged_files`` has them all."""

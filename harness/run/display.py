@@ -18,9 +18,9 @@ from rich.text import Text
 from telegraft.harness.cluster.node import SupervisedCluster
 from telegraft.harness.cluster.topology import short_name
 from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.params.base import Params
 from telegraft.harness.run.node_status import StatusObserver
-from telegraft.harness.run.params import Params
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.workloads.recorder import Recorder
 
 REFRESH_S = 0.25
 

@@ -13,8 +13,8 @@ A crash alone is only a doubt. It becomes a violation on this evidence:
 If nothing was discarded, there is less evidence against the files. The control must then have no error at all, and the
 run no clock steps, after which a node may rightly refuse files from the future.
 
-``telegraft.harness.systems.recovery`` asks for the same evidence against a node that starts but does not serve, and
-``telegraft.harness.systems.rejoining`` against a member of a cluster that never rejoins.
+``telegraft.harness.crash_images.recovery.start_nodes`` asks for the same evidence against a node that starts but does
+not serve, and ``telegraft.harness.crash_images.recovery.rejoining`` against a member of a cluster that never rejoins.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.log_errors import LINES_READ, LINES_SEARCHED, error_line, is_same_error
 from telegraft.harness.cluster.node import CRASH_POLL_S, SupervisedCluster, SupervisedNode
 from telegraft.harness.cluster.topology import NO_TIERS, short_name
-from telegraft.harness.cluster.tracer.lost_files import DATA_DROPPED
+from telegraft.harness.cluster.tracer.files.lost_files import DATA_DROPPED
 from telegraft.harness.cluster.tracer.messages import LostFile
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
-from telegraft.harness.report.violations import FailedRestart
 from telegraft.harness.run.disk_findings import describe_files, lost_files
+from telegraft.harness.verdict.violations import FailedRestart
 from telegraft.impl.runtime.supervisor import describe_exit
 
 E = TypeVar("E")

@@ -21,7 +21,7 @@ from typing import Any
 
 import trio
 
-from telegraft.harness.report.result_keys import Machine
+from telegraft.harness.verdict.result_keys import Machine
 
 SAMPLE_S = 0.25
 

@@ -10,8 +10,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from telegraft.harness.report.violations import TwoLeaders
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.verdict.violations import TwoLeaders
+from telegraft.harness.workloads.recorder import Recorder
 
 
 @dataclass

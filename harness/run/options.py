@@ -11,16 +11,16 @@ from typing import Any
 import pydantic
 import typer
 
-from telegraft.harness.faults.corrupt_file import DamageFamily
-from telegraft.harness.faults.double_request import DoubleRequest
+from telegraft.harness.faults.families.corrupt_file import DamageFamily
+from telegraft.harness.faults.families.double_request import DoubleRequest
+from telegraft.harness.faults.families.kill import Kill
+from telegraft.harness.faults.families.start_errors import StartErrors
 from telegraft.harness.faults.family import TARGETS, group_sizes
-from telegraft.harness.faults.kill import Kill
 from telegraft.harness.faults.registry import FAMILIES
-from telegraft.harness.faults.start_errors import StartErrors
 from telegraft.harness.faults.tier_schedule import possible_victims
-from telegraft.harness.run.defaults import RUNS
-from telegraft.harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, KINDS, Params
-from telegraft.harness.shape import Shape, part_name
+from telegraft.harness.params.base import ALL_FAULTS, DEFAULT_FAULTS, KINDS, Params
+from telegraft.harness.params.defaults import RUNS
+from telegraft.harness.params.shape import Shape, part_name
 from telegraft.impl.cli.arguments import given_arguments
 from telegraft.impl.cli.portable_paths import portable
 

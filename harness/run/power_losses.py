@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
-from telegraft.harness.faults.kill import certain_losses
+from telegraft.harness.faults.families.kill import certain_losses
 from telegraft.harness.faults.schedule import Schedule
-from telegraft.harness.run.params import Params
+from telegraft.harness.params.base import Params
 
 
 def set_up_power_losses(disk: TracedDisk, node: int, params: Params, schedule: Schedule) -> None:

@@ -16,7 +16,7 @@ other phase that ends the run. After a failure, SIGINT, SIGTERM or SIGHUP, the n
 the cause; a second signal kills them at once. A signal while the report is written loses only the report.
 A full disk ends the run in the same way. The history so far is checked, and the verdict is shown, saved or not.
 
-Subclasses supply the workload and any further checks. They are internal, and ``telegraft.harness.systems.run_setup``
+Subclasses supply the workload and any further checks. They are internal, and ``telegraft.harness.run.run_setup``
 lists them.
 """
 
@@ -46,35 +46,35 @@ from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFail
 from telegraft.harness.cluster.node import CRASH_POLL_S, Failure, NodeState, SupervisedCluster, SupervisedNode
 from telegraft.harness.cluster.topology import node_label
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
-from telegraft.harness.faults.adapter_fault import AdapterFamily
+from telegraft.harness.faults.families.adapter_fault import AdapterFamily
+from telegraft.harness.faults.families.kill import PowerCut
+from telegraft.harness.faults.families.start_errors import StartErrors
 from telegraft.harness.faults.family import Family, FaultPlan, Target
-from telegraft.harness.faults.kill import PowerCut
 from telegraft.harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
-from telegraft.harness.faults.start_errors import StartErrors
 from telegraft.harness.faults.tier_links import calling_nodes
 from telegraft.harness.message import as_message
-from telegraft.harness.report import doubts
-from telegraft.harness.report.doubts import NodeCrashed
-from telegraft.harness.report.remarks import HARNESS_RUN, Command, Doubt
-from telegraft.harness.report.result import Result
+from telegraft.harness.params.base import Params
+from telegraft.harness.report.summary import headline
 from telegraft.harness.run import disk_findings
-from telegraft.harness.run.adapter_error import describe_mistake, summarize
-from telegraft.harness.run.checker_process import HistoryCheck, check_in_subprocess
 from telegraft.harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
 from telegraft.harness.run.failed_restarts import RestartCheck
-from telegraft.harness.run.history_file import HistoryFile
 from telegraft.harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
 from telegraft.harness.run.node_status import StatusObserver
-from telegraft.harness.run.params import Params
 from telegraft.harness.run.power_losses import set_up_power_losses
 from telegraft.harness.run.rate_monitor import RateMonitor
-from telegraft.harness.run.recorded_calls import SetUpFailed
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.run_folder import RunFolder, create, replay_command, save_schedule, saving_evidence
-from telegraft.harness.run.summary import headline
-from telegraft.harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, PowerLoss, result_of
-from telegraft.harness.run.words import ADAPTER, INSTEAD_OF_RUN, Words
+from telegraft.harness.saved_runs.run_folder import RunFolder, create, replay_command, save_schedule, saving_evidence
+from telegraft.harness.verdict import doubts
+from telegraft.harness.verdict.checker_process import HistoryCheck, check_in_subprocess
+from telegraft.harness.verdict.decide import MIN_SUCCEEDED, MIN_UPDATES, Findings, PowerLoss, result_of
+from telegraft.harness.verdict.doubts import NodeCrashed
+from telegraft.harness.verdict.remarks import HARNESS_RUN, Command, Doubt
+from telegraft.harness.verdict.result import Result
+from telegraft.harness.workloads.adapter_error import describe_mistake, summarize
+from telegraft.harness.workloads.history_file import HistoryFile
+from telegraft.harness.workloads.recorded_calls import SetUpFailed
+from telegraft.harness.workloads.recorder import Recorder
+from telegraft.harness.workloads.words import ADAPTER, INSTEAD_OF_RUN, Words
 from telegraft.impl.runtime import event_loop
 from telegraft.impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
 from telegraft.impl.runtime.shutdown import termination_signals
@@ -378,7 +378,7 @@ class Run(ABC, Generic[C]):
 
     @property
     def cluster_options(self) -> dict[str, Any]:
-        """The arguments for ``telegraft.harness.systems.cluster.prepare`` that enable this run's faults and tracing."""
+        """The arguments for ``telegraft.harness.run.cluster.prepare`` that enable this run's faults and tracing."""
         required = {self.params.families[name].requires for name in self.params.faults}
         return {
             "lose_unsynced": self.params.lose_unsynced,

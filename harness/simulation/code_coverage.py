@@ -16,7 +16,7 @@ from typing import Any
 
 import msgspec
 
-from telegraft.harness.code_blocks import blocks_in, preamble_of
+from telegraft.harness.simulation.code_blocks import blocks_in, preamble_of
 
 PACKAGES = (
     "impl/raft",

@@ -19,7 +19,10 @@ from typing import Any
 import trio
 
 from telegraft.harness.message import one_line
-from telegraft.harness.run.adapter_error import (
+from telegraft.harness.params.base import OPERATION_TIMEOUT_S
+from telegraft.harness.systems.reply_limits import ReplyRefused, noting_refusals, recordable
+from telegraft.harness.systems.system import Aborted, NotConnected, NotDone, Site, System, UnknownOutcome
+from telegraft.harness.workloads.adapter_error import (
     ERROR_COLUMNS,
     AdapterError,
     describe_method,
@@ -29,13 +32,10 @@ from telegraft.harness.run.adapter_error import (
     summarize,
     wrong_result,
 )
-from telegraft.harness.run.params import OPERATION_TIMEOUT_S
-from telegraft.harness.run.recorded_calls import Completion
-from telegraft.harness.run.recorder import EndType, Value
-from telegraft.harness.run.words import words_of
-from telegraft.harness.run.workload import FINAL_READ, READS, Request
-from telegraft.harness.systems.reply_limits import ReplyRefused, noting_refusals, recordable
-from telegraft.harness.systems.system import Aborted, NotConnected, NotDone, Site, System, UnknownOutcome
+from telegraft.harness.workloads.recorded_calls import Completion
+from telegraft.harness.workloads.recorder import EndType, Value
+from telegraft.harness.workloads.words import words_of
+from telegraft.harness.workloads.workload import FINAL_READ, READS, Request
 
 MAX_THREADS = 10_000
 """An abandoned thread lives as long as its library blocks. The most clients abandon this many in a few minutes."""

@@ -18,8 +18,8 @@ from typing import Any
 
 import trio
 
+from telegraft.harness.cluster.network import socket_owners
 from telegraft.harness.cluster.network.proxy import Address
-from telegraft.harness.systems import socket_owners
 
 MAX_RECENT_SOCKETS = 256
 

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, NamedTuple
 
-from telegraft.harness.run.params import MAX_OPERATION_TIMEOUT_S
+from telegraft.harness.params.base import MAX_OPERATION_TIMEOUT_S
 from telegraft.harness.systems.system import Capabilities
 
 

@@ -25,14 +25,14 @@ from typing import Any
 
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.verdict import ExitCode
+from telegraft.harness.campaign.track_record.bug_catalog import load_catalog
+from telegraft.harness.campaign.track_record.harness_process import NO_VERDICT, run_harness
+from telegraft.harness.campaign.track_record.measure import SEQUENTIAL, TrackRecord
 from telegraft.harness.faults.schedule import GAP_S
 from telegraft.harness.faults.timeline import LEAD_IN_S, LEAD_OUT_S
-from telegraft.harness.report.result import Result
-from telegraft.harness.run.defaults import RUNS
+from telegraft.harness.params.defaults import RUNS
 from telegraft.harness.systems import registry
-from telegraft.harness.systems.bug_catalog import load_catalog
-from telegraft.harness.systems.harness_process import NO_VERDICT, run_harness
-from telegraft.harness.systems.track_record import SEQUENTIAL, TrackRecord
+from telegraft.harness.verdict.result import Result
 from telegraft.impl.runtime.config import ConfigError
 from telegraft.impl.runtime.output import crash_guard
 

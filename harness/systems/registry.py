@@ -14,12 +14,12 @@ from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 
 from linearizability.python_file import Neighbors, run_file, subclasses_in
-from telegraft.harness.run.adapter_error import MODULE, AdapterError, call_method, is_interruption
-from telegraft.harness.run.params import SYSTEM_FILES
-from telegraft.harness.run.wrappers import import_module_at, read_wrapper, restore_import_path
+from telegraft.harness.params.base import SYSTEM_FILES
+from telegraft.harness.saved_runs.wrappers import import_module_at, read_wrapper, restore_import_path
 from telegraft.harness.systems import attributes
 from telegraft.harness.systems.adapter_calls import describe_error
 from telegraft.harness.systems.system import System
+from telegraft.harness.workloads.adapter_error import MODULE, AdapterError, call_method, is_interruption
 
 GROUP = "telegraft.systems"
 

@@ -11,8 +11,8 @@ import zipfile
 
 import pytest
 
+from telegraft.dev.stored_formats import released_commits
 from telegraft.harness.tests.installation import ROOT, build_wheel, create_environment
-from telegraft.harness.tools.stored_formats import released_commits
 
 LAST_RELEASE = released_commits()[-1]
 

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 import yaml
 
-from telegraft.harness.tools.reference.commands import contexts
+from telegraft.dev.reference.commands import contexts
 from telegraft.impl.cli.manual import pages
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("spec", "impl", "model_checks", "linearizability", "harness")
-FOR_MAINTAINERS = {"tests", "tools", "mutation", "__pycache__"}
+FOR_MAINTAINERS = {"tests", "__pycache__"}
 
 PATH_IN_CHECKOUT = re.compile(r"(?<![\w/])docs/[\w/.]*|\w+/\w+\.md\b|\b(?:README|CONTRIBUTING)\.md")
 CITATION = re.compile(r"`telegraft\s+manual\s+([^`\s]+)")

@@ -19,9 +19,9 @@ from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.cli import register
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
-from telegraft.harness.run.params import DEFAULT_FAULTS
-from telegraft.harness.run.run_folder import create
-from telegraft.harness.systems import run_setup
+from telegraft.harness.params.base import DEFAULT_FAULTS
+from telegraft.harness.run import run_setup
+from telegraft.harness.saved_runs.run_folder import create
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
 
 app = typer.Typer()

@@ -28,9 +28,9 @@ from typing import get_args
 
 import pytest
 
+from telegraft.dev.released_commands import current, problems, recorded, released_version
 from telegraft.harness.chat.replay.api_model import is_specified
 from telegraft.harness.chat.workloads.api_calls import CALLS, DRAWN_CALLS
-from telegraft.harness.tools.released_commands import current, problems, recorded, released_version
 from telegraft.impl.api.openapi import OPERATIONS
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import DECLARATIONS, MESSAGE_KINDS

@@ -21,7 +21,7 @@ NEEDS_A_LIBRARY = {
     "linearizability.pytest_plugin": "pytest",
     "telegraft.harness.bench.load.pysyncobj_node": "pysyncobj",
     "telegraft.harness.campaign.dask_cluster": "distributed",
-    "telegraft.harness.tools.browser.session": "playwright",
+    "telegraft.dev.browser.session": "playwright",
     "telegraft.impl.chat.push.keys": "http_ece",
     "telegraft.impl.cli.push_key": "http_ece",
     "telegraft.model_checks.contracts.crosshair_analysis": "crosshair",
@@ -90,7 +90,7 @@ def test_no_module_refers_to_one_that_the_wheel_leaves_out(sources: dict[str, st
     """This also covers imports inside of functions, and modules that run as child processes."""
     files = (file.relative_to(ROOT).as_posix() for package in PACKAGES for file in (ROOT / package).rglob("*.py"))
     left_out = {module_name(f"telegraft/{file}") for file in files} - set(map(module_name, sources))
-    assert {"telegraft.harness.mutation", "telegraft.harness.verify.nightly"} <= left_out
+    assert {"telegraft.dev.mutation", "telegraft.dev.nightly"} <= left_out
 
     for file, source in sources.items():
         named = set(re.findall(r"telegraft(?:\.\w+)+", source))
@@ -134,7 +134,7 @@ def test_every_tool_in_the_wheel_names_what_it_lacks(run, sources: dict[str, str
     programs = {Path(file).stem for file, source in sources.items() if "/tools/" in file and '"__main__"' in source}
     assert programs == {line.split()[0] for line in TOOLS}
     for line, lack in TOOLS.items():
-        assert lack in run("python", "-m", *f"telegraft.harness.tools.{line}".split(), exit_codes=(2, 3))
+        assert lack in run("python", "-m", *f"telegraft.dev.{line}".split(), exit_codes=(2, 3))
 
 
 def test_the_wheel_has_every_page_of_the_manual(wheel: Path):

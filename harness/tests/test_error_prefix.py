@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from linearizability import __main__ as checker
 from linearizability.display.output import error_line
-from telegraft.harness.tools.reference.commands import contexts
+from telegraft.dev.reference.commands import contexts
 from telegraft.impl.cli.app import build
 from telegraft.impl.runtime.output import ERROR_PREFIX
 

@@ -9,9 +9,9 @@ import pytest
 import typer
 from typer.core import TyperGroup
 
+from telegraft.dev.reference.commands import contexts
 from telegraft.harness.bench.cli import CheckPart
 from telegraft.harness.bench.load.registry import WORKLOADS
-from telegraft.harness.tools.reference.commands import contexts
 from telegraft.impl.cli.help import help_page
 
 

@@ -4,9 +4,9 @@ from functools import partial
 
 import pytest
 
+from telegraft.dev.released_commands import released_version
 from telegraft.harness.tests.new_commands import unless_commands_are_new
 from telegraft.harness.tests.test_completeness import ROUTES, SERVED, require
-from telegraft.harness.tools.released_commands import released_version
 from telegraft.impl.api.error_mapping import REJECTIONS, rejection
 from telegraft.impl.chat.commands import DECLARATIONS, ReadChunk, Rejected, RemoveFiles
 from telegraft.impl.chat.rules.dispatch import HANDLERS

@@ -15,11 +15,11 @@ from pkgutil import resolve_name
 import pytest
 from hatchling.builders.wheel import WheelBuilder
 
+from telegraft.dev.api_reference import FOLDER, MARKER
+from telegraft.dev.reference import declarations, python
 from telegraft.harness.tests.command_lines import commands_in, mistake_in
 from telegraft.harness.tests.installation import ROOT
 from telegraft.harness.tests.last_release import LAST_RELEASE, unpack_or_skip
-from telegraft.harness.tools.api_reference import FOLDER, MARKER
-from telegraft.harness.tools.reference import declarations, python
 
 pytestmark = pytest.mark.long
 
@@ -38,8 +38,8 @@ NOT_PYTHON = {"telegraft.bearer", "telegraft.default.svc", "telegraft.systems"}
 ABOUT_A_RESULT = re.compile(r"`--json`|`verdict\.json`|the object has")
 
 CHECK = "linearizability.command.summary linearizability.command.one_history linearizability.command.outcome"
-RUN = "telegraft.harness.report.result_keys"
-SIMULATE = "telegraft.harness.campaign.seeds telegraft.harness.campaign.simulated.campaign:Summary"
+RUN = "telegraft.harness.verdict.result_keys"
+SIMULATE = "telegraft.harness.campaign.seeds telegraft.harness.simulation.campaign.campaign:Summary"
 WRITERS = {
     "docs/chat/python_client.md": "telegraft.impl.cli.send",
     "docs/conformance/models.md": "telegraft.model_checks.cli.check:to_json",

@@ -1,6 +1,6 @@
 """The directories and backups of embedded services that earlier releases stored still open without loss.
 
-``telegraft.harness.tools.released_data.embedded`` wrote each ``embedded.tar.xz``, with the default limits on stored
+``telegraft.dev.released_data.embedded`` wrote each ``embedded.tar.xz``, with the default limits on stored
 responses.
 """
 
@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.dev.released_data import embedded
+from telegraft.dev.released_data.embedded import final_options, new_machine, submit
 from telegraft.embedded import restore
 from telegraft.harness.tests.released_folders import RELEASED, format_of, unpack
-from telegraft.harness.tools.released_data import embedded
-from telegraft.harness.tools.released_data.embedded import final_options, new_machine, submit
 from telegraft.impl.embedded.tests.clusters import alone, retried, running
 
 pytestmark = pytest.mark.long

@@ -1,7 +1,7 @@
 """The run folders in ``released/`` can still be checked, reported and replayed, with the verdicts that they record.
 
 ``format_1/run`` has traces of a cluster in virtual time, and each ``run.tar.xz`` is a ``--sessions --trace`` run of
-real processes. ``telegraft.harness.tools.released_data`` has recorded each ``runs-VERSION.tar.xz``, which holds a
+real processes. ``telegraft.dev.released_data`` has recorded each ``runs-VERSION.tar.xz``, which holds a
 project with a valid run of the chat and an invalid run of a service, and since 0.10.0 a run with ``load``.
 The nodes' data directories are left out.
 """

@@ -7,13 +7,13 @@ from types import SimpleNamespace
 import pytest
 
 from linearizability.verdict import ExitCode
+from telegraft.dev import rolling_upgrade
+from telegraft.dev.stored_formats import last_released
 from telegraft.harness.bench.framework import python
 from telegraft.harness.bench.load.audited_writes import STEPS, Writer
 from telegraft.harness.bench.load.cluster import Endpoints
 from telegraft.harness.bench.load.workloads import new_run_id
 from telegraft.harness.tests.last_release import LAST_RELEASE, install_or_skip
-from telegraft.harness.tools import rolling_upgrade
-from telegraft.harness.tools.stored_formats import last_released
 
 OTHER_DIGEST = """
 import hashlib, types
@@ -49,7 +49,7 @@ def test_cluster_of_the_last_release_is_upgraded_under_load(program):
 
 @pytest.mark.nightly
 def test_command_upgrades_the_last_release_under_its_full_load(program):
-    subprocess.run(python("-m", "telegraft.harness.tools.rolling_upgrade", str(program)), check=True)
+    subprocess.run(python("-m", "telegraft.dev.rolling_upgrade", str(program)), check=True)
 
 
 @pytest.mark.nightly

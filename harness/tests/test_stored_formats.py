@@ -7,10 +7,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from telegraft.dev import stored_formats
+from telegraft.dev.released_data import embedded, runs
+from telegraft.dev.stored_formats import ROOT, current, problems, recorded
 from telegraft.harness.tests.released_folders import FOLDER
-from telegraft.harness.tools import stored_formats
-from telegraft.harness.tools.released_data import embedded, runs
-from telegraft.harness.tools.stored_formats import ROOT, current, problems, recorded
 from telegraft.impl.chat.store import epochs
 from telegraft.impl.runtime.formats import FORMAT
 from telegraft.impl.storage import codec
@@ -51,7 +51,7 @@ def test_each_released_format_has_recorded_data():
         missing = [name for name in names if not (FOLDER / f"format_{number}" / name).is_file()]
         assert not missing, (
             f"harness/tests/released/format_{number} is incomplete. Install that release with the extra push "
-            f"in old/, and run python -m telegraft.harness.tools.released_data "
+            f"in old/, and run python -m telegraft.dev.released_data "
             f"--format {number} --python old/bin/python. "
             f"If format {number} is unreleased, extend it instead of adding another"
         )
@@ -63,7 +63,7 @@ def test_each_release_has_recorded_runs_even_if_it_keeps_the_format():
     for number, version, _ in releases:
         assert (FOLDER / f"format_{number}" / runs.archive_name(version)).is_file(), (
             f"harness/tests/released has no run folders of {version}. Install that release in old/, "
-            f"and run python -m telegraft.harness.tools.released_data "
+            f"and run python -m telegraft.dev.released_data "
             f"--format {number} --python old/bin/python"
         )
 

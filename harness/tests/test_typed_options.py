@@ -1,4 +1,4 @@
-"""Type checkers accept every option and value that works. ``harness/tools/typed_usage.py`` shows what they reject."""
+"""Type checkers accept every option and value that works. ``dev/typed_usage.py`` shows what they reject."""
 
 from typing import get_args, get_type_hints
 
@@ -9,8 +9,8 @@ from linearizability import formats, search
 from linearizability.models import reply_modes
 from linearizability.transactions import levels
 from telegraft import Client, ClientOptions, Role, Scope
-from telegraft.harness.campaign.flags import RunFlags, SimulationFlags
 from telegraft.harness.cli import harness_app
+from telegraft.harness.pytest_helpers.flags import RunFlags, SimulationFlags
 from telegraft.impl.api.schemas import NewRole, NewToken
 
 CHOICES = {
@@ -42,4 +42,4 @@ def test_declared_flags_are_those_of_the_command(command, declared):
     options = typer.main.get_command(harness_app).commands[command].params
     flags = [flag for option in options for flag in (*option.opts, *option.secondary_opts)]
     keywords = {flag.removeprefix("--").replace("-", "_") for flag in flags}
-    assert declared.__optional_keys__ == keywords - NOT_PASSED_ON, "update harness/campaign/flags.py"
+    assert declared.__optional_keys__ == keywords - NOT_PASSED_ON, "update harness/pytest_helpers/flags.py"

@@ -6,9 +6,9 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
-from telegraft.harness.report.remarks import NO_COMMAND
-from telegraft.harness.report.result import Result
-from telegraft.harness.run.summary import headline_text
+from telegraft.harness.report.summary import headline_text
+from telegraft.harness.verdict.remarks import NO_COMMAND
+from telegraft.harness.verdict.result import Result
 from telegraft.harness.verify.runner import Check, Record, Summary
 from telegraft.model_checks.contracts.contract import format_arguments
 from telegraft.model_checks.profiles import DEFAULT_PROFILES as DEFAULT_PROFILES
@@ -72,13 +72,13 @@ def model(profile: str, size: str) -> Check:
 
 def lockstep(nodes: int, seed: int) -> Check:
     """Return a check that runs random simulations of the Raft core and matches each step to the specification."""
-    command = f"python -m telegraft.harness.campaign.raft_core.lockstep {seed} --nodes {nodes} --kind all --runs 3"
+    command = f"python -m telegraft.model_checks.raft_cores.command.lockstep {seed} --nodes {nodes} --kind all --runs 3"
     return Check(f"lockstep {nodes} nodes", command, _summarize_campaign)
 
 
 def invariants(nodes: int, seed: int) -> Check:
     """Return a check that tests Raft's safety and liveness in random simulations, without the specification."""
-    command = f"python -m telegraft.harness.campaign.raft_core {seed} --nodes {nodes} --kind all --runs 25"
+    command = f"python -m telegraft.model_checks.raft_cores.command {seed} --nodes {nodes} --kind all --runs 25"
     return Check(f"invariants {nodes} nodes", command, _summarize_campaign)
 
 

@@ -29,7 +29,7 @@ import trio
 from linearizability.display.ci_report import CheckResult, overall_verdict, write_ci_reports
 from linearizability.report.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
-from telegraft.harness.run.run_folder import make_unique
+from telegraft.harness.saved_runs.run_folder import make_unique
 from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
 from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
 from telegraft.impl.runtime.supervisor import describe_exit

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 FORMAT = 2
-"""The format of new run folders. ``telegraft.harness.report.upgrade`` lists the formats, and converts earlier ones."""
+"""The format of new run folders. ``telegraft.harness.saved_runs.upgrade`` lists and converts the earlier ones."""
 
 
 def format_of(params: Mapping[str, Any]) -> int:

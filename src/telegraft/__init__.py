@@ -13,7 +13,7 @@
 
 TYPE_CHECKING = False  # every command imports this package, and not every command needs typing
 if TYPE_CHECKING:
-    from telegraft.harness.campaign.testing import assert_valid_under_faults
+    from telegraft.harness.pytest_helpers.assertions import assert_valid_under_faults
     from telegraft.impl.chat.commands import (
         Activity,
         ChatCreated,
@@ -144,7 +144,7 @@ __all__ = [
 ]
 
 _NAMES_BY_MODULE = {
-    "telegraft.harness.campaign.testing": ("assert_valid_under_faults",),
+    "telegraft.harness.pytest_helpers.assertions": ("assert_valid_under_faults",),
     "telegraft.impl.chat.markdown": ("MarkdownNode",),
     "telegraft.impl.chat.subscriptions.subscriber": ("ChatPresence",),
     "telegraft.impl.client.client": ("Client",),

@@ -24,8 +24,8 @@ import trio
 from telegraft.harness.bench.framework import BenchmarkError
 from telegraft.harness.bench.load.generator import Address
 from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
-from telegraft.harness.run.recorded_calls import Caller
-from telegraft.harness.run.recorder import Value
+from telegraft.harness.workloads.recorded_calls import Caller
+from telegraft.harness.workloads.recorder import Value
 from telegraft.impl.chat.commands import Posted
 from telegraft.impl.chat.secrets import new_secret
 from telegraft.impl.cli.options import token

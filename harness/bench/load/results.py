@@ -19,7 +19,7 @@ from telegraft.harness.bench.framework import InputError
 from telegraft.harness.bench.load.cluster import Counters
 from telegraft.harness.bench.load.generator import Stats
 from telegraft.harness.bench.processes import wall_time_s
-from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.verdict.checker_process import HistoryCheck
 
 FORMAT = 1
 

@@ -47,9 +47,9 @@ from telegraft.harness.bench.processes import suspended
 from telegraft.harness.chat.oracle.history_records import REQUESTS, reply_record
 from telegraft.harness.chat.workloads.client_calls import ServiceCaller, failed
 from telegraft.harness.http1 import message_body
-from telegraft.harness.run.checker_process import HistoryCheck, check_in_subprocess
-from telegraft.harness.run.recorded_calls import Completion, RecordedCaller
-from telegraft.harness.run.recorder import EndType, Recorder
+from telegraft.harness.verdict.checker_process import HistoryCheck, check_in_subprocess
+from telegraft.harness.workloads.recorded_calls import Completion, RecordedCaller
+from telegraft.harness.workloads.recorder import EndType, Recorder
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.outcomes import Attempt, AttemptOutcome, of_response
 from telegraft.impl.client.requests import request_of

@@ -44,13 +44,25 @@ from telegraft.harness.campaign.real.unknown_seeds import cause_of, without_numb
 from telegraft.harness.campaign.seeds import FIX_AND_RUN_AGAIN, BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from telegraft.harness.campaign.shrink import INTERRUPTED
 from telegraft.harness.cluster.tracer.messages import CrashState
-from telegraft.harness.faults.double_request import DoubleRequest
+from telegraft.harness.faults.families.double_request import DoubleRequest
 from telegraft.harness.faults.ledger import OUTCOMES
 from telegraft.harness.message import Message, as_message, beginning_with, joined
-from telegraft.harness.report import start_faults
-from telegraft.harness.report.counts import crashes, operation_totals, with_outcomes
+from telegraft.harness.params.base import Params
 from telegraft.harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
-from telegraft.harness.report.hints import (
+from telegraft.harness.report.scope import Scope, add_crash_images, faults_left_out, has_history, scope_of_checks
+from telegraft.harness.run.options import schedule_command
+from telegraft.harness.saved_runs.run_folder import (
+    COUNTEREXAMPLE,
+    NotARunFolder,
+    RunFolder,
+    load_params,
+    load_schedule,
+    saving_evidence,
+    update_symlink,
+)
+from telegraft.harness.verdict import start_faults
+from telegraft.harness.verdict.counts import crashes, operation_totals, with_outcomes
+from telegraft.harness.verdict.hints import (
     DoublingSuspected,
     FaultsEndedEarly,
     FaultsLeftOut,
@@ -61,22 +73,10 @@ from telegraft.harness.report.hints import (
     StartupNamesLost,
     TryDoubleRequest,
 )
-from telegraft.harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
-from telegraft.harness.report.result import Result, without_images
-from telegraft.harness.report.result_keys import CrashOutcome, StartFaults
-from telegraft.harness.report.scope import Scope, add_crash_images, faults_left_out, has_history, scope_of_checks
-from telegraft.harness.report.violations import CrashImage
-from telegraft.harness.run.options import schedule_command
-from telegraft.harness.run.params import Params
-from telegraft.harness.run.run_folder import (
-    COUNTEREXAMPLE,
-    NotARunFolder,
-    RunFolder,
-    load_params,
-    load_schedule,
-    saving_evidence,
-    update_symlink,
-)
+from telegraft.harness.verdict.remarks import HARNESS_RUN, NO_COMMAND, Command
+from telegraft.harness.verdict.result import Result, without_images
+from telegraft.harness.verdict.result_keys import CrashOutcome, StartFaults
+from telegraft.harness.verdict.violations import CrashImage
 from telegraft.impl.cli.portable_paths import portable
 
 WRAP_UP_S = 15.0

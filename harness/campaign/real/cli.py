@@ -26,7 +26,8 @@ from telegraft.harness.campaign.real.processes import FORK_SERVER, RunOutcome, r
 from telegraft.harness.campaign.real.report import detail_lines, write_report
 from telegraft.harness.campaign.real.suspects import read_timeline
 from telegraft.harness.report.recorded_run import ReportError, read_verdict
-from telegraft.harness.run.run_folder import (
+from telegraft.harness.run.run_setup import with_local_code
+from telegraft.harness.saved_runs.run_folder import (
     CAMPAIGN_FILE,
     load_params,
     load_schedule,
@@ -34,8 +35,7 @@ from telegraft.harness.run.run_folder import (
     new_folder,
     saving_evidence,
 )
-from telegraft.harness.run.user_code import CodeFinder
-from telegraft.harness.systems.run_setup import with_local_code
+from telegraft.harness.saved_runs.user_code import CodeFinder
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.runtime.output import ERROR, print_error
 from telegraft.impl.runtime.shutdown import sigterm_as_interrupt

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from telegraft.harness.campaign.real.processes import RunOutcome
 from telegraft.harness.report.crash_findings import ShownFinding, findings_of, shown_findings, shows_anywhere
-from telegraft.harness.report.result_keys import CrashFinding
-from telegraft.harness.report.violations import FAILED_RESTART
+from telegraft.harness.verdict.result_keys import CrashFinding
+from telegraft.harness.verdict.violations import FAILED_RESTART
 
 _PARTICULARS = re.compile(r"[0-9a-f-]{32,}|[^\W_]*\d[^\W_]*")
 

@@ -31,14 +31,14 @@ from telegraft.harness.campaign.processes import (
 )
 from telegraft.harness.cluster.reaper import adopt_orphans, kill_descendants
 from telegraft.harness.message import prefixed
+from telegraft.harness.params.base import Params
 from telegraft.harness.report.crash_findings import FOLDER
-from telegraft.harness.report.doubts import NeverSucceeded
-from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.report.result import Result
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.params import Params
+from telegraft.harness.run.run_setup import enter_network, run_class
 from telegraft.harness.run.runner import FAILURES_SHOWN_AFTER, run
-from telegraft.harness.systems.run_setup import enter_network, run_class
+from telegraft.harness.verdict.doubts import NeverSucceeded
+from telegraft.harness.verdict.remarks import HARNESS_RUN
+from telegraft.harness.verdict.result import Result
 
 TIMEOUT_S = 900.0
 TIMEOUT_PER_DURATION = 60
@@ -99,7 +99,7 @@ def run_plans(
 
 
 def warm_up() -> None:
-    import_module("telegraft.harness.systems.system_run")
+    import_module("telegraft.harness.system_run")
 
 
 FORK_SERVER = ForkServer(warm_up)

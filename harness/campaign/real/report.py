@@ -15,11 +15,11 @@ from telegraft.harness.campaign.cli import failure_lines, labeled, total_lines
 from telegraft.harness.campaign.real.campaign import Reproduction, Summary
 from telegraft.harness.campaign.real.unknown_seeds import grouped
 from telegraft.harness.campaign.seeds import SeedWithoutResult, load_summary
-from telegraft.harness.report.counts import restart_counts
+from telegraft.harness.params.shape import format_parts
 from telegraft.harness.report.crash_findings import covered_lines, finding_lines, wrapped
 from telegraft.harness.report.crash_section import covered_section, crash_section
-from telegraft.harness.report.result_keys import CrashOutcome
-from telegraft.harness.shape import format_parts
+from telegraft.harness.verdict.counts import restart_counts
+from telegraft.harness.verdict.result_keys import CrashOutcome
 from telegraft.impl.cli.portable_paths import portable
 
 TIMES = "Times are those of the history. Planned times omit the nodes' start, and delays from load or slow recovery."

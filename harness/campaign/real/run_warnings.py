@@ -12,9 +12,9 @@ import msgspec
 
 from linearizability.report.formatting import plural
 from linearizability.report.html_document import sentence
-from telegraft.harness.report.remarks import Command
-from telegraft.harness.report.result import Result
-from telegraft.harness.report.warnings import AboutFile, AboutHistory, AboutSteps, OtherWarning
+from telegraft.harness.verdict.remarks import Command
+from telegraft.harness.verdict.result import Result
+from telegraft.harness.verdict.warnings import AboutFile, AboutHistory, AboutSteps, OtherWarning
 
 CATCH_ALL_CODES = {kind.code for kind in (AboutFile, AboutHistory, AboutSteps, OtherWarning)}
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Collection
 from pathlib import Path
 
+from telegraft.harness.params.base import DEFAULT_RATE, Params
+from telegraft.harness.params.defaults import DEFAULT_CLIENTS
+from telegraft.harness.params.shape import Shape
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.defaults import DEFAULT_CLIENTS
-from telegraft.harness.run.params import DEFAULT_RATE, Params
-from telegraft.harness.shape import Shape
-from telegraft.harness.systems.run_setup import params_of_seed, shape_ranges
+from telegraft.harness.run.run_setup import params_of_seed, shape_ranges
 
 DEFAULT_LOAD = (DEFAULT_CLIENTS, DEFAULT_RATE)
 

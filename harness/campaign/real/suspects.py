@@ -9,13 +9,13 @@ import msgspec
 from msgspec.structs import replace
 
 from telegraft.harness.campaign.real.processes import RunOutcome
-from telegraft.harness.faults.chain import STEP
+from telegraft.harness.checks.history.lost_writes import likeliest_kill_s
+from telegraft.harness.faults.families.chain import STEP
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.run.params import Params
-from telegraft.harness.run.recorder import CLUSTER, NEMESIS
-from telegraft.harness.run.run_folder import RunFolder
-from telegraft.harness.systems.checks.lost_writes import likeliest_kill_s
+from telegraft.harness.params.base import Params
+from telegraft.harness.saved_runs.run_folder import RunFolder
+from telegraft.harness.workloads.recorder import CLUSTER, NEMESIS
 
 MAX_SUSPECTS = 3
 """The most faults in a first guess."""

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 
 from telegraft.harness.campaign.seeds import SeedWithoutResult
-from telegraft.harness.report.result import Result
+from telegraft.harness.verdict.result import Result
 
 _INCIDENTAL_NUMBER = re.compile(r"(?<![\d.,])\b(?![45]\d\d\b(?![.,]\d))\d+([.,]\d+)*")
 """Nodes, counts, times and ports differ between runs with one cause. What may be an HTTP error status is kept."""

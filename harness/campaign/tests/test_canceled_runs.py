@@ -10,7 +10,7 @@ from telegraft.harness.campaign.processes import Notice
 from telegraft.harness.campaign.real.report import detail_lines
 from telegraft.harness.campaign.tests.fake_system import FakeSystem
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.run.run_folder import create
+from telegraft.harness.saved_runs.run_folder import create
 
 pytestmark = pytest.mark.long
 

@@ -11,18 +11,18 @@ from rich.console import Console
 from telegraft.harness.campaign.real.crash_findings import add_findings
 from telegraft.harness.campaign.tests import fake_system
 from telegraft.harness.campaign.tests.test_crash_findings import Store
-from telegraft.harness.campaign.tests.test_run_evidence import LOST, outputs
+from telegraft.harness.pytest_helpers.tests.test_run_evidence import LOST, outputs
 from telegraft.harness.report import write_report
 from telegraft.harness.report.crash_findings import announcement, coverage
-from telegraft.harness.report.hints import SyncSuspected
 from telegraft.harness.report.recorded_run import read_run
-from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.report.result_keys import CrashFinding, CrashOutcome
 from telegraft.harness.report.scope import CHECK_COMMAND
+from telegraft.harness.report.summary import details_text, headline_text, show
 from telegraft.harness.report.tests.fixtures import MS, History
-from telegraft.harness.report.tests.saved_results import saved_result
-from telegraft.harness.report.violations import OtherViolation, TwoLeaders
-from telegraft.harness.run.summary import details_text, headline_text, show
+from telegraft.harness.saved_runs.tests.saved_results import saved_result
+from telegraft.harness.verdict.hints import SyncSuspected
+from telegraft.harness.verdict.remarks import HARNESS_RUN
+from telegraft.harness.verdict.result_keys import CrashFinding, CrashOutcome
+from telegraft.harness.verdict.violations import OtherViolation, TwoLeaders
 
 BROKEN = {
     "anomaly": "failed-restart",

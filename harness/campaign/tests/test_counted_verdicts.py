@@ -10,7 +10,7 @@ from telegraft.harness.campaign.real import processes
 from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.seeds import BaseSummary, SeedWithoutResult, run_seeds
 from telegraft.harness.campaign.tests.fake_system import FakeSystem, params_of
-from telegraft.harness.report.tests.saved_results import saved_result
+from telegraft.harness.saved_runs.tests.saved_results import saved_result
 
 WAIT_S = 60
 

@@ -12,14 +12,14 @@ from rich.console import Console
 from telegraft.harness.campaign.real.crash_findings import add_findings
 from telegraft.harness.campaign.real.processes import RunOutcome, pack_images
 from telegraft.harness.campaign.tests import fake_system
-from telegraft.harness.campaign.tests.test_run_evidence import LOST, outputs
+from telegraft.harness.checks.history.history_calls import contradiction_lines
+from telegraft.harness.pytest_helpers.tests.test_run_evidence import LOST, outputs
 from telegraft.harness.report.crash_findings import shown_findings
 from telegraft.harness.report.crash_section import crash_section
-from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.report.result_keys import CrashFinding
-from telegraft.harness.report.tests.saved_results import saved_result
-from telegraft.harness.run.summary import details_text, headline_text, show
-from telegraft.harness.systems.history_calls import contradiction_lines
+from telegraft.harness.report.summary import details_text, headline_text, show
+from telegraft.harness.saved_runs.tests.saved_results import saved_result
+from telegraft.harness.verdict.remarks import HARNESS_RUN
+from telegraft.harness.verdict.result_keys import CrashFinding
 
 START = f"sh {'long/' * 30}start.sh"
 LOSS = {"anomaly": "lost-write", "state": "kill", "calls": ["openat <b> log"], "next_call": "write log", "start": START}

@@ -13,25 +13,25 @@ from typer.testing import CliRunner
 
 from linearizability.models.register import CasRegister
 from telegraft.harness import cli
-from telegraft.harness.campaign.simulated.campaign import Campaign, run_campaign
-from telegraft.harness.campaign.simulated.replay import load_campaign
-from telegraft.harness.campaign.simulated.tests.stand_ins import outcome_of
 from telegraft.harness.chat.params import ChatParams, PluginParams
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.run.run_folder import create, new_folder
-from telegraft.harness.run.user_code import CodeFinder, CodeNotFound, save_code
-from telegraft.harness.run.wrappers import Wrapper, read_wrapper, write_wrapper
+from telegraft.harness.run.run_setup import with_local_code
+from telegraft.harness.run.system_params import params_for
+from telegraft.harness.saved_runs.run_folder import create, new_folder
+from telegraft.harness.saved_runs.user_code import CodeFinder, CodeNotFound, save_code
+from telegraft.harness.saved_runs.wrappers import Wrapper, read_wrapper, write_wrapper
+from telegraft.harness.simulation.campaign.campaign import Campaign, run_campaign
+from telegraft.harness.simulation.campaign.replay import load_campaign
+from telegraft.harness.simulation.campaign.tests.stand_ins import outcome_of
 from telegraft.harness.simulation.service.definition import Service
 from telegraft.harness.simulation.service.loading import load_service
-from telegraft.harness.systems.params import params_for
 from telegraft.harness.systems.registry import load
-from telegraft.harness.systems.run_setup import with_local_code
 
 FILE = "checks/shop.py"
 RUN = "runs/simulate/first"
 
 CODE = """
-from telegraft.harness.run.workload import Workload
+from telegraft.harness.workloads.workload import Workload
 from telegraft.harness.simulation.service.built_in import Checksum
 from telegraft.harness.simulation.service.definition import Service
 from telegraft.harness.systems.tests import small_system

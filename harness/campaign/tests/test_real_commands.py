@@ -17,13 +17,13 @@ from typer.testing import CliRunner
 from telegraft.harness.campaign.cli import notice_display
 from telegraft.harness.campaign.processes import NoResult, Notice
 from telegraft.harness.campaign.real.processes import FORK_SERVER, NeverWorked, RunPlan, run_plans
-from telegraft.harness.campaign.testing import assert_valid_under_faults
 from telegraft.harness.campaign.tests.support import DaskCluster, wait_until
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cli import harness_app
 from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.pytest_helpers.assertions import assert_valid_under_faults
 from telegraft.harness.run.options import schedule_command
-from telegraft.harness.systems.params import params_for
+from telegraft.harness.run.system_params import params_for
 from telegraft.harness.systems.tests import small_system
 
 pytestmark = pytest.mark.long

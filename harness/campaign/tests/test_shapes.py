@@ -13,19 +13,19 @@ from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.real.shrink import with_faults
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.params.shape import Shape
 from telegraft.harness.run.options import schedule_command
-from telegraft.harness.run.run_folder import create, load_params
-from telegraft.harness.run.verdict import Findings, sanity_rows, success_row
-from telegraft.harness.shape import Shape
+from telegraft.harness.saved_runs.run_folder import create, load_params
 from telegraft.harness.systems.adapters.etcd import Etcd
 from telegraft.harness.systems.tests.table_system import VALID, Table
+from telegraft.harness.verdict.decide import Findings, sanity_rows, success_row
 
 pytestmark = pytest.mark.long
 
 SEEDS = range(1, 13)
 
 ADAPTER = """
-from telegraft.harness.run.built_in_workloads import ListAppend, Mix
+from telegraft.harness.workloads.built_in_workloads import ListAppend, Mix
 from telegraft.harness.systems import Workload
 from telegraft.harness.systems.tests.table_system import Table
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 import trio
 
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.recorded_calls import RecordedCaller
-from telegraft.harness.run.recorder import Value
+from telegraft.harness.workloads.recorded_calls import RecordedCaller
+from telegraft.harness.workloads.recorder import Value
 from telegraft.impl.chat import commands
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown

@@ -28,14 +28,14 @@ from telegraft.harness.chat.oracle.commands import QUERIES
 from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.chat.workloads.client_calls import ServiceCaller
 from telegraft.harness.cluster.fault_interface import NodeFailed
-from telegraft.harness.report.doubts import CheckIncomplete
-from telegraft.harness.report.result_keys import BulkData, PhaseOutcome, ScenarioKeys
-from telegraft.harness.report.violations import OtherViolation
-from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.display import HEALED_COLOR
 from telegraft.harness.run.node_status import StatusObserver
-from telegraft.harness.run.recorded_calls import RecordedCaller
-from telegraft.harness.run.verdict import Findings
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.doubts import CheckIncomplete
+from telegraft.harness.verdict.result_keys import BulkData, PhaseOutcome, ScenarioKeys
+from telegraft.harness.verdict.violations import OtherViolation
+from telegraft.harness.workloads.recorded_calls import RecordedCaller
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.connections import open_http
 from telegraft.impl.client.operator import REQUEST_TIMEOUT_S

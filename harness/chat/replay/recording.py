@@ -23,7 +23,7 @@ from telegraft.harness.chat.replay.run_files import (
     REQUESTS_FILE,
     RecordWriter,
 )
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.workloads.recorder import Recorder
 
 MAX_NAMED_USERS = 200
 """If guests name more users, the history says that they may have named anyone."""

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from telegraft.harness.chat.cluster import Cluster, Node
 from telegraft.harness.chat.run import Observer
 from telegraft.harness.cluster.network.links import Links, dedicated_routes
-from telegraft.harness.report.violations import TwoLeaders
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.verdict.violations import TwoLeaders
+from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.api.tests.fake_service import STATUS
 
 NOWHERE = ("127.0.0.1", 1)

@@ -18,17 +18,16 @@ import trio
 from telegraft.harness.chat.params import PluginParams
 from telegraft.harness.chat.plugin_run import KeyValueCaller
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.report.violations import ReplicasDiffer
-from telegraft.harness.run.built_in_workloads import MIXES
-from telegraft.harness.run.checker_process import HistoryCheck, check_history
-from telegraft.harness.run.keyed_workload import KeyedWorkload
-from telegraft.harness.run.recorder import Recorder, Tally
-from telegraft.harness.run.run_folder import create, load_params
+from telegraft.harness.run.run_setup import with_local_code
 from telegraft.harness.run.tests.sample_findings import all_tested
-from telegraft.harness.run.user_code import CodeFinder
-from telegraft.harness.run.verdict import Findings, decide, sanity_rows, violations_in
-from telegraft.harness.simulation.core.seed_search import seeds_from
-from telegraft.harness.systems.run_setup import with_local_code
+from telegraft.harness.saved_runs.run_folder import create, load_params
+from telegraft.harness.saved_runs.user_code import CodeFinder
+from telegraft.harness.verdict.checker_process import HistoryCheck, check_history
+from telegraft.harness.verdict.decide import Findings, decide, sanity_rows, violations_in
+from telegraft.harness.verdict.violations import ReplicasDiffer
+from telegraft.harness.workloads.built_in_workloads import MIXES
+from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorder import Recorder, Tally
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.tests.in_memory_service import InMemoryService
 from telegraft.impl.chat.tests.custom import KV
@@ -36,6 +35,7 @@ from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.client.client import Client
 from telegraft.impl.plugin.process import PluginProcess
 from telegraft.impl.runtime.supervisor import children_of
+from telegraft.model_checks.raft_cores.seed_search import seeds_from
 
 PARAMS = PluginParams(seed=1, nodes=2, clients=4, state_machine=str(KV))
 

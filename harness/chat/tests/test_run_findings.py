@@ -14,8 +14,8 @@ from telegraft.harness.chat.replay.coverage import ADMINISTRATIVE, Coverage
 from telegraft.harness.chat.run import MIN_DELIVERED, ChatRun
 from telegraft.harness.chat.workloads.chat import KINDS
 from telegraft.harness.chat.workloads.scenarios import ADMIN
-from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run, unmet
+from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.impl.cli.doctor.plugin_determinism import Comparison
 from telegraft.impl.client.operator import OperatorError
 

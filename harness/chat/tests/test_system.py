@@ -10,8 +10,8 @@ import trio
 import trio.testing
 
 from telegraft.harness.chat.params import ChatParams
-from telegraft.harness.systems.cluster import prepare
-from telegraft.harness.systems.params import SYSTEM_FAULTS, params_for
+from telegraft.harness.run.cluster import prepare
+from telegraft.harness.run.system_params import SYSTEM_FAULTS, params_for
 from telegraft.harness.systems.registry import load
 
 PATIENCE_S = 240.0

@@ -14,7 +14,7 @@ actions from a weighted mix sequentially, at a given rate:
   Other operations use missing chats and taken names. Rejections are checked like any other response.
 
 Pinned writers keep sending through one node each, also while it is cut off, as in
-``telegraft.harness.run.keyed_workload``.
+``telegraft.harness.workloads.keyed_workload``.
 
 Every text is unique, so a message can be traced to the operation that wrote it. After all faults heal,
 ``wait_for_progress`` and ``read_everything`` run; their operations are recorded too.
@@ -35,7 +35,7 @@ from telegraft.harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, MAN
 from telegraft.harness.chat.oracle.history_records import OPEN_DIRECTORY, REQUESTS
 from telegraft.harness.chat.params import NodeParams
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.recorded_calls import (
+from telegraft.harness.workloads.recorded_calls import (
     FINAL_READ_TIMEOUT_S,
     PINNED_SHARE,
     PROGRESS_TIMEOUT_S,
@@ -48,7 +48,7 @@ from telegraft.harness.run.recorded_calls import (
     pinned_nodes,
     repeat_at_rate,
 )
-from telegraft.harness.run.recorder import Recorder, Value
+from telegraft.harness.workloads.recorder import Recorder, Value
 from telegraft.impl.runtime.supervisor import TimeLimit
 
 KINDS = tuple(BY_NAME)

@@ -20,8 +20,8 @@ import trio
 
 from telegraft.harness.chat.oracle import history_records
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.recorded_calls import BATCH, Completion
-from telegraft.harness.run.recorder import EndType, Value
+from telegraft.harness.workloads.recorded_calls import BATCH, Completion
+from telegraft.harness.workloads.recorder import EndType, Value
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import ChatCommand
 from telegraft.impl.chat.commands.replies import masks_stored_response

@@ -13,8 +13,8 @@ from itertools import product
 import trio
 
 from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
-from telegraft.harness.run.recorded_calls import Caller, Completion
-from telegraft.harness.run.recorder import Value
+from telegraft.harness.workloads.recorded_calls import Caller, Completion
+from telegraft.harness.workloads.recorder import Value
 from telegraft.impl.client.client import Client
 
 MOVED_ONE_IN = 4

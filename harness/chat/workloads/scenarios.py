@@ -24,7 +24,7 @@ from telegraft.harness.chat.workloads.files import LARGEST, THREE_CHUNKS, TWO_CH
 from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
 from telegraft.harness.chat.workloads.websocket_client import credential_headers
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.recorded_calls import RETRY_PAUSE_S, SetUpFailed
+from telegraft.harness.workloads.recorded_calls import RETRY_PAUSE_S, SetUpFailed
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import CHUNK_BYTES
 from telegraft.impl.client.client import Client

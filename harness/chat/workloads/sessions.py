@@ -24,8 +24,8 @@ import trio
 
 from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller, failed
 from telegraft.harness.chat.workloads.deletions import DeletionLog, Deletions
-from telegraft.harness.run.recorded_calls import Completion, RecordedCaller, SetUpFailed
-from telegraft.harness.run.recorder import Value
+from telegraft.harness.workloads.recorded_calls import Completion, RecordedCaller, SetUpFailed
+from telegraft.harness.workloads.recorder import Value
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.credentials import session_of, user_header
 from telegraft.impl.client.errors import RequestInvalid, RequestRejected

@@ -26,8 +26,8 @@ from telegraft.harness.chat.workloads.subscribers import Behavior, Subscribers
 from telegraft.harness.chat.workloads.subscription import Observer, ignore
 from telegraft.harness.chat.workloads.visitors import Visitors
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, Caller, SetUpFailed
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.workloads.recorded_calls import FINAL_READ_TIMEOUT_S, Caller, SetUpFailed
+from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.client.credentials import user_header
 from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejected
 from telegraft.impl.runtime.supervisor import TimeLimit

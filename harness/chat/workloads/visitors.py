@@ -33,8 +33,8 @@ from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWOR
 from telegraft.harness.chat.workloads.files import SIZES, Uploaded
 from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
 from telegraft.harness.chat.workloads.websocket_client import credential_headers
-from telegraft.harness.run.recorded_calls import SetUpFailed
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.workloads.recorded_calls import SetUpFailed
+from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.api.parameters import CONSISTENCIES
 from telegraft.impl.chat import commands
 from telegraft.impl.client.client import Client

@@ -20,7 +20,7 @@ from telegraft.harness.cluster.log_reading import (
 from telegraft.harness.cluster.log_timestamps import Growth
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.report.node_logs import read_lines
-from telegraft.harness.run.client_log import logging_to
+from telegraft.harness.systems.client_log import logging_to
 
 LARGE_BYTES = 32 * CHUNK_BYTES
 

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from telegraft.harness.checks.setup.crash_loops import CrashLoops
+from telegraft.harness.checks.tests.support import check_of
 from telegraft.harness.cluster.node import SupervisedCluster, SupervisedNode
 from telegraft.harness.cluster.restart_policy import RestartPolicy
-from telegraft.harness.systems.checks.crash_loops import CrashLoops
-from telegraft.harness.systems.checks.tests.support import check_of
 
 SERVER = "trap 'sleep 0.1; echo flushed; exit 3' TERM; sleep 60 >&2 & echo ready; wait"
 

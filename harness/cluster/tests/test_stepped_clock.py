@@ -17,11 +17,11 @@ from telegraft.harness.cluster.fault_interface import FaultUnsupported
 from telegraft.harness.cluster.ld_preload import SteppedClock, merge_environments
 from telegraft.harness.cluster.node import SupervisedCluster
 from telegraft.harness.cluster.vdso import GO_MARK
-from telegraft.harness.faults.clock_step import STEPS_S
+from telegraft.harness.faults.families.clock_step import STEPS_S
 from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.run.cluster import prepare
 from telegraft.harness.systems import System
-from telegraft.harness.systems.cluster import prepare
 
 NEAR_S = 20
 """Far less than the steps below, far more than a question takes."""

@@ -18,11 +18,14 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
-from telegraft.harness.cluster.tracer import lost_files, places
+from telegraft.harness.cluster.tracer import places
 from telegraft.harness.cluster.tracer.cuts import Cuts
-from telegraft.harness.cluster.tracer.file_tree import EVENTS_DROPPED, Inotify
-from telegraft.harness.cluster.tracer.live_files import LiveFiles, write_copy
-from telegraft.harness.cluster.tracer.lost_files import Image
+from telegraft.harness.cluster.tracer.durability.power_loss import PowerLoss
+from telegraft.harness.cluster.tracer.files import lost_files
+from telegraft.harness.cluster.tracer.files.file_tree import EVENTS_DROPPED, Inotify
+from telegraft.harness.cluster.tracer.files.live_files import LiveFiles, write_copy
+from telegraft.harness.cluster.tracer.files.lost_files import Image
+from telegraft.harness.cluster.tracer.files.tree_watcher import TreeWatcher
 from telegraft.harness.cluster.tracer.messages import (
     CrashState,
     Effect,
@@ -35,10 +38,8 @@ from telegraft.harness.cluster.tracer.messages import (
     TracerStatus,
 )
 from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
-from telegraft.harness.cluster.tracer.power_loss import PowerLoss
-from telegraft.harness.cluster.tracer.ptrace import Call
+from telegraft.harness.cluster.tracer.system_calls.ptrace import Call
 from telegraft.harness.cluster.tracer.thread_steps import Step, ThreadSteps, without_accidents
-from telegraft.harness.cluster.tracer.tree_watcher import TreeWatcher
 
 GENTLE_ATTEMPTS = 2
 """These stop no thread, since a stop also holds up replies, and can cut a blocking call short."""

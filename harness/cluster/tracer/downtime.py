@@ -5,8 +5,8 @@ from __future__ import annotations
 import stat
 import time
 
-from telegraft.harness.cluster.tracer.open_file import OpenFile
-from telegraft.harness.cluster.tracer.power_loss import PowerLoss, wait_for_tick
+from telegraft.harness.cluster.tracer.durability.power_loss import PowerLoss, wait_for_tick
+from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
 
 
 class Downtime:

@@ -10,7 +10,7 @@ from statistics import mean
 
 from telegraft.harness.cluster.disk_control import DiskState
 from telegraft.harness.cluster.tracer.crash_points import MAX_GROUPS, DiskCall
-from telegraft.harness.cluster.tracer.file_tree import PAGE_BYTES
+from telegraft.harness.cluster.tracer.files.file_tree import PAGE_BYTES
 
 MAX_WEIGHT = 64
 """In pages. Larger groups of files are equally likely to fail."""

@@ -9,11 +9,12 @@ from contextlib import nullcontext
 from functools import partial
 from typing import NamedTuple
 
-from telegraft.harness.cluster.tracer import file_tree, sync_calls
-from telegraft.harness.cluster.tracer.open_file import OpenFile
-from telegraft.harness.cluster.tracer.power_loss import PowerLoss, Sync
-from telegraft.harness.cluster.tracer.ptrace import Call
-from telegraft.harness.cluster.tracer.sync_calls import (
+from telegraft.harness.cluster.tracer.durability.power_loss import PowerLoss, Sync
+from telegraft.harness.cluster.tracer.files import file_tree
+from telegraft.harness.cluster.tracer.system_calls import sync_calls
+from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
+from telegraft.harness.cluster.tracer.system_calls.ptrace import Call
+from telegraft.harness.cluster.tracer.system_calls.sync_calls import (
     NAME_CALLS,
     O_CREAT,
     O_DSYNC,

@@ -18,7 +18,7 @@ and only what was synced."""
 
 FirstStart: TypeAlias = Literal["spared", "taken", "ordinary"]
 """What a power loss does to the names and contents that the node's first start has left unsynced: it keeps all, takes
-all, or treats them like later ones. See ``telegraft.harness.cluster.tracer.first_start``."""
+all, or treats them like later ones. See ``telegraft.harness.cluster.tracer.durability.first_start``."""
 
 
 class UnjudgedFile(NamedTuple):

@@ -21,10 +21,10 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import NamedTuple
 
-from telegraft.harness.cluster.tracer.file_tree import EVENTS_DROPPED, FileId, Inotify
+from telegraft.harness.cluster.tracer.files.file_tree import EVENTS_DROPPED, FileId, Inotify
 from telegraft.harness.cluster.tracer.messages import UnjudgedFile
-from telegraft.harness.cluster.tracer.open_file import MEMORY_FILE_SYSTEMS, OpenFile
-from telegraft.harness.cluster.tracer.sync_calls import Name
+from telegraft.harness.cluster.tracer.system_calls.open_file import MEMORY_FILE_SYSTEMS, OpenFile
+from telegraft.harness.cluster.tracer.system_calls.sync_calls import Name
 
 MAX_FILES = 10_000
 """The most files and names of one node that are recorded."""

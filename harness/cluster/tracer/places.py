@@ -21,10 +21,17 @@ from collections import defaultdict
 from pathlib import Path
 from typing import NamedTuple
 
-from telegraft.harness.cluster.tracer import aimed_calls, sync_calls
-from telegraft.harness.cluster.tracer.open_file import OpenFile
-from telegraft.harness.cluster.tracer.ptrace import Call
-from telegraft.harness.cluster.tracer.sync_calls import NAME_CALLS, O_CREAT, O_TRUNC, OPENS, WRITTEN_DESCRIPTOR, Name
+from telegraft.harness.cluster.tracer.system_calls import aimed_calls, sync_calls
+from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
+from telegraft.harness.cluster.tracer.system_calls.ptrace import Call
+from telegraft.harness.cluster.tracer.system_calls.sync_calls import (
+    NAME_CALLS,
+    O_CREAT,
+    O_TRUNC,
+    OPENS,
+    WRITTEN_DESCRIPTOR,
+    Name,
+)
 
 VARYING = re.compile(
     r"""

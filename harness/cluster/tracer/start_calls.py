@@ -12,11 +12,12 @@ from errno import EIO, EMFILE, ENOMEM, ENOSPC
 from pathlib import Path
 from typing import NamedTuple
 
-from telegraft.harness.cluster.tracer import places, sync_calls
+from telegraft.harness.cluster.tracer import places
 from telegraft.harness.cluster.tracer.messages import KILL, CallSeries, StartFault, StartTrace
-from telegraft.harness.cluster.tracer.ptrace import Call
-from telegraft.harness.cluster.tracer.seccomp import READING_NUMBERS, TRACE, Rules
-from telegraft.harness.cluster.tracer.sync_calls import (
+from telegraft.harness.cluster.tracer.system_calls import sync_calls
+from telegraft.harness.cluster.tracer.system_calls.ptrace import Call
+from telegraft.harness.cluster.tracer.system_calls.seccomp import READING_NUMBERS, TRACE, Rules
+from telegraft.harness.cluster.tracer.system_calls.sync_calls import (
     NAME_CALLS,
     O_CREAT,
     OPENS,

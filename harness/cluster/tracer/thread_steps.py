@@ -15,7 +15,7 @@ from pathlib import Path
 
 from telegraft.harness.cluster.tracer.messages import Effect, Place
 from telegraft.harness.cluster.tracer.places import FileCall, Kinds
-from telegraft.harness.cluster.tracer.sync_calls import RENAMES
+from telegraft.harness.cluster.tracer.system_calls.sync_calls import RENAMES
 
 MAX_DISTANCE = 4
 """For this many calls after a change of names, the place includes that change."""

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from telegraft.harness.cluster.fault_interface import FaultUnsupported
-from telegraft.harness.cluster.tracer import aimed_calls, ptrace, seccomp, start_calls, sync_calls
+from telegraft.harness.cluster.tracer import start_calls
 from telegraft.harness.cluster.tracer.crash_points import CrashPoint
 from telegraft.harness.cluster.tracer.messages import (
     Aim,
@@ -46,6 +46,7 @@ from telegraft.harness.cluster.tracer.messages import (
     UnjudgedFile,
     WatchStart,
 )
+from telegraft.harness.cluster.tracer.system_calls import aimed_calls, ptrace, seccomp, sync_calls
 
 T = TypeVar("T")
 

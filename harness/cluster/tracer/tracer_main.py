@@ -24,10 +24,10 @@ import msgspec
 
 from telegraft.harness.cluster import vdso
 from telegraft.harness.cluster.disk_control import DiskState, read_state
-from telegraft.harness.cluster.tracer import aimed_calls, refused_calls
 from telegraft.harness.cluster.tracer.crash_images import CrashImages
 from telegraft.harness.cluster.tracer.crash_points import CallCounts, CrashPoint, DiskCall, Trigger
 from telegraft.harness.cluster.tracer.downtime import Downtime
+from telegraft.harness.cluster.tracer.durability.power_loss import PowerLoss, Sync
 from telegraft.harness.cluster.tracer.failing_syncs import FailingSyncs
 from telegraft.harness.cluster.tracer.file_calls import FileCalls, Watched
 from telegraft.harness.cluster.tracer.messages import (
@@ -52,11 +52,11 @@ from telegraft.harness.cluster.tracer.messages import (
     WatchStart,
 )
 from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
-from telegraft.harness.cluster.tracer.power_loss import PowerLoss, Sync
-from telegraft.harness.cluster.tracer.ptrace import Call, Event, Exec, Exit, Return, Tracer
-from telegraft.harness.cluster.tracer.seccomp import FOREIGN_CALL
 from telegraft.harness.cluster.tracer.start_calls import StartCalls
-from telegraft.harness.cluster.tracer.sync_calls import FOREIGN_PROGRAM, RENAMES, written_path
+from telegraft.harness.cluster.tracer.system_calls import aimed_calls, refused_calls
+from telegraft.harness.cluster.tracer.system_calls.ptrace import Call, Event, Exec, Exit, Return, Tracer
+from telegraft.harness.cluster.tracer.system_calls.seccomp import FOREIGN_CALL
+from telegraft.harness.cluster.tracer.system_calls.sync_calls import FOREIGN_PROGRAM, RENAMES, written_path
 
 POLL_S = 0.005
 """How often the disk's faults are read while a sync is held."""

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping
 
-from telegraft.harness.cluster.tracer.file_tree import PAGE_BYTES, Content, FileId
+from telegraft.harness.cluster.tracer.files.file_tree import PAGE_BYTES, Content, FileId
 
 UNSEEN = 0
 """The number of a write without a call."""

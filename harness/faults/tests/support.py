@@ -17,9 +17,9 @@ from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import Schedule
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.systems.params import SystemParams, params_for
+from telegraft.harness.run.system_params import SystemParams, params_for
 from telegraft.harness.systems.tests.scripted_system import SMALL
+from telegraft.harness.workloads.recorder import Recorder
 
 NOWHERE = ("127.0.0.1", 1)
 

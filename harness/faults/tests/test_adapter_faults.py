@@ -12,16 +12,16 @@ import trio
 from typer.testing import CliRunner
 
 from telegraft.harness.cli import harness_app
-from telegraft.harness.faults.adapter_fault import AdapterFault
+from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.family import FaultMissed, Target
 from telegraft.harness.faults.nemesis import RETRIES, Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.tests.support import plan, system, target
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.run_folder import load_params
 from telegraft.harness.run.runner import Run
-from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.saved_runs.run_folder import load_params
+from telegraft.harness.system_run import SystemRun
 from telegraft.harness.systems.tests.table_system import VALID
+from telegraft.harness.workloads.recorder import Recorder
 
 MEMBER = AdapterFault("member", "remove", heal="add", recovered="has_joined", restarts_node=True)
 COMPACT = AdapterFault("compact", "compact", by_default=True)

@@ -15,8 +15,8 @@ from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.schedule_file import read_schedule
 from telegraft.harness.faults.tests.support import system, target
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.workload import Request
+from telegraft.harness.workloads.recorder import Recorder
+from telegraft.harness.workloads.workload import Request
 
 DURATION_S = 10
 TICK_S = 0.1

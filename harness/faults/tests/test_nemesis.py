@@ -12,15 +12,15 @@ import trio.testing
 from linearizability.report.palette import family_colors
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cluster.disk_control import DiskState
-from telegraft.harness.faults.disk import SLOW_MS
+from telegraft.harness.faults.families.disk import SLOW_MS
 from telegraft.harness.faults.family import FaultPlan, draw_size, victims
 from telegraft.harness.faults.nemesis import RECOVERED_OPERATIONS, Nemesis
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.tests.support import FakeNode, plan, state, target
+from telegraft.harness.params.base import DEFAULT_FAULTS, OPTIONAL_FAULTS
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.params import DEFAULT_FAULTS, OPTIONAL_FAULTS
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.workloads.recorder import Recorder
 
 ALL_OF_2 = {f"{a}->{b}/{d}" for a, b in ((1, 2), (2, 1), (2, 3), (3, 2)) for d in ("forward", "backward")}
 

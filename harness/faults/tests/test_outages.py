@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from telegraft.harness.faults.activity import ACTIVITY_S
-from telegraft.harness.faults.kill import Kill
+from telegraft.harness.faults.families.kill import Kill
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.outage import OUTAGE_S, is_outage, with_victims
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
@@ -17,11 +17,11 @@ from telegraft.harness.faults.schedule_file import read_schedule
 from telegraft.harness.faults.tests.support import plan
 from telegraft.harness.faults.tests.test_tiers import running, tiered
 from telegraft.harness.faults.workers import CYCLE_S
-from telegraft.harness.run.checker_process import HistoryCheck
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.tests.test_job_flow import Queue
-from telegraft.harness.run.verdict import Findings, decide, sanity_rows
-from telegraft.harness.run.workload import Request
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import Findings, decide, sanity_rows
+from telegraft.harness.workloads.recorder import Recorder
+from telegraft.harness.workloads.tests.test_job_flow import Queue
+from telegraft.harness.workloads.workload import Request
 
 DB = (3, 4, 5)
 WORKERS = (7, 8)

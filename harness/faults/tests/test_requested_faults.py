@@ -21,15 +21,15 @@ from telegraft.harness.faults.schedule import GAP_S, Schedule, draw_schedule
 from telegraft.harness.faults.tests.support import params as system_params
 from telegraft.harness.faults.tests.support import plan, target
 from telegraft.harness.faults.timeline import fault_interval
+from telegraft.harness.params.base import DEFAULT_FAULTS
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.params import DEFAULT_FAULTS
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.run_folder import create, load_params, load_schedule
+from telegraft.harness.run.system_params import SYSTEM_FAULTS
 from telegraft.harness.run.tests.records import verdict_record
 from telegraft.harness.run.tests.sample_findings import findings
-from telegraft.harness.run.verdict import decide
-from telegraft.harness.systems.params import SYSTEM_FAULTS
+from telegraft.harness.saved_runs.run_folder import create, load_params, load_schedule
 from telegraft.harness.systems.tests.scripted_system import SMALL
+from telegraft.harness.verdict.decide import decide
+from telegraft.harness.workloads.recorder import Recorder
 
 QUORUM = ("kill", "pause", "partition")
 

@@ -12,7 +12,7 @@ from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.timeline import fault_interval
-from telegraft.harness.run.params import DEFAULT_FAULTS
+from telegraft.harness.params.base import DEFAULT_FAULTS
 
 SEEDS = range(150)
 

@@ -8,6 +8,7 @@ from itertools import pairwise
 
 import pytest
 
+from telegraft.harness.checks.setup.tiers import left_out, unused_tiers
 from telegraft.harness.cluster.topology import Topology
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.registry import FAMILIES
@@ -15,9 +16,8 @@ from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
 from telegraft.harness.faults.tests.support import SCHEDULED, cut_pairs, plan, state, system, target
 from telegraft.harness.faults.tier_links import link_of, used_links, with_link
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.systems.checks.tiers import left_out, unused_tiers
-from telegraft.harness.systems.params import TIER_FAULTS
+from telegraft.harness.run.system_params import TIER_FAULTS
+from telegraft.harness.workloads.recorder import Recorder
 
 TIERS = {"db": 3, "cache": 1, "worker": 2}
 TOPOLOGY = Topology(2, TIERS)  # db is 3 to 5, the cache 6, and the workers are 7 and 8

@@ -4,13 +4,13 @@ import io
 import json
 
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.recorder import Recorder, Tally
-from telegraft.harness.run.run_folder import create
 from telegraft.harness.run.runner import _conclude
-from telegraft.harness.run.verdict import MIN_SUCCEEDED
+from telegraft.harness.saved_runs.run_folder import create
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import MIN_SUCCEEDED
+from telegraft.harness.verdict.remarks import HARNESS_RUN
+from telegraft.harness.workloads.recorder import Recorder, Tally
 
 VALID = HistoryCheck("valid", "all is explained")
 

@@ -1,9 +1,9 @@
 """Writes and renders the content of a verdict.json, which tests vary key by key."""
 
-from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.report.tests.saved_results import saved_result
-from telegraft.harness.run import summary
-from telegraft.harness.run.verdict import result_of
+from telegraft.harness.report import summary
+from telegraft.harness.saved_runs.tests.saved_results import saved_result
+from telegraft.harness.verdict.decide import result_of
+from telegraft.harness.verdict.remarks import HARNESS_RUN
 
 
 def verdict_record(params, findings, **keys):

@@ -7,10 +7,10 @@ from typing import Any
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.run import chat_sanity_rows
 from telegraft.harness.chat.workloads.chat import KINDS
-from telegraft.harness.report.violations import FailedRestart
-from telegraft.harness.run.checker_process import HistoryCheck
-from telegraft.harness.run.recorder import Tally
-from telegraft.harness.run.verdict import Findings, decide, sanity_rows
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import Findings, decide, sanity_rows
+from telegraft.harness.verdict.violations import FailedRestart
+from telegraft.harness.workloads.recorder import Tally
 
 PARAMS = ChatParams(seed=1)
 

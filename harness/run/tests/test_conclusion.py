@@ -14,15 +14,15 @@ from telegraft.harness.cluster.tracer.messages import TracerSettings, UnjudgedFi
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.ledger import Unreached
 from telegraft.harness.message import as_message
-from telegraft.harness.report.remarks import HARNESS_RUN, Problem
 from telegraft.harness.run import disk_findings
-from telegraft.harness.run.checker_process import HistoryCheck
-from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.run.runner import Run, _conclude
+from telegraft.harness.run.system_params import SystemParams
 from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run, unmet
 from telegraft.harness.run.tests.sample_findings import FAILED_RESTART
-from telegraft.harness.run.verdict import MIN_UPDATES
-from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import MIN_UPDATES
+from telegraft.harness.verdict.remarks import HARNESS_RUN, Problem
+from telegraft.harness.workloads.recorder import Recorder
 
 PARAMS = PluginParams(seed=1, duration_s=5, faults=("pause",), state_machine="kv.py")
 

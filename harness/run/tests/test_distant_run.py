@@ -4,9 +4,9 @@ import pytest
 
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.params.shape import Shape
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.runner import run
-from telegraft.harness.shape import Shape
 
 
 @pytest.mark.nightly

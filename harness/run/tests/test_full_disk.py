@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from telegraft.harness.cluster.machines.private_network import describe_obstacle
-from telegraft.harness.run.history_file import HistoryFile
-from telegraft.harness.run.run_folder import RunFolder
+from telegraft.harness.saved_runs.run_folder import RunFolder
+from telegraft.harness.workloads.history_file import HistoryFile
 
 
 @contextmanager

@@ -7,13 +7,13 @@ from collections import Counter
 import pytest
 import trio
 
+from telegraft.harness.checks.tests.support import MemoryStore
 from telegraft.harness.faults.tests.support import system
-from telegraft.harness.run.built_in_workloads import WORKLOADS
-from telegraft.harness.run.keyed_workload import KeyedWorkload
-from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.systems.adapter_calls import SystemCaller
-from telegraft.harness.systems.checks.tests.support import MemoryStore
 from telegraft.harness.systems.tests.scripted_system import SITES
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS
+from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorder import Recorder
 
 PHASE_S = 2
 

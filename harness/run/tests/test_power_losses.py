@@ -9,8 +9,8 @@ from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.run.power_losses import set_up_power_losses
-from telegraft.harness.run.run_folder import create, load_params, replay_command
-from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.run.system_params import SystemParams
+from telegraft.harness.saved_runs.run_folder import create, load_params, replay_command
 
 
 def params_of(seed, **fields):

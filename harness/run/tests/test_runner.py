@@ -18,24 +18,24 @@ from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFail
 from telegraft.harness.cluster.network.links import Links, dedicated_routes
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.report.doubts import NodeCrashed
-from telegraft.harness.report.remarks import HARNESS_RUN, Problem
-from telegraft.harness.report.result import Result
-from telegraft.harness.run.adapter_error import AdapterError
-from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.run import cluster as system_cluster
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.node_status import StatusObserver
-from telegraft.harness.run.recorded_calls import SetUpFailed
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.run_folder import create
 from telegraft.harness.run.runner import NoNodeLeft, write_report
+from telegraft.harness.run.system_params import params_for
 from telegraft.harness.run.tests.sample_findings import FAILED_RESTART
-from telegraft.harness.run.verdict import decide, doubts_about
-from telegraft.harness.systems import cluster as system_cluster
-from telegraft.harness.systems.params import params_for
-from telegraft.harness.systems.system_run import SystemRun
+from telegraft.harness.saved_runs.run_folder import create
+from telegraft.harness.system_run import SystemRun
 from telegraft.harness.systems.tests import small_system
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import decide, doubts_about
+from telegraft.harness.verdict.doubts import NodeCrashed
+from telegraft.harness.verdict.remarks import HARNESS_RUN, Problem
+from telegraft.harness.verdict.result import Result
+from telegraft.harness.workloads.adapter_error import AdapterError
+from telegraft.harness.workloads.recorded_calls import SetUpFailed
+from telegraft.harness.workloads.recorder import Recorder
 
 NOWHERE = ("127.0.0.1", 1)
 

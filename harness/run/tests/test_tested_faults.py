@@ -6,18 +6,18 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from telegraft.harness.checks.setup.control import FIRST_UPDATES_S
 from telegraft.harness.faults.ledger import FaultLedger
 from telegraft.harness.faults.tests.support import plan, target
-from telegraft.harness.run.built_in_workloads import WORKLOADS, Mix
-from telegraft.harness.run.operation_effects import OperationEffects
-from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.run.runner import WARM_UP_S
 from telegraft.harness.run.tests.records import verdict_record
-from telegraft.harness.run.workload import Request, Workload
 from telegraft.harness.systems import NotDone
-from telegraft.harness.systems.checks.control import FIRST_UPDATES_S
 from telegraft.harness.systems.tests.scripted_system import SITES
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS, Mix
+from telegraft.harness.workloads.operation_effects import OperationEffects
+from telegraft.harness.workloads.recorder import Recorder
+from telegraft.harness.workloads.workload import Request, Workload
 
 
 class Lock(Workload):

@@ -1,6 +1,6 @@
 """Checks Raft's invariants across whole nodes, with their real storage and transport.
 
-``telegraft.harness.simulation.core.invariants`` checks many more on bare cores, whose disks it models. Here the disk is
+``telegraft.model_checks.raft_cores.invariants`` checks many more on bare cores, whose disks it models. Here the disk is
 the production log, so durability is checked by what a node recovers after a restart.
 """
 

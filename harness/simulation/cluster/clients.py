@@ -23,9 +23,6 @@ from telegraft.harness.chat.workloads.subscription import Subscription
 from telegraft.harness.chat.workloads.users import ChatUsers
 from telegraft.harness.message import joined
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.checker_process import check_history
-from telegraft.harness.run.keyed_workload import KeyedWorkload
-from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.simulation.checks.client_conclusions import checked_client_class
 from telegraft.harness.simulation.checks.committed_log import CommittedLog
 from telegraft.harness.simulation.checks.subscriptions import SubscriptionChecks
@@ -36,6 +33,9 @@ from telegraft.harness.simulation.cluster.outcome import Event, Journal
 from telegraft.harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
 from telegraft.harness.simulation.cluster.probes import send_probes
 from telegraft.harness.simulation.runtime.scheduler import Process, wait_out
+from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.client.credentials import Credentials, user_header
 
 

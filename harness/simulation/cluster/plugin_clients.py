@@ -20,15 +20,15 @@ from linearizability.history import Operation
 from telegraft.harness.chat.plugin_run import Digests, KeyValueCaller
 from telegraft.harness.chat.workloads.client_calls import Service
 from telegraft.harness.randomness import substream
-from telegraft.harness.report.violations import NOT_DETERMINISTIC
-from telegraft.harness.run.built_in_workloads import Mix
-from telegraft.harness.run.keyed_workload import KeyedWorkload
-from telegraft.harness.run.recorded_calls import Completion
-from telegraft.harness.run.recorder import Value
 from telegraft.harness.simulation.cluster.clients import HEALTHY_TIMEOUTS_S, Clients
 from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.verdict.violations import NOT_DETERMINISTIC
+from telegraft.harness.workloads.built_in_workloads import Mix
+from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorded_calls import Completion
+from telegraft.harness.workloads.recorder import Value
 from telegraft.impl.chat.rules.plugin import DIGESTS_KEPT
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.cli.doctor.plugin_determinism import difference

@@ -8,8 +8,8 @@ from typing import Any
 
 from telegraft.harness.chat.workloads.chat import MIX
 from telegraft.harness.chat.workloads.scenarios import SCENARIOS
-from telegraft.harness.run.defaults import MAX_CLIENTS
-from telegraft.harness.run.params import MAX_DURATION_S, MAX_NODES
+from telegraft.harness.params.base import MAX_DURATION_S, MAX_NODES
+from telegraft.harness.params.defaults import MAX_CLIENTS
 from telegraft.harness.simulation.cluster.dense_actions import ALL_ACTIONS
 from telegraft.harness.simulation.cluster.faults import FAULT_KINDS
 from telegraft.harness.simulation.cluster.moments import MOMENTS

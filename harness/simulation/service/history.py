@@ -14,13 +14,13 @@ from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.model import Model
 from linearizability.verdict import reason_of
 from telegraft.harness.message import beginning_with
-from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.simulation.cluster.machines import START_MS
 from telegraft.harness.simulation.cluster.outcome import Event, Journal
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock
 from telegraft.harness.simulation.service.coverage import HISTORY_CHECKED
 from telegraft.harness.simulation.service.diagnosis import ServiceUnusable, shown, without_addresses
 from telegraft.harness.simulation.service.loading import blaming
+from telegraft.harness.workloads.recorder import Recorder
 
 MAX_CONFIGURATIONS = 500_000
 """Bounds the search without a clock, so that its verdict repeats."""

@@ -12,7 +12,7 @@ from typing import Any
 
 from linearizability.models import BUILT_IN as BUILT_IN_MODELS
 from linearizability.models import OTHER_GUARANTEES, find, stable_name
-from telegraft.harness.run.wrappers import import_file, read_wrapper, restore_import_path
+from telegraft.harness.saved_runs.wrappers import import_file, read_wrapper, restore_import_path
 from telegraft.harness.simulation.service.definition import Service
 from telegraft.harness.simulation.service.diagnosis import ServiceUnusable, described
 from telegraft.impl.embedded.machine import DIGEST_ADVICE, has_digest

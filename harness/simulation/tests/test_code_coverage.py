@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from telegraft.harness.campaign.simulated.processes import run_plans
+from telegraft.harness.simulation.campaign.processes import run_plans
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.harness.simulation.code_coverage import coverage_of

@@ -2,7 +2,7 @@
 
 from math import gcd
 
-from telegraft.harness.campaign.simulated.campaign import Campaign
+from telegraft.harness.simulation.campaign.campaign import Campaign
 from telegraft.harness.simulation.checks.coverage import required_events
 from telegraft.harness.simulation.cluster.client_mix import FIXED_SEEDS, LAGGING_SUBSCRIBER
 from telegraft.harness.simulation.cluster.draw import CYCLE, PLUGIN_CYCLE, draw_plan

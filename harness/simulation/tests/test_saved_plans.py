@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from telegraft.harness.campaign.simulated.replay import load_plan
+from telegraft.harness.simulation.campaign.replay import load_plan
 from telegraft.harness.simulation.checks import client_conclusions, liveness
 from telegraft.harness.simulation.checks.subscriptions import SubscriptionChecks
 from telegraft.harness.simulation.cluster import nemesis, probes

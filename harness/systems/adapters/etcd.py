@@ -18,7 +18,7 @@ import httpx2
 import msgspec
 import trio
 
-from telegraft.harness.faults.adapter_fault import AdapterFault
+from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.systems.adapters import executables
 from telegraft.harness.systems.http_pool import HttpPool
 from telegraft.harness.systems.system import Site, System

@@ -17,13 +17,7 @@ from telegraft.harness.cluster.network.direct_stream import connect
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.cluster.restart_policy import RestartPolicy
 from telegraft.harness.cluster.topology import FRONT, host_names
-from telegraft.harness.run.adapter_error import AdapterError
-from telegraft.harness.run.built_in_workloads import WORKLOADS
-from telegraft.harness.run.defaults import DEFAULT_CLIENTS
-from telegraft.harness.run.load_workload import LOAD, LOAD_TIMEOUT_S, LoadWorkload
-from telegraft.harness.run.recorded_calls import PINNED_WRITERS
-from telegraft.harness.run.words import Words
-from telegraft.harness.run.workload import Workload
+from telegraft.harness.params.defaults import DEFAULT_CLIENTS
 from telegraft.harness.systems.adapter_calls import FAILOVER_SHARE
 from telegraft.harness.systems.reply_limits import noting_refusals
 from telegraft.harness.systems.service.client_program import ClientProgram, ProgramSettings
@@ -41,6 +35,12 @@ from telegraft.harness.systems.service.load_client import LoadClient
 from telegraft.harness.systems.service.node_program import NodeProgram
 from telegraft.harness.systems.service.replies import typed_reply
 from telegraft.harness.systems.system import NotDone, Site, System, UnknownOutcome
+from telegraft.harness.workloads.adapter_error import AdapterError
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS
+from telegraft.harness.workloads.load_workload import LOAD, LOAD_TIMEOUT_S, LoadWorkload
+from telegraft.harness.workloads.recorded_calls import PINNED_WRITERS
+from telegraft.harness.workloads.words import Words
+from telegraft.harness.workloads.workload import Workload
 
 Client: TypeAlias = ClientProgram | HttpClient
 

@@ -23,12 +23,12 @@ from telegraft.harness.cluster.log_errors import LINES_READ, exception_line
 from telegraft.harness.cluster.log_reading import last_lines, written_bytes
 from telegraft.harness.cluster.process_tree import ProcessTree
 from telegraft.harness.message import joined, one_line
-from telegraft.harness.run.adapter_error import AdapterError
 from telegraft.harness.systems.reply_limits import MAX_REPLY_BYTES, TOO_LARGE, ReplyRefused, recordable
 from telegraft.harness.systems.service.commands import Invocation
 from telegraft.harness.systems.service.description import HEALTHY, LEADER
 from telegraft.harness.systems.service.replies import QUOTED_COLUMNS, decoded
 from telegraft.harness.systems.system import NotDone, UnknownOutcome
+from telegraft.harness.workloads.adapter_error import AdapterError
 
 PIPE_BYTES = 64 * 1024
 

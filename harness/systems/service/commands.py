@@ -20,7 +20,7 @@ from telegraft.harness.cluster.log_entries import ANSI_COLOR
 from telegraft.harness.cluster.log_errors import buried_error, uncaught_error
 from telegraft.harness.cluster.process_tree import ProcessTree
 from telegraft.harness.cluster.reaper import DAEMON_NOTE
-from telegraft.harness.run.adapter_error import AdapterError
+from telegraft.harness.workloads.adapter_error import AdapterError
 from telegraft.impl.runtime.supervisor import Process
 
 KEPT_BYTES = 16 * 1024

@@ -18,11 +18,7 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 from linearizability.report.formatting import visible
 from telegraft.harness.cluster.topology import FRONT, host_names
 from telegraft.harness.faults.family import TARGETS
-from telegraft.harness.run.bank_workload import BANK_TOTAL
-from telegraft.harness.run.built_in_workloads import WORKLOADS
-from telegraft.harness.run.load_workload import LOAD
-from telegraft.harness.run.params import MAX_NODES, MAX_OPERATION_TIMEOUT_S
-from telegraft.harness.run.workload import Workload
+from telegraft.harness.params.base import MAX_NODES, MAX_OPERATION_TIMEOUT_S
 from telegraft.harness.systems.service.http_request import RequestTemplate, body_text
 from telegraft.harness.systems.service.protocol_file import protocol_path, why_unusable
 from telegraft.harness.systems.service.shell_syntax import ASSIGNMENT, scripts_with_crlf, shell_words, unquoted_operator
@@ -38,6 +34,10 @@ from telegraft.harness.systems.service.variables import (
 )
 from telegraft.harness.systems.service.workload_file import WorkloadUnusable, load_workload, names_file
 from telegraft.harness.systems.system import System
+from telegraft.harness.workloads.bank_workload import BANK_TOTAL
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS
+from telegraft.harness.workloads.load_workload import LOAD
+from telegraft.harness.workloads.workload import Workload
 from telegraft.impl.runtime.config import ConfigError, read_toml_text
 
 HEALTHY = "healthy"

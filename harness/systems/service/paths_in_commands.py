@@ -16,8 +16,8 @@ import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from telegraft.harness.run.adapter_error import AdapterError
 from telegraft.harness.systems.service.variables import STEPS, substitute
+from telegraft.harness.workloads.adapter_error import AdapterError
 
 PATHS = ("here", STEPS, "NODE_DIR")
 

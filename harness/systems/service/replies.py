@@ -6,10 +6,10 @@ import json
 from typing import Any
 
 from telegraft.harness.message import joined, one_line
-from telegraft.harness.run.adapter_error import AdapterError
 from telegraft.harness.systems.reply_limits import TOO_DEEP, ReplyRefused, recordable
 from telegraft.harness.systems.service.description import HEALTHY, LEADER
 from telegraft.harness.systems.service.workload_file import names_file
+from telegraft.harness.workloads.adapter_error import AdapterError
 
 READS = ("read", "get", "dequeue")
 

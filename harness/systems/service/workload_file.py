@@ -10,11 +10,11 @@ from pathlib import Path
 from types import ModuleType
 
 from linearizability.python_file import only_subclass, run_file, subclasses_in
-from telegraft.harness.run.adapter_error import MODULE, is_interruption, locate, summarize
-from telegraft.harness.run.workload import Workload
 from telegraft.harness.systems import attributes
 from telegraft.harness.systems.service.protocol_file import protocol_path
 from telegraft.harness.systems.service.variables import substitute
+from telegraft.harness.workloads.adapter_error import MODULE, is_interruption, locate, summarize
+from telegraft.harness.workloads.workload import Workload
 from telegraft.impl.runtime.config import ConfigError, read_toml_text
 
 REFERENCE = re.compile(r"(?P<file>[^\0]+\.py)(?::(?P<name>\w+))?")

@@ -3,15 +3,15 @@
 import trio
 
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.run.checker_process import HistoryCheck
+from telegraft.harness.params.base import Checker
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.params import Checker
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.run_folder import create
+from telegraft.harness.run.system_params import SystemParams
+from telegraft.harness.saved_runs.run_folder import create
+from telegraft.harness.system_run import SystemRun
 from telegraft.harness.systems import System
-from telegraft.harness.systems.params import SystemParams
-from telegraft.harness.systems.system_run import SystemRun
 from telegraft.harness.systems.tests.scripted_system import SMALL
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.workloads.recorder import Recorder
 
 VALID = HistoryCheck("valid", "all is explained")
 

@@ -10,17 +10,17 @@ from typer.testing import CliRunner
 
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cli import harness_app
-from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.run.cluster import _supervised_node
 from telegraft.harness.run.runner import Run
-from telegraft.harness.systems.cluster import _supervised_node
-from telegraft.harness.systems.params import params_for
+from telegraft.harness.run.system_params import params_for
 from telegraft.harness.systems.registry import SystemUnusable
 from telegraft.harness.systems.system import Site
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.verdict.checker_process import check_history
 
 ADAPTER = """
 import asyncio, sys
-from telegraft.harness.run.built_in_workloads import Mix
+from telegraft.harness.workloads.built_in_workloads import Mix
 from telegraft.harness.systems import Request
 from telegraft.harness.systems.tests.table_system import Table
 

@@ -6,14 +6,14 @@ from random import Random
 import pytest
 import trio
 
-from telegraft.harness.run.built_in_workloads import WORKLOADS
-from telegraft.harness.run.checker_process import check_history
-from telegraft.harness.run.recorded_calls import SetUpFailed
+from telegraft.harness.checks.history import read_values
+from telegraft.harness.checks.history.bank import wait_for_accounts
 from telegraft.harness.systems import Client
-from telegraft.harness.systems.checks import read_values
-from telegraft.harness.systems.checks.bank import wait_for_accounts
 from telegraft.harness.systems.tests.scripted_system import SITES
 from telegraft.harness.systems.tests.test_shaped_workloads import Store, work
+from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS
+from telegraft.harness.workloads.recorded_calls import SetUpFailed
 
 
 async def checked(store, history):

@@ -7,19 +7,19 @@ import pytest
 from rich.console import Console
 
 from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.report import write_report
-from telegraft.harness.run.checker_process import check_history
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.run_folder import create
+from telegraft.harness.run.system_params import params_for
 from telegraft.harness.run.tests.records import show, verdict_record
+from telegraft.harness.saved_runs.run_folder import create
+from telegraft.harness.system_run import SystemRun
 from telegraft.harness.systems import expected_verdicts, registry
 from telegraft.harness.systems.adapter_calls import SystemCaller
-from telegraft.harness.systems.checks.lost_writes import lost_writes
-from telegraft.harness.systems.params import params_for
-from telegraft.harness.systems.system_run import SystemRun
 from telegraft.harness.systems.tests.scripted_system import SITES, Scripted
+from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.workloads.recorder import Recorder
 
 
 def recorded(stream, steps):

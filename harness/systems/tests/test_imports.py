@@ -23,9 +23,9 @@ from pathlib import Path
 from telegraft.harness import cli
 from telegraft.harness.report import write_report
 from telegraft.harness.run import checker_process, runner, summary
-from telegraft.harness.systems.params import SystemParams
+from telegraft.harness.run.system_params import SystemParams
 from telegraft.harness.systems.registry import load
-from telegraft.harness.systems.run_setup import run_class
+from telegraft.harness.run.run_setup import run_class
 
 folder = Path(sys.argv[1])
 load("etcd")

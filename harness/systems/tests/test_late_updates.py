@@ -9,15 +9,15 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from telegraft.harness.run.built_in_workloads import WORKLOADS, Mix
-from telegraft.harness.run.checker_process import check_history
-from telegraft.harness.run.keyed_workload import KeyedWorkload
-from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.run.tests.conclusion import codes, concluded
 from telegraft.harness.systems import NotDone
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.tests.scripted_system import SITES
 from telegraft.harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS, Mix
+from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorder import Recorder
 
 pytestmark = pytest.mark.long
 

@@ -11,8 +11,8 @@ import pytest
 import trio
 
 from telegraft.harness.cluster.network import ports
-from telegraft.harness.systems import shared_proxies
-from telegraft.harness.systems.cluster import prepare
+from telegraft.harness.run import shared_proxies
+from telegraft.harness.run.cluster import prepare
 from telegraft.harness.systems.registry import load
 from telegraft.harness.systems.system import HOST
 

@@ -2,10 +2,10 @@
 
 import pytest
 
+from telegraft.harness.checks.history.failed_calls import FailedCalls
+from telegraft.harness.checks.tests.support import VALID, MemoryStore, check_of, invalid, outcome
+from telegraft.harness.crash_images.recovery.start_nodes import is_refusal
 from telegraft.harness.systems.adapter_calls import SystemCaller
-from telegraft.harness.systems.checks.failed_calls import FailedCalls
-from telegraft.harness.systems.checks.tests.support import VALID, MemoryStore, check_of, invalid, outcome
-from telegraft.harness.systems.recovery import is_refusal
 from telegraft.harness.systems.reply_limits import MAX_REPLY_BYTES, MAX_REPLY_DEPTH
 from telegraft.harness.systems.tests.scripted_system import SITES
 

@@ -12,17 +12,17 @@ import pytest
 
 from telegraft.harness.faults.tests.support import target
 from telegraft.harness.report import contradiction_text, write_report
-from telegraft.harness.report.hints import TryCrashImages
 from telegraft.harness.report.recorded_run import read_run
-from telegraft.harness.report.remarks import Problem
-from telegraft.harness.report.result import Result
 from telegraft.harness.report.tests.fixtures import History
-from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.report.tests.test_last_screen import screen
 from telegraft.harness.run.runner import Run
 from telegraft.harness.run.tests.records import headline_text, verdict_record
 from telegraft.harness.run.tests.sample_findings import PARAMS, findings
-from telegraft.harness.run.tests.test_last_screen import screen
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
+from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.verdict.hints import TryCrashImages
+from telegraft.harness.verdict.remarks import Problem
+from telegraft.harness.verdict.result import Result
 
 NEVER_SET_UP = """
 import logging

@@ -5,18 +5,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from telegraft.harness.run.backlog import Shortfall
-from telegraft.harness.run.checker_process import HistoryCheck
-from telegraft.harness.run.recorder import Recorder, Tally
+from telegraft.harness.checks.history.late_updates import LateUpdates
+from telegraft.harness.checks.tests.support import check_of, cluster_of, invalid, outcome, routes
+from telegraft.harness.run.bypass_detection import Bypass
+from telegraft.harness.run.system_params import SystemParams
 from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run
+from telegraft.harness.system_run import SystemObserver, SystemRun
 from telegraft.harness.systems import System
-from telegraft.harness.systems.bypass_detection import Bypass
-from telegraft.harness.systems.checks.late_updates import LateUpdates
-from telegraft.harness.systems.checks.tests.support import check_of, cluster_of, invalid, outcome, routes
-from telegraft.harness.systems.params import SystemParams
 from telegraft.harness.systems.system import Site
-from telegraft.harness.systems.system_run import SystemObserver, SystemRun
 from telegraft.harness.systems.tests.table_system import Table
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.workloads.backlog import Shortfall
+from telegraft.harness.workloads.recorder import Recorder, Tally
 
 
 def table_run(tmp_path, system=None, **changes):

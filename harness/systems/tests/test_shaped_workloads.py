@@ -12,16 +12,16 @@ import trio
 
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cluster.network.links import Links
-from telegraft.harness.run.built_in_workloads import WORKLOADS
-from telegraft.harness.run.checker_process import check_history
-from telegraft.harness.run.keyed_workload import FEW_KEYS, KeyedWorkload
-from telegraft.harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, PINNED_WRITERS
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.shape import KeyPool, Shape
+from telegraft.harness.params.shape import KeyPool, Shape
 from telegraft.harness.systems import Aborted, Client, NotDone
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.tests.scripted_system import SITES
 from telegraft.harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS
+from telegraft.harness.workloads.keyed_workload import FEW_KEYS, KeyedWorkload
+from telegraft.harness.workloads.recorded_calls import FINAL_READ_TIMEOUT_S, PINNED_WRITERS
+from telegraft.harness.workloads.recorder import Recorder
 
 pytestmark = pytest.mark.long
 

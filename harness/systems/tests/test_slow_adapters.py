@@ -8,19 +8,19 @@ import pytest
 import trio
 
 from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.checks.history.failed_calls import describe_failures
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.report.remarks import HARNESS_RUN
-from telegraft.harness.run.built_in_workloads import MIXES
-from telegraft.harness.run.keyed_workload import KeyedWorkload
-from telegraft.harness.run.recorded_calls import RecordedCaller
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.run_folder import create, load_params
-from telegraft.harness.run.words import ADAPTER
+from telegraft.harness.run.system_params import params_for
+from telegraft.harness.saved_runs.run_folder import create, load_params
 from telegraft.harness.systems.adapter_calls import SystemCaller
-from telegraft.harness.systems.checks.failed_calls import describe_failures
-from telegraft.harness.systems.params import params_for
 from telegraft.harness.systems.tests.scripted_system import SITES, SMALL
 from telegraft.harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.verdict.remarks import HARNESS_RUN
+from telegraft.harness.workloads.built_in_workloads import MIXES
+from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorded_calls import RecordedCaller
+from telegraft.harness.workloads.recorder import Recorder
+from telegraft.harness.workloads.words import ADAPTER
 
 NODES = dict.fromkeys(SITES, SimpleNamespace(state="up", crashed=""))
 CLUSTER = SimpleNamespace(sites=SITES, nodes=NODES, serving=set(SITES), node_ids=tuple(SITES))

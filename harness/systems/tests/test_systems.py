@@ -21,35 +21,36 @@ from linearizability.verdict import EXIT_CODES
 from telegraft.harness import cli
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.system import Chat
+from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.cli import harness_app
-from telegraft.harness.faults.adapter_fault import AdapterFault
+from telegraft.harness.cluster.network import socket_owners
+from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.params.base import Checker
 from telegraft.harness.report import write_report
-from telegraft.harness.run.built_in_workloads import MIXES
-from telegraft.harness.run.checker_process import HistoryCheck, check_history
+from telegraft.harness.run.cluster import prepare
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.keyed_workload import KeyedWorkload
-from telegraft.harness.run.params import Checker
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.run_folder import create, load_params
+from telegraft.harness.run.run_setup import with_local_code
+from telegraft.harness.run.shared_proxies import SharedProxies
+from telegraft.harness.run.system_params import params_for
 from telegraft.harness.run.tests.records import sentences, show, verdict_record
-from telegraft.harness.run.user_code import CodeFinder
-from telegraft.harness.simulation.core.seed_search import seeds_from
-from telegraft.harness.systems import NotDone, System, socket_owners
+from telegraft.harness.saved_runs.run_folder import create, load_params
+from telegraft.harness.saved_runs.user_code import CodeFinder
+from telegraft.harness.system_run import SystemRun
+from telegraft.harness.systems import NotDone, System
 from telegraft.harness.systems.adapter_calls import SystemCaller, call_adapter
-from telegraft.harness.systems.checks.lost_writes import lost_writes
-from telegraft.harness.systems.cluster import prepare
-from telegraft.harness.systems.params import params_for
 from telegraft.harness.systems.registry import SystemUnusable, load
-from telegraft.harness.systems.run_setup import with_local_code
-from telegraft.harness.systems.shared_proxies import SharedProxies
 from telegraft.harness.systems.system import HOST, Site
-from telegraft.harness.systems.system_run import SystemRun
 from telegraft.harness.systems.tests.scripted_system import PATIENCE_S, SITES, SMALL, Scripted
+from telegraft.harness.verdict.checker_process import HistoryCheck, check_history
+from telegraft.harness.workloads.built_in_workloads import MIXES
+from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.chat.commands.replies import ChatCreated, Message, Messages
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.client import errors
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
+from telegraft.model_checks.raft_cores.seed_search import seeds_from
 
 # --- adapters ----------------------------------------------------------------------------------------------------
 

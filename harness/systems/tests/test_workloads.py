@@ -17,24 +17,24 @@ import trio
 from typer.testing import CliRunner
 
 from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.checks.history.history_calls import contradiction_lines
+from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.cli import harness_app
 from telegraft.harness.report import write_report
-from telegraft.harness.report.tests.saved_results import saved_result
-from telegraft.harness.run.built_in_workloads import WORKLOADS
-from telegraft.harness.run.checker_process import check_history, check_in_subprocess
-from telegraft.harness.run.keyed_workload import KeyedWorkload
-from telegraft.harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.run.system_params import params_for
 from telegraft.harness.run.tests.conclusion import concluded
+from telegraft.harness.saved_runs.tests.saved_results import saved_result
 from telegraft.harness.systems import NotDone, Request, System, Workload, expected_verdicts
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.adapters.postgresql import PostgreSQL
-from telegraft.harness.systems.checks.lost_writes import lost_writes
-from telegraft.harness.systems.history_calls import contradiction_lines
-from telegraft.harness.systems.params import params_for
 from telegraft.harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings
 from telegraft.harness.systems.tests.scripted_system import PATIENCE_S, SITES
 from telegraft.harness.systems.tests.table_system import Table, system_run
+from telegraft.harness.verdict.checker_process import check_history, check_in_subprocess
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS
+from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorded_calls import PINNED_WRITERS, SetUpFailed
+from telegraft.harness.workloads.recorder import Recorder
 
 OWN = Path(__file__).with_name("small_workload.py")
 

@@ -4,8 +4,8 @@ from contextlib import contextmanager
 
 import pytest
 
+from telegraft.dev.browser_user import OFFLINE_FLAGS
 from telegraft.harness.tests.deployment.programs import program
-from telegraft.harness.tools.browser_user import OFFLINE_FLAGS
 
 
 @contextmanager

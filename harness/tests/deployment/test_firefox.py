@@ -5,11 +5,11 @@ from pathlib import Path
 import httpx2
 import pytest
 
+from telegraft.dev.browser_user import WAIT_MS
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.tests.deployment.nginx import is_listening, running, wait_until
 from telegraft.harness.tests.deployment.programs import program
 from telegraft.harness.tests.deployment.single_node import single_node
-from telegraft.harness.tools.browser_user import WAIT_MS
 
 pytestmark = pytest.mark.deploy
 

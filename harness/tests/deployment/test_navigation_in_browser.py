@@ -5,9 +5,9 @@ import json
 import httpx2
 import pytest
 
+from telegraft.dev.browser_user import RECORD_NOTIFICATIONS
 from telegraft.harness.tests.deployment.nginx import Nodes
 from telegraft.harness.tests.deployment.programs import program
-from telegraft.harness.tools.browser_user import RECORD_NOTIFICATIONS
 
 pytestmark = pytest.mark.deploy
 

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
+from telegraft.dev.browser.patches import BUGS
+from telegraft.dev.browser_check import main
 from telegraft.harness.tests.deployment.programs import program
-from telegraft.harness.tools.browser.patches import BUGS
-from telegraft.harness.tools.browser_check import main
 
 pytestmark = pytest.mark.deploy
 

@@ -5,11 +5,11 @@ import secrets
 
 import pytest
 
+from telegraft.dev.browser_user import OFFLINE_FLAGS, SIZES, WAIT_MS
 from telegraft.harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes
 from telegraft.harness.tests.deployment.test_navigation_in_browser import register
-from telegraft.harness.tools.browser_user import OFFLINE_FLAGS, SIZES, WAIT_MS
 
 pytestmark = pytest.mark.deploy
 

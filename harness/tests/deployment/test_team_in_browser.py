@@ -12,11 +12,11 @@ from pathlib import Path
 import httpx2
 import pytest
 
+from telegraft.dev.browser.files import HEIC
+from telegraft.dev.browser_user import WAIT_MS, User, inspect_layout
 from telegraft.harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes, wait_until
-from telegraft.harness.tools.browser.files import HEIC
-from telegraft.harness.tools.browser_user import WAIT_MS, User, inspect_layout
 
 pytestmark = pytest.mark.deploy
 

@@ -11,9 +11,9 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule, run_state_machine_as_test
 
-from telegraft.harness.simulation.core.world import World
 from telegraft.impl.raft.configuration import configuration_of as named
 from telegraft.impl.raft.core import Core
+from telegraft.model_checks.raft_cores.world import World
 
 SMALL = st.integers(0, 63)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from telegraft.harness.simulation.core.world import World
 from telegraft.impl.raft.events import ChunkStored, Forgot, Read, Receive, Tick
 from telegraft.impl.raft.invariants import CheckedCore
 from telegraft.impl.raft.messages import Base, Configuration, Member, RequestVoteResponse, TimeoutNow
@@ -23,6 +22,7 @@ from telegraft.impl.raft.tests.single_member import (
     started,
     vote,
 )
+from telegraft.model_checks.raft_cores.world import World
 
 NEW = 7
 

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
-from telegraft.harness.simulation.core.world import World
 from telegraft.impl.raft import Core, Settings
 from telegraft.impl.raft.events import DiskSpace, Effects, Persisted, Propose, Read, Receive, Tick
 from telegraft.impl.raft.messages import NOBODY, RequestVoteResponse
@@ -23,6 +22,7 @@ from telegraft.impl.raft.tests.single_member import (
     pre_candidate,
     started,
 )
+from telegraft.model_checks.raft_cores.world import World
 
 
 class QuietCore(Core):

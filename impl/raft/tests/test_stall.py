@@ -3,14 +3,14 @@
 import pytest
 from msgspec.structs import replace
 
-from telegraft.harness.simulation.core.contract import ContractCore
-from telegraft.harness.simulation.core.invariants import Violation
 from telegraft.impl.raft.events import Contact, Propose, Receive, Tick, Unreachable
 from telegraft.impl.raft.leader import GIVE_WAY_ELECTION_TIMEOUTS, LAST_RESORT_ELECTION_TIMEOUTS, Leader
 from telegraft.impl.raft.messages import AppendEntriesResponse, InstallSnapshotResponse, TimeoutNow
 from telegraft.impl.raft.settings import Settings
 from telegraft.impl.raft.stall import Stall
 from telegraft.impl.raft.tests.single_member import acknowledge, append, ask, committed, flushed, heard, leader
+from telegraft.model_checks.raft_cores.contract import ContractCore
+from telegraft.model_checks.raft_cores.invariants import Violation
 
 ELECTION_TICKS = 30
 HEARTBEAT_TICKS = 3

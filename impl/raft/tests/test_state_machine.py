@@ -12,10 +12,10 @@ from typing import ClassVar
 
 import pytest
 
-from telegraft.harness.simulation.core.invariants import Violation
 from telegraft.impl.raft.tests.cluster_machine import ClusterMachine, has_fresh_seed, run
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.core import BUGS
+from telegraft.model_checks.raft_cores.invariants import Violation
 
 pytestmark = pytest.mark.long
 

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from telegraft.harness.simulation.core.invariants import Violation
 from telegraft.impl.raft.tests.trace_index import PAGE, THEMES, load, page
 from telegraft.impl.raft.tests.trace_language import FORMS, Trace, TraceError, parse
 from telegraft.impl.raft.tests.trace_runner import Runner, difference
 from telegraft.model_checks.mutants import Bug, injected
 from telegraft.model_checks.mutants.core import BUGS
+from telegraft.model_checks.raft_cores.invariants import Violation
 
 TRACES = load()
 

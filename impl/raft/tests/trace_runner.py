@@ -18,7 +18,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from telegraft.harness.simulation.core.invariants import Violation
 from telegraft.impl.raft.core import Core
 from telegraft.impl.raft.events import ProtocolViolation, Token
 from telegraft.impl.raft.messages import Entry, HardState, Message, NodeId
@@ -27,6 +26,7 @@ from telegraft.impl.raft.tests.trace_expectations import Expectations
 from telegraft.impl.raft.tests.trace_language import Command, Trace, TraceError
 from telegraft.impl.raft.tests.trace_transcript import Transcript, observed
 from telegraft.impl.raft.tests.trace_world import TraceWorld
+from telegraft.model_checks.raft_cores.invariants import Violation
 
 SETTINGS = {
     "election": "election_ticks",

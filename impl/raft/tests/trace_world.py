@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass, field
 
-from telegraft.harness.simulation.core.actions import TICK_MS
-from telegraft.harness.simulation.core.member import Member
-from telegraft.harness.simulation.core.world import World
 from telegraft.impl.raft.events import Event, Persisted, SendChunk
 from telegraft.impl.raft.messages import Base, Configuration, InstallSnapshot, Message, NodeId
 from telegraft.impl.raft.messages import Member as Named
+from telegraft.model_checks.raft_cores.actions import TICK_MS
+from telegraft.model_checks.raft_cores.member import Member
+from telegraft.model_checks.raft_cores.world import World
 
 
 @dataclass(slots=True)

@@ -23,8 +23,8 @@ from linearizability.saved_runs.tests.stores import (
 )
 from telegraft.harness.chat.params import ChatParams, PluginParams
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.run.run_folder import create
-from telegraft.harness.systems.params import params_for
+from telegraft.harness.run.system_params import params_for
+from telegraft.harness.saved_runs.run_folder import create
 
 EARLIER = "20250102T040405.000+0300"  # sorts after STAMP, but is an hour older
 

@@ -19,12 +19,6 @@ import pytest
 from msgspec import Struct
 from msgspec.structs import replace
 
-from telegraft.harness.campaign.raft_core import lockstep
-from telegraft.harness.campaign.raft_core.detectors import Probes
-from telegraft.harness.campaign.raft_core.lockstep import LockstepWorld
-from telegraft.harness.simulation.core import contract
-from telegraft.harness.simulation.core.invariants import Violation
-from telegraft.harness.simulation.core.world import World
 from telegraft.impl import raft
 from telegraft.impl.raft import divergence
 from telegraft.impl.raft.core import Core
@@ -35,6 +29,12 @@ from telegraft.impl.raft.progress import Progress
 from telegraft.impl.raft.settings import Settings
 from telegraft.model_checks.conformance.lockstep import NotRefined
 from telegraft.model_checks.conformance.tests import conditions
+from telegraft.model_checks.raft_cores import contract
+from telegraft.model_checks.raft_cores.command import lockstep
+from telegraft.model_checks.raft_cores.command.detectors import Probes
+from telegraft.model_checks.raft_cores.command.lockstep import LockstepWorld
+from telegraft.model_checks.raft_cores.invariants import Violation
+from telegraft.model_checks.raft_cores.world import World
 from telegraft.spec.raft.obligations import Breach
 
 pytestmark = pytest.mark.long

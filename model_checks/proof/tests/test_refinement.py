@@ -6,13 +6,13 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
-from telegraft.harness.campaign.raft_core.lockstep import LOCKSTEP_CAMPAIGNS
-from telegraft.harness.simulation.core.invariants import Violation
 from telegraft.model_checks.cli import model_app, prove
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.specification import SPECIFICATION_BUGS
 from telegraft.model_checks.profiles import PROFILES
 from telegraft.model_checks.proof.model_refinement import check_model
+from telegraft.model_checks.raft_cores.command.lockstep import LOCKSTEP_CAMPAIGNS
+from telegraft.model_checks.raft_cores.invariants import Violation
 from telegraft.spec.raft_protocol import actions
 
 BUGS = {bug.name: bug for bug in SPECIFICATION_BUGS}

@@ -30,7 +30,7 @@ from telegraft.harness.bench.load.runner import (
 )
 from telegraft.harness.bench.load.systems import telegraft_system
 from telegraft.harness.bench.tests.small_server import answer, served
-from telegraft.harness.run.checker_process import check_history
+from telegraft.harness.verdict.checker_process import check_history
 from telegraft.impl.chat import commands
 from telegraft.impl.client.tests.addresses import refusing_address
 

@@ -26,8 +26,8 @@ from telegraft.harness.bench.load.runner import (
     record_exchanges,
 )
 from telegraft.harness.bench.tests.small_server import answer
-from telegraft.harness.run.checker_process import HistoryCheck
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.chat.commands import ReadMessages, Send
 
 runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})

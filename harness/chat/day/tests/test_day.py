@@ -20,14 +20,14 @@ from telegraft.harness.chat.day.script import Phase
 from telegraft.harness.chat.run import Observer
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.report.result_keys import PhaseOutcome
-from telegraft.harness.run.checker_process import HistoryCheck
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.recorded_calls import Completion, RecordedCaller
-from telegraft.harness.run.recorder import EndType, Recorder, Value
-from telegraft.harness.run.run_folder import create
 from telegraft.harness.run.tests.conclusion import concluded, idle_run
-from telegraft.harness.run.verdict import VerdictName, decide
+from telegraft.harness.saved_runs.run_folder import create
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import VerdictName, decide
+from telegraft.harness.verdict.result_keys import PhaseOutcome
+from telegraft.harness.workloads.recorded_calls import Completion, RecordedCaller
+from telegraft.harness.workloads.recorder import EndType, Recorder, Value
 from telegraft.impl.chat import commands
 from telegraft.impl.cli.tests.played import PlayedGroup
 from telegraft.impl.client.connections import open_http

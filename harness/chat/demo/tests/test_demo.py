@@ -21,8 +21,8 @@ import httpx2
 import pytest
 
 from telegraft.harness.chat.node_main import main as start_node
-from telegraft.harness.simulation.core.seed_search import first_found, seeds_from
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
+from telegraft.model_checks.raft_cores.seed_search import first_found, seeds_from
 
 DEMO = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "demo", "--json"]
 

@@ -14,10 +14,10 @@ from telegraft.harness.chat.workloads import push
 from telegraft.harness.chat.workloads.client_calls import PASSWORD, Service
 from telegraft.harness.chat.workloads.scenarios import SCENARIOS, Scenarios
 from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR
-from telegraft.harness.run.checker_process import check_history
-from telegraft.harness.run.recorded_calls import RecordedCaller
-from telegraft.harness.run.recorder import Recorder
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.workloads.recorded_calls import RecordedCaller
+from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.tests.fake_service import FakeCluster
 from telegraft.impl.api.tests.in_memory_service import InMemoryService

@@ -10,8 +10,8 @@ import trio
 from telegraft.harness.chat.oracle.commands import QUERIES
 from telegraft.harness.chat.oracle.history_records import reply_record
 from telegraft.harness.chat.workloads.client_calls import command_of
-from telegraft.harness.run.recorded_calls import BATCH, Completion
-from telegraft.harness.run.recorder import Value
+from telegraft.harness.workloads.recorded_calls import BATCH, Completion
+from telegraft.harness.workloads.recorder import Value
 from telegraft.impl.chat import commands
 from telegraft.spec import chat as spec
 from telegraft.spec.chat import without_accounts

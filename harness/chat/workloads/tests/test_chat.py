@@ -16,12 +16,12 @@ from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.workloads import chat
 from telegraft.harness.chat.workloads.chat import KINDS, MIX, ChatWorkload, SetUpFailed
 from telegraft.harness.chat.workloads.tests.spec_service import SpecifiedService
-from telegraft.harness.run.checker_process import check_history
-from telegraft.harness.run.recorded_calls import Completion, RecordedCaller
-from telegraft.harness.run.recorder import Recorder, Value
-from telegraft.harness.simulation.core.seed_search import seeds_from
+from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.workloads.recorded_calls import Completion, RecordedCaller
+from telegraft.harness.workloads.recorder import Recorder, Value
 from telegraft.model_checks.mutants import Bug, injected
 from telegraft.model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
+from telegraft.model_checks.raft_cores.seed_search import seeds_from
 
 PARAMS = ChatParams(seed=5, duration_s=20, clients=4)
 

@@ -14,9 +14,9 @@ import trio.testing
 
 from telegraft.harness.chat.workloads.client_calls import ServiceCaller
 from telegraft.harness.chat.workloads.tests.spec_service import SpecifiedService
-from telegraft.harness.run.checker_process import check_history
-from telegraft.harness.run.recorded_calls import RecordedCaller
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.workloads.recorded_calls import RecordedCaller
+from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.tests.fake_service import FakeService
 from telegraft.impl.client.client import Client

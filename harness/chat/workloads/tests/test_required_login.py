@@ -17,8 +17,8 @@ from telegraft.harness.chat.workloads.client_calls import ServiceCaller
 from telegraft.harness.chat.workloads.deletions import DeletionLog
 from telegraft.harness.chat.workloads.sessions import IDLE_USERS, Accounts, SessionCaller, SessionLog, require_login
 from telegraft.harness.chat.workloads.subscribers import connect_to
-from telegraft.harness.run.recorded_calls import RecordedCaller, SetUpFailed
-from telegraft.harness.run.recorder import Recorder
+from telegraft.harness.workloads.recorded_calls import RecordedCaller, SetUpFailed
+from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.auth.passwords import Passwords
 from telegraft.impl.api.tests.in_memory_service import InMemoryService

@@ -8,7 +8,7 @@ import trio
 
 from telegraft.harness.chat.workloads import sessions
 from telegraft.harness.chat.workloads.sessions import Event, SessionCaller, SessionLog
-from telegraft.harness.run.recorded_calls import Completion
+from telegraft.harness.workloads.recorded_calls import Completion
 from telegraft.impl.client.credentials import session_of
 from telegraft.impl.http.header_formats import token_of
 

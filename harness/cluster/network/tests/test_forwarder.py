@@ -26,7 +26,7 @@ from telegraft.harness.cluster.network.packets import (
 )
 from telegraft.harness.cluster.network.proxy import Direction
 from telegraft.harness.cluster.network.tests.virtual_networks import PORTS, PSH, Devices, ip_packet, segment
-from telegraft.harness.faults.client_link import first_replies
+from telegraft.harness.faults.families.client_link import first_replies
 
 TO_PEER_PORT = 40_000, PORTS["peer"]
 

@@ -1,6 +1,6 @@
 import pytest
 
-from telegraft.harness.cluster.tracer import power_loss
+from telegraft.harness.cluster.tracer.durability import power_loss
 from telegraft.harness.cluster.tracer.tests.traced_programs import Machine
 from telegraft.harness.cluster.tracer.tests.untraced_disk import UntracedDisk
 

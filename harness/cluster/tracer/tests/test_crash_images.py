@@ -6,13 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from telegraft.harness.cluster.tracer import crash_images, cuts, file_tree, live_files, places
+from telegraft.harness.cluster.tracer import crash_images, cuts, places
 from telegraft.harness.cluster.tracer.crash_images import END_OF_WORKLOAD, CrashImages
-from telegraft.harness.cluster.tracer.emptied_files import EmptiedFiles
-from telegraft.harness.cluster.tracer.file_tree import BLOCK_BYTES
+from telegraft.harness.cluster.tracer.durability.emptied_files import EmptiedFiles
+from telegraft.harness.cluster.tracer.durability.power_loss import Layout
+from telegraft.harness.cluster.tracer.files import file_tree, live_files
+from telegraft.harness.cluster.tracer.files.file_tree import BLOCK_BYTES
 from telegraft.harness.cluster.tracer.messages import Place, Restore, TracerSettings, TracerStatus
 from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
-from telegraft.harness.cluster.tracer.power_loss import Layout
 from telegraft.harness.cluster.tracer.tests.traced_programs import proceed
 
 STATES = ("kill", "ext4", "ext4-later", "posix")

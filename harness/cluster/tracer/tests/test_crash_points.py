@@ -10,8 +10,8 @@ import pytest
 import trio
 
 from telegraft.harness.cluster.node import SupervisedCluster
-from telegraft.harness.cluster.tracer import seccomp
 from telegraft.harness.cluster.tracer.crash_points import CallCounts, CrashPoint, DiskCall, Trigger
+from telegraft.harness.cluster.tracer.system_calls import seccomp
 from telegraft.harness.cluster.tracer.tests.test_tracer import node_of
 from telegraft.harness.cluster.tracer.tests.traced_programs import PATIENCE_S, proceed, wait_until
 

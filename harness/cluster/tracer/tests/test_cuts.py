@@ -16,7 +16,7 @@ from telegraft.harness.cluster.tracer import cuts
 from telegraft.harness.cluster.tracer.cuts import ATTEMPTS, Cuts, connect_tracers
 from telegraft.harness.cluster.tracer.messages import Place, Restore
 from telegraft.harness.cluster.tracer.tests.traced_programs import PATIENCE_S, proceed
-from telegraft.harness.systems.crashes.cluster_disks import ClusterDisks
+from telegraft.harness.crash_images.cluster_disks import ClusterDisks
 
 STATES = ("kill", "ext4", "ext4-later", "posix")
 

@@ -14,10 +14,10 @@ import pytest
 from telegraft.harness.cluster.disk_control import DiskState
 from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from telegraft.harness.cluster.node import SupervisedCluster, SupervisedNode
-from telegraft.harness.cluster.tracer import seccomp, sync_calls
-from telegraft.harness.cluster.tracer.ptrace import Call
+from telegraft.harness.cluster.tracer.system_calls import seccomp, sync_calls
+from telegraft.harness.cluster.tracer.system_calls.ptrace import Call
 from telegraft.harness.cluster.tracer.tests.traced_programs import PRELUDE, proceed, wait_until
-from telegraft.harness.faults.disk import DiskSlow
+from telegraft.harness.faults.families.disk import DiskSlow
 from telegraft.harness.faults.family import FaultMissed
 from telegraft.harness.faults.tests.support import plan
 

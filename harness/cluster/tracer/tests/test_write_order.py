@@ -4,9 +4,9 @@ import mmap
 
 import pytest
 
-from telegraft.harness.cluster.tracer.file_tree import PAGE_BYTES
-from telegraft.harness.cluster.tracer.live_files import LiveFiles
-from telegraft.harness.cluster.tracer.lost_files import Image
+from telegraft.harness.cluster.tracer.files.file_tree import PAGE_BYTES
+from telegraft.harness.cluster.tracer.files.live_files import LiveFiles
+from telegraft.harness.cluster.tracer.files.lost_files import Image
 
 
 def pages(letters):

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from functools import partial
 
 from telegraft.harness.cluster.disk_control import DiskControl
-from telegraft.harness.cluster.tracer import seccomp
 from telegraft.harness.cluster.tracer.messages import TracerSettings
+from telegraft.harness.cluster.tracer.system_calls import seccomp
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 
 COLUMN = seccomp.ARCHITECTURES[platform.machine()][0]

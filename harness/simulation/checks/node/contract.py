@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from telegraft.harness.simulation.cluster.machines import NodeProcess
 from telegraft.harness.simulation.cluster.outcome import Journal
-from telegraft.harness.simulation.core.contract import CoreContract
-from telegraft.harness.simulation.core.invariants import Violation
 from telegraft.impl.raft import Core
 from telegraft.impl.raft.events import Effects, Event
+from telegraft.model_checks.raft_cores.contract import CoreContract
+from telegraft.model_checks.raft_cores.invariants import Violation
 from telegraft.spec.raft.obligations.leadership import HUNG_DISK, NO_QUORUM
 
 COVERAGE = tuple(f"leader stepped down because {cause}" for cause in (HUNG_DISK, NO_QUORUM))

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.run import run_plan
-from telegraft.harness.simulation.core.seed_search import seeds_from
 from telegraft.impl.api import schemas
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.http.connection import Connection
@@ -21,6 +20,7 @@ from telegraft.impl.storage.identity import FIRST_INCARNATION
 from telegraft.impl.storage.wal import Wal
 from telegraft.impl.transport.tcp import TcpNetwork
 from telegraft.model_checks.mutants import Bug, injected, wrap
+from telegraft.model_checks.raft_cores.seed_search import seeds_from
 
 pytestmark = pytest.mark.long
 

@@ -7,9 +7,9 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from telegraft.harness.campaign.simulated.campaign import Campaign, run_campaign
-from telegraft.harness.campaign.simulated.processes import Sandbox, run_plans
-from telegraft.harness.run.run_folder import new_folder
+from telegraft.harness.saved_runs.run_folder import new_folder
+from telegraft.harness.simulation.campaign.campaign import Campaign, run_campaign
+from telegraft.harness.simulation.campaign.processes import Sandbox, run_plans
 from telegraft.harness.simulation.checks.node_logs import NodeLogs
 from telegraft.harness.simulation.checks.raft import RaftInvariants
 from telegraft.harness.simulation.cluster.blame import is_simulator_error

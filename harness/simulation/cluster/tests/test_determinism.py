@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from telegraft.harness.campaign.simulated.replay import load_plan
+from telegraft.harness.simulation.campaign.replay import load_plan
 from telegraft.harness.simulation.cluster.draw import CYCLE, draw_plan
 from telegraft.harness.simulation.cluster.run import run_plan
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from telegraft.harness.campaign.simulated.shrink import Shrinker
+from telegraft.harness.simulation.campaign.shrink import Shrinker
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.harness.simulation.service import coverage

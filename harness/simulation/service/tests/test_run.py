@@ -9,10 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from telegraft.embedded import NotDone, Refused
-from telegraft.harness.campaign.simulated.campaign import Campaign, run_campaign
-from telegraft.harness.campaign.simulated.replay import load_campaign
-from telegraft.harness.run.run_folder import new_folder
-from telegraft.harness.run.user_code import CodeFinder
+from telegraft.harness.saved_runs.run_folder import new_folder
+from telegraft.harness.saved_runs.user_code import CodeFinder
+from telegraft.harness.simulation.campaign.campaign import Campaign, run_campaign
+from telegraft.harness.simulation.campaign.replay import load_campaign
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.harness.simulation.cluster.validation import check_plan

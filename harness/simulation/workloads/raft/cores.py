@@ -7,12 +7,12 @@ from itertools import cycle, islice
 
 import trio
 
-from telegraft.harness.simulation.core.campaigns.faults import Campaign, PartialConnectivity
-from telegraft.harness.simulation.core.campaigns.leases import Leases
-from telegraft.harness.simulation.core.campaigns.membership import Membership
-from telegraft.harness.simulation.core.contract import ContractCore
-from telegraft.harness.simulation.core.invariants import Violation
 from telegraft.harness.simulation.workloads.workload import Workload
+from telegraft.model_checks.raft_cores.campaigns.faults import Campaign, PartialConnectivity
+from telegraft.model_checks.raft_cores.campaigns.leases import Leases
+from telegraft.model_checks.raft_cores.campaigns.membership import Membership
+from telegraft.model_checks.raft_cores.contract import ContractCore
+from telegraft.model_checks.raft_cores.invariants import Violation
 
 STEADY = {"progress": 40, "tick": 15, "advance_clock": 1, "propose": 14, "heal": 8, "restart": 8, "repeat": 12}
 """The weights with which a cluster commits enough for the rarer situations below."""

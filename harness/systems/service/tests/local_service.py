@@ -11,12 +11,12 @@ import trio
 import trio.testing
 
 from telegraft.harness.cluster.network.proxy import close_with_reset
-from telegraft.harness.run.adapter_error import AdapterError
-from telegraft.harness.run.workload import Request
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.service.adapter import adapter_for
 from telegraft.harness.systems.service.description import REQUEST_VARIABLES
 from telegraft.harness.systems.system import Site
+from telegraft.harness.workloads.adapter_error import AdapterError
+from telegraft.harness.workloads.workload import Request
 
 PATIENCE_S = 60
 

@@ -8,7 +8,6 @@ from itertools import product
 
 import pytest
 
-from telegraft.harness.run.built_in_workloads import WORKLOADS
 from telegraft.harness.systems.reply_limits import MAX_REPLY_BYTES, TOO_DEEP, TOO_LARGE
 from telegraft.harness.systems.service.tests.local_service import (
     PATIENCE_S,
@@ -22,6 +21,7 @@ from telegraft.harness.systems.service.tests.local_service import (
     local_service,
 )
 from telegraft.harness.systems.system import NotDone, UnknownOutcome
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS
 
 pytestmark = pytest.mark.long
 

@@ -7,13 +7,13 @@ import pytest
 import trio
 import trio.testing
 
-from telegraft.harness.run.adapter_error import AdapterError
 from telegraft.harness.systems.http_response import Response
 from telegraft.harness.systems.service.client_program import ClientProgram, ProgramSettings
 from telegraft.harness.systems.service.description import HttpOperation
 from telegraft.harness.systems.service.http_client import interpret
 from telegraft.harness.systems.service.replies import typed_reply
 from telegraft.harness.systems.system import NotDone, UnknownOutcome
+from telegraft.harness.workloads.adapter_error import AdapterError
 
 
 @pytest.mark.parametrize(

@@ -10,14 +10,14 @@ import pytest
 import trio
 
 from telegraft.harness.chat.params import ChatParams
-from telegraft.harness.run.adapter_error import AdapterError
-from telegraft.harness.run.params import DEFAULT_RATE
-from telegraft.harness.systems.params import params_for
+from telegraft.harness.params.base import DEFAULT_RATE
+from telegraft.harness.run.system_params import params_for
 from telegraft.harness.systems.service.adapter import adapter_for
 from telegraft.harness.systems.service.commands import KEPT_BYTES, SHOWN_COLUMNS, Call, Invocation, Output
 from telegraft.harness.systems.service.load_client import LoadClient
 from telegraft.harness.systems.service.tests.local_service import Ending, http_response, http_table, local_service
 from telegraft.harness.systems.system import Site, UnknownOutcome
+from telegraft.harness.workloads.adapter_error import AdapterError
 from telegraft.impl.runtime.config import ConfigError
 
 BOTH = 'load = "true"\ncheck = "true"\n'

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.faults.nemesis import RETRIES
-from telegraft.harness.systems.harness_process import run_harness
 from telegraft.harness.systems.service.tests.test_tier_runs import RUN, application, codes
 
 pytestmark = pytest.mark.long

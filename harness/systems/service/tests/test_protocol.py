@@ -11,17 +11,17 @@ import pytest
 import trio
 
 from telegraft.harness.campaign.versions import differences, versions
+from telegraft.harness.checks.commands import step_checker_process
+from telegraft.harness.checks.commands import steps as step_check
+from telegraft.harness.checks.tests.support import check_of, merged
 from telegraft.harness.cluster.node import SupervisedCluster, SupervisedNode
 from telegraft.harness.cluster.step_log import Gap, StepLog
-from telegraft.harness.report.doubts import DataFileShared
-from telegraft.harness.run.checker_process import HistoryCheck
-from telegraft.harness.run.verdict import decide
-from telegraft.harness.systems import step_checker_process
-from telegraft.harness.systems.checks import steps as step_check
-from telegraft.harness.systems.checks.merge import Excuse
-from telegraft.harness.systems.checks.tests.support import check_of, merged
 from telegraft.harness.systems.service.adapter import adapter_for
 from telegraft.harness.systems.system import Site
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import decide
+from telegraft.harness.verdict.doubts import DataFileShared
+from telegraft.harness.verdict.merge import Excuse
 from telegraft.impl.runtime.config import ConfigError
 
 MODEL = """

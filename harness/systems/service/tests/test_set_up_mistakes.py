@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.harness.campaign.track_record.harness_process import run_harness
+from telegraft.harness.checks.setup.other_runs import OtherRuns
 from telegraft.harness.cluster.machines import private_network
-from telegraft.harness.systems.harness_process import run_harness
-from telegraft.harness.systems.other_runs import OtherRuns
 
 pytestmark = pytest.mark.long
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
-from telegraft.harness.systems.harness_process import run_harness
 
 pytestmark = pytest.mark.long
 

@@ -9,11 +9,6 @@ from random import Random
 import httpx2
 import pytest
 
-from telegraft.harness.run.built_in_workloads import WORKLOADS
-from telegraft.harness.run.checker_process import check_history
-from telegraft.harness.run.recorded_calls import RecordedCaller
-from telegraft.harness.run.recorder import Recorder
-from telegraft.harness.run.workload import FINAL_READ, Client
 from telegraft.harness.systems.http_pool import HttpPool
 from telegraft.harness.systems.service.tests.line_store import Store
 from telegraft.harness.systems.service.tests.local_service import (
@@ -23,6 +18,11 @@ from telegraft.harness.systems.service.tests.local_service import (
     http_table,
     local_service,
 )
+from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS
+from telegraft.harness.workloads.recorded_calls import RecordedCaller
+from telegraft.harness.workloads.recorder import Recorder
+from telegraft.harness.workloads.workload import FINAL_READ, Client
 
 pytestmark = pytest.mark.long
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from telegraft.harness.tools import released_commands
-from telegraft.harness.tools.released_commands import current, problems, recorded
+from telegraft.dev import released_commands
+from telegraft.dev.released_commands import current, problems, recorded
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import (
     ABOUT,

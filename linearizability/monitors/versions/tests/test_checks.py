@@ -32,7 +32,7 @@ from telegraft.harness.bench.histories.own_models import (
     with_stale_read,
     with_wrong_contents,
 )
-from telegraft.harness.run.checker_process import check_in_subprocess
+from telegraft.harness.verdict.checker_process import check_in_subprocess
 
 LIMIT = 30_000
 DIGESTS = 2**61 - 1

@@ -1,4 +1,4 @@
-"""A world of cores (``harness/simulation/core/world.py``) of which each writes down its steps, as a node does."""
+"""A world of cores (``model_checks/raft_cores/world.py``) of which each writes down its steps, as a node does."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
-from telegraft.harness.campaign.raft_core import CAMPAIGNS, Campaign
-from telegraft.harness.campaign.raft_core.lockstep import watched
-from telegraft.harness.simulation.core.invariants import Violation
-from telegraft.harness.simulation.core.member import Member
-from telegraft.harness.simulation.core.seed_search import first_found, seeds_from
-from telegraft.harness.simulation.core.world import World
 from telegraft.impl.raft.core import Core
 from telegraft.impl.raft.events import Effects, Event
 from telegraft.impl.raft.messages import Base, HardState, NodeId
 from telegraft.impl.raft.step_record import TraceEncoder
 from telegraft.model_checks.conformance.traces.validation import Result, validate
+from telegraft.model_checks.raft_cores.command import CAMPAIGNS, Campaign
+from telegraft.model_checks.raft_cores.command.lockstep import watched
+from telegraft.model_checks.raft_cores.invariants import Violation
+from telegraft.model_checks.raft_cores.member import Member
+from telegraft.model_checks.raft_cores.seed_search import first_found, seeds_from
+from telegraft.model_checks.raft_cores.world import World
 
 
 @dataclass(slots=True)

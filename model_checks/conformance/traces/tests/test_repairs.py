@@ -7,9 +7,7 @@ from random import Random
 import pytest
 import trio
 
-from telegraft.harness.campaign.raft_core.lockstep import LockstepWorld
 from telegraft.harness.simulation.cluster.machines import DATA_DIR
-from telegraft.harness.simulation.core.invariants import Violation
 from telegraft.harness.simulation.faults.file_damage import DirectoryCopy
 from telegraft.impl.node.integrity.log_guard import MARK_PERIOD_S
 from telegraft.impl.node.tests.chatting import open_chat
@@ -22,6 +20,8 @@ from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
 from telegraft.model_checks.conformance.traces.tests.corruption import judged, loaded
 from telegraft.model_checks.conformance.traces.tests.recorded_world import RecordedWorld
 from telegraft.model_checks.conformance.traces.validation import validate
+from telegraft.model_checks.raft_cores.command.lockstep import LockstepWorld
+from telegraft.model_checks.raft_cores.invariants import Violation
 
 pytestmark = pytest.mark.long
 

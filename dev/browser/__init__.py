@@ -1,0 +1,1 @@
+"""The tests that ``telegraft.dev.browser_check`` runs: scripted walkthroughs, and seeded random sessions."""

@@ -1,0 +1,1 @@
+"""Measures which known bugs of other systems the campaigns find."""

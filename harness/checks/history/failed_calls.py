@@ -1,0 +1,57 @@
+"""Names refused or unreadable replies, and the most common error of each operation that never succeeded."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from telegraft.harness.checks.check import Check, Found
+from telegraft.harness.message import joined, prefixed
+from telegraft.harness.verdict import doubts
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.merge import Comment
+from telegraft.harness.workloads.adapter_error import describe_method
+from telegraft.harness.workloads.words import Words
+
+NODE_LOGS = "the nodes' logs"
+
+
+class FailedCalls(Check):
+    def judge(self, history: HistoryCheck) -> Found:
+        if refusal := self.system._reply_refusal:
+            yield doubts.ReplyBeyondLimit(detail=refusal)
+        if history.is_unreadable:
+            advice = f"Check that {self.words.of('models')} suits the service"
+            yield Comment(remark=f"{advice}. The replies come from {describe_method(self.system.ask)}")
+        if kinds := self.run.recorder.never_succeeded:
+            logs = f"its output in {self.run.folder.client_log}" if self.params.has_load else NODE_LOGS
+            if self.params.has_load and self.run.recorder.uncounted.total():
+                first = "Its first call, which ran alone, did succeed; let each call use $UNIQUE for what it creates"
+                logs = joined(logs, first)
+            yield from describe_failures(self.run.folder.history, kinds, self.words, logs)
+
+
+def describe_failures(history: Path, kinds: list[str], words: Words, logs: str = NODE_LOGS) -> Found:
+    errors: dict[str, Counter[str]] = defaultdict(Counter)
+    examples: dict[str, dict[str, Any]] = {}
+    with history.open("rb") as lines:
+        for line in lines:
+            record: dict[str, Any] = msgspec.json.decode(line)
+            if record["f"] in kinds and record["type"] in ("fail", "info"):
+                failure = {"detail": "no answer", "method": "ask", "timed_out": False} | record["value"]
+                alike = re.sub(r"\d+", "0", str(failure["detail"]))
+                examples.setdefault(alike, failure)
+                errors[record["f"]][alike] += 1
+    for kind in kinds:
+        alike, times = errors[kind].most_common(1)[0]
+        failure = examples[alike]
+        source = prefixed(f"it came from {words.of(failure['method'])}, so check that and ", logs)
+        advice = words.longer("operation_timeout_s") if failure["timed_out"] else source
+        calls = errors[kind].total()
+        yield doubts.NeverSucceeded(
+            operation=kind, calls=calls, times=times, error=str(failure["detail"]), detail=advice
+        )

@@ -1,0 +1,1 @@
+"""The checks of what a run assumes about the user's set-up, such as that faults reach the nodes."""

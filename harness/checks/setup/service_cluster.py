@@ -1,0 +1,23 @@
+"""Warns of what is suspicious in a TOML file, and of nodes that do not act like one cluster."""
+
+from __future__ import annotations
+
+from telegraft.harness.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.checks.setup.shared_files import DataFiles
+from telegraft.harness.verdict import doubts, warnings
+from telegraft.harness.verdict.checker_process import HistoryCheck
+
+
+class ServiceCluster(ServiceCheck):
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._files = context.need(DataFiles)
+
+    def judge(self, history: HistoryCheck) -> Found:
+        yield from (warnings.AboutFile(detail=text) for text in self.system.warnings)
+        if self.system.do_all_nodes_lead and self.run.schedule.faults:
+            yield doubts.AllNodesLead()
+
+        needs_traffic = self.params.nodes > 1 and not self.params.tiers and not self._files.shared
+        if history.verdict == "invalid" and needs_traffic and not self.cluster.links.peer_bytes(self.cluster.nodes):
+            yield warnings.NoPeerTraffic()

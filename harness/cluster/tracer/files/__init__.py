@@ -1,0 +1,1 @@
+"""Copies, watches and compares the files in a node's directory."""

@@ -1,0 +1,1 @@
+"""Stops a node at its system calls, and decodes them."""

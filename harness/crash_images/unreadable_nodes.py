@@ -1,0 +1,199 @@
+"""Finds the nodes that restart after a kill or a power loss, but never serve again.
+
+Many stores open their files only at the first request. ``telegraft.harness.crash_images.recovery.start_nodes`` has the
+rules of evidence.
+
+The control starts the node in an empty directory, because a copy before every power loss would slow all runs.
+
+A member of a cluster may instead wait for ever. ``telegraft.harness.crash_images.recovery.stuck_members`` examines
+those first.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import ExitStack, aclosing
+from typing import Any
+
+import msgspec
+import trio
+
+from telegraft.harness.checks.check import Check, Context
+from telegraft.harness.checks.history.history_calls import recorded_calls, recorded_faults
+from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.crash_images.recovery.start_nodes import Recovery, Symptom, is_refusal
+from telegraft.harness.crash_images.recovery.stuck_members import StuckMembers
+from telegraft.harness.faults.families.adapter_fault import AdapterFamily
+from telegraft.harness.message import joined
+from telegraft.harness.run.failed_restarts import describe_failure
+from telegraft.harness.workloads.workload import FINAL_READ, Request
+
+UPDATES = None
+"""Stands for all updates through a node. They move on to other keys, whereas each key is read again at the end."""
+
+DISK_ERRORS = ("disk", "failed-syncs")
+"""What the families require that make a node's writes or syncs fail."""
+
+CLOSING_S = 15.0
+"""What a campaign's time limit must leave for the check of the history and the verdict."""
+
+
+class UnreadableNodes(Check):
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._down_at: dict[int, int] = {}
+        self._outages: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)  # as indices of the history
+        self._replies_at_restart: dict[int, int] = {}  # those of the node when its last outage ended
+        self._updates_at_crash: dict[int, int] = {}  # those of the cluster at the first crash since the node has served
+
+    def node_changed(self, node: SupervisedNode) -> None:
+        now = self.run.recorder.records
+        replies = self.run.recorder.replies_by_node[node.node_id]
+        if node.state == "down":
+            if not node.has_exited:
+                self._down_at.setdefault(node.node_id, now)
+            if replies > self._replies_at_restart.get(node.node_id, 0):
+                self._updates_at_crash[node.node_id] = self.run.recorder.ledger.updates
+        elif node.node_id in self._down_at:
+            self._outages[node.node_id].append((self._down_at.pop(node.node_id), now))
+            self._replies_at_restart[node.node_id] = replies
+
+    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+        self.run.restarts.try_requests = self._examine  # a node that exits at its first request may end the run early
+
+    async def before_stop(self) -> None:
+        if not self.run.liveness or self.context.workload is None:
+            return
+        excused = self.run.excused_from_restarting(self.cluster)
+        nodes = [self.cluster.nodes[number] for number in sorted(self.cluster.sites.keys() - excused)]
+        crashed = [node for node in nodes if self.run.restarts.has_only_crashed(node)]
+        suspects = self._absent_members(crashed)
+        if suspects and any(node.crashed for node in self.cluster.nodes.values()):
+            await self.run.restarts.start_again(self.cluster, excused)  # the controls leave it without its peers
+        async with aclosing(StuckMembers(self.context, self.cluster, suspects)) as members:
+            if members.suspects:
+                await self._examine_members(members)
+            if members.found:
+                return
+            for node in crashed:
+                if self._fails_since_crash(node.node_id):
+                    await self._examine(node)
+                    return
+
+    def _absent_members(self, crashed: list[SupervisedNode]) -> dict[int, int]:
+        """Return the running members that have served, but not since a crash, and how many updates each has missed."""
+        if len(self.cluster.sites) == 1:
+            return {}
+        recorder = self.run.recorder
+        absent = {}
+        for node in crashed:
+            number = node.node_id
+            has_served_since = recorder.replies_by_node[number] != self._replies_at_restart.get(number)
+            if node.state != "up" or has_served_since:
+                continue
+            if excuse := self._excuse(node):
+                self._add_to_reason(f"Since its last crash, {node.label} has not served, but {excuse}")
+            else:
+                absent[number] = recorder.ledger.updates - self._updates_at_crash[number]
+        return absent
+
+    def _excuse(self, node: SupervisedNode) -> str:
+        """Return what else may keep a member from serving, or ""."""
+        if node.node_id not in self._updates_at_crash:
+            return "it had not served before"
+        if node.clock is not None:
+            return "the run has clock steps"
+        for fault in recorded_faults(self.run.folder.history):
+            family = self.params.families.get(fault.family)
+            is_lasting = isinstance(family, AdapterFamily) or (family and family.requires in DISK_ERRORS)
+            if is_lasting and str(node.node_id) in fault.nodes:
+                return f"the fault {fault.family} has hit it too"
+        return "a fault has not healed" if self.run.nemesis and self.run.nemesis.problems else ""
+
+    async def _examine_members(self, members: StuckMembers) -> None:
+        self.run.display.expect_delay(members.longest_s)
+        with trio.move_on_after(max(self.run.deadline - time.time() - CLOSING_S, 0)) as limit:
+            await members.examine()
+        self.run.restarts.found += members.found
+        for sentence in members.seen:
+            self._add_to_reason(sentence)
+        if limit.cancelled_caught:
+            self._add_to_reason("The time limit did not suffice to check whether a member is stuck for good")
+
+    def _add_to_reason(self, sentence: str) -> None:
+        self.run.liveness = joined(self.run.liveness, sentence)
+
+    async def _examine(self, node: SupervisedNode) -> None:
+        number = node.node_id
+        has_missing_peer = any(other.state != "up" for other in self.cluster.nodes.values())
+        if has_missing_peer or number not in self.cluster.sites or self.context.workload is None:
+            return
+
+        restarts = self.run.restarts
+        node.on_state_change = lambda state: None  # this kill is no fault
+        self.run.enter(f"checking whether a crash keeps {node.label} from serving")
+        await self.cluster.nodes[number].crash(cuts_power=False)  # which may be its stand-in
+        if node.step_log:
+            node.step_log.seal()
+        recovery = Recovery(self.context, self.cluster, [number])
+        symptom = await self._start_again(recovery)
+        if symptom is None or not symptom.is_certain or symptom.verb == "restart":
+            return
+
+        await self.cluster.stop()  # so that the control cannot affect it
+        if failed := await recovery.control():
+            restarts.notes.append(f"{node.label} cannot {failed.verb} in an empty directory either ({failed.error})")
+        else:
+            restarts.found.append(describe_failure(node, symptom.verb, symptom.error))
+
+    def _fails_since_crash(self, number: int) -> bool:
+        """Return whether some request to a node fails for good, and each such request first did so after a crash.
+
+        A node that begins to fail by itself, for example with a full disk, has had no crash since its last success.
+        """
+        created: dict[str, int] = {}  # the index of each key's first success, through any node
+        succeeded: dict[str | None, int] = {}  # the last index, for the reads of each key and for ``UPDATES``
+        failed: dict[str | None, int] = {}  # the index of the first error since then
+        for record, key, is_read in self._completions():
+            call = key if is_read else UPDATES
+            if record["type"] == "ok":
+                created.setdefault(key, record["index"])
+            if record["value"].get("node") != number:
+                continue
+            if record["type"] == "ok":
+                succeeded[call] = record["index"]
+                failed.pop(call, None)
+            elif is_refusal(record["value"]):
+                failed.setdefault(call, record["index"])
+
+        def has_crashed(since: int, until: int) -> bool:
+            return any(since < up and down <= until for down, up in self._outages[number])
+
+        if not all(has_crashed(succeeded.get(call, 0), index) for call, index in failed.items()):
+            return False
+        has_unread_key = any(has_crashed(index, failed[key]) for key, index in created.items() if key in failed)
+        return has_unread_key or bool(failed.keys() & succeeded.keys())
+
+    def _completions(self) -> Iterator[tuple[dict[str, Any], str, bool]]:
+        """Yield each completion with each of its keys, and whether it is the workload's read of that key."""
+        workload = self.context.workload
+        assert workload is not None
+        with self.run.folder.history.open("rb") as lines:
+            for record in map(msgspec.json.decode, lines):
+                if record["type"] == "invoke" or "request" not in record["value"]:
+                    continue
+                f = "read" if record["f"] == FINAL_READ else record["f"]
+                request = Request.from_record(f, record["value"]["request"])
+                for key in workload.keys_of(request):
+                    is_read = msgspec.json.encode(workload.read_request(key)) == msgspec.json.encode(request)
+                    yield record, str(key), is_read
+
+    async def _start_again(self, recovery: Recovery) -> Symptom | None:
+        requests = (request for kind, request, _ in recorded_calls(self.run.folder.history) if kind == "ok")
+        keys = dict.fromkeys(key for request in requests for key in recovery.workload.keys_of(request))
+        try:
+            return await recovery.attempt(keys, slow_s=self.system.patience_s, errors_s=self.system.patience_s)
+        finally:
+            await recovery.stop()

@@ -1,0 +1,1 @@
+"""The types of fault, one in each module. ``telegraft.harness.faults.registry`` lists them."""

@@ -1,0 +1,134 @@
+"""The steps between the command line and a run that depend on the system under test."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import TYPE_CHECKING, Any
+
+import typer
+
+from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
+from telegraft.harness.params.base import DEFAULT_FAULTS, Params
+from telegraft.harness.params.shape import ShapeRanges, part_name
+from telegraft.harness.run.options import check_faults
+from telegraft.harness.run.system_params import params_for
+from telegraft.harness.saved_runs.user_code import CodeFinder, CodeNotFound
+from telegraft.harness.systems.registry import SystemUnusable, load
+from telegraft.harness.workloads.words import words_of
+
+if TYPE_CHECKING:
+    from telegraft.harness.run.runner import Run
+
+RUN_CLASSES = {
+    "run": "telegraft.harness.chat.run:ChatRun",
+    "state-machine": "telegraft.harness.chat.plugin_run:PluginRun",
+    "day": "telegraft.harness.chat.day.run:DayRun",
+    "system": "telegraft.harness.system_run:SystemRun",
+}
+"""By ``Params.kind``. They are named, so that a test of another system imports nothing of the chat."""
+
+BURSTS = (1, 1, 4, 10)
+
+VALUE_BYTES = (0, 0, 128, 1024, 4096, 16384)
+
+
+def with_system(params: Params, system: str, model: str, options: list[str], adapter_faults: list[str]) -> Params:
+    """Apply ``--system``, ``--model`` and ``--option``. Raises ``BadParameter``."""
+    chose_faults = not set(params.faults).issuperset(DEFAULT_FAULTS)
+    try:
+        return params_for(params, system, model, options, chose_faults=chose_faults, adapter_faults=adapter_faults)
+    except SystemUnusable as error:
+        raise typer.BadParameter(str(error), param_hint=error.option) from None
+
+
+def with_schedule_file(params: Params, schedule: Path | None) -> Params:
+    """Apply ``--schedule``, if given, and check that the faults suit the other options. Raises ``BadParameter``."""
+    if schedule is None:
+        check_faults(params, "--faults")
+        return params
+
+    try:
+        params = params.with_schedule(read_schedule(schedule, params))
+    except InvalidSchedule as error:
+        raise typer.BadParameter(str(error), param_hint="--schedule") from None
+
+    on_disk = [name for name in params.faults if params.families[name].requires == "disk"]
+    if on_disk and not load(params.system_name).capabilities.disk_faults:
+        message = f"this system does not support {', '.join(on_disk)}; remove these faults from {schedule}"
+        raise typer.BadParameter(message, param_hint="--schedule")
+    check_faults(params, "--schedule")
+    return params
+
+
+def with_local_code(params: Params, finder: CodeFinder) -> Params:
+    """Return a saved run's parameters with the files of this checkout. Raises ``BadParameter``."""
+    try:
+        file = finder.file(params.user_file)
+        finder.warn_if_unused()
+        return params.with_local_code(file, finder)
+    except (CodeNotFound, SystemUnusable) as error:
+        raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
+
+
+def params_of_seed(params: Params, schedule: Path | None, seed: int, *, draws_all: bool = False) -> Params:
+    """Return what ``--seed`` would give: the seed also draws the system's options, and completes the schedule file."""
+    try:
+        return with_schedule_file(params.with_seed(seed, draws_all=draws_all), schedule)
+    except SystemUnusable as error:
+        raise typer.BadParameter(str(error), param_hint=error.option) from None
+
+
+def shape_ranges(params: Params) -> ShapeRanges:
+    """Return the parts of the shape that apply to the run, with the values that a campaign draws."""
+    workload = params.workload()
+    ranges = {"burst": BURSTS, **(workload.shape_ranges() if workload else {})}
+    sizes = ranges.pop("value_bytes", VALUE_BYTES)
+    if limit := _max_value_bytes(params):
+        ranges["value_bytes"] = [min(size, limit) for size in sizes]
+    return ranges
+
+
+def _max_value_bytes(params: Params) -> int:
+    return load(params.system_name).max_value_bytes if params.subject.has_adapter else 0
+
+
+def check_shape(params: Params) -> None:
+    """Raise ``BadParameter`` if the run would ignore a part of ``--shape``."""
+    if not params.shape.parts:
+        return
+
+    limit = _max_value_bytes(params)
+    if (params.shape.value_bytes or 0) > limit:
+        problem = f"takes at most {limit} bytes" if limit else "does not pad its values"
+        advice = words_of(load(params.system_name)).padding_advice
+        raise typer.BadParameter(f"this system {problem}; {advice}", param_hint="--shape")
+    supported = [part_name(name) for name in shape_ranges(params)]
+    if params.subject.distances:
+        supported += ["round-trip-ms", "bandwidth-mbit"]
+    if ignored := [name for name in params.shape.parts if name not in (*supported, "value-bytes")]:
+        message = f"{ignored[0]} does not apply to this workload; expected any of {', '.join(supported)}"
+        raise typer.BadParameter(message, param_hint="--shape")
+
+
+def run_class(params: Params) -> type[Run[Any]]:
+    """Return the class that executes a run with these parameters."""
+    run: type[Run[Any]] = resolve_name(RUN_CLASSES[params.kind])
+    return run
+
+
+def enter_network(params: Params) -> None:
+    """If the nodes have networks of their own, move this process out of the host's. Raises ``SystemUnusable``.
+
+    Call this before the run starts any thread.
+    """
+    if not load(params.system_name).own_network:
+        return
+    from telegraft.harness.cluster.machines.private_network import describe_obstacle, leave_host_network
+
+    if obstacle := describe_obstacle():
+        raise SystemUnusable(obstacle)
+    try:
+        leave_host_network()
+    except OSError as error:
+        raise SystemUnusable(f"the harness cannot enter the nodes' network: {error}") from error

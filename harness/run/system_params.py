@@ -1,0 +1,362 @@
+"""The parameters of a run that tests a system through its adapter, and their validation against that adapter."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, ClassVar, Self
+
+import pydantic
+
+from linearizability.history import CheckError
+from linearizability.models import stable_name
+from telegraft.harness.faults.families.adapter_fault import AdapterFault
+from telegraft.harness.faults.families.rolling_restart import RollingRestart
+from telegraft.harness.faults.registry import FAMILIES
+from telegraft.harness.faults.schedule import FAULT_S
+from telegraft.harness.params.base import (
+    ALL_FAULTS,
+    DEFAULT_FAULTS,
+    DEFAULT_RATE,
+    OPTIONAL_FAULTS,
+    SYSTEM_FILES,
+    Checker,
+    Params,
+    Subject,
+)
+from telegraft.harness.params.defaults import DEFAULT_CLIENTS
+from telegraft.harness.params.shape import Shape
+from telegraft.harness.randomness import substream
+from telegraft.harness.run.options import describe_invalid_part
+from telegraft.harness.saved_runs.user_code import CodeFinder
+from telegraft.harness.systems import attributes
+from telegraft.harness.systems.registry import (
+    SystemUnusable,
+    check_attributes,
+    create,
+    describe_options,
+    display_name,
+    load,
+    misspellings,
+    option_ranges,
+    reporting_errors,
+)
+from telegraft.harness.systems.system import System
+from telegraft.harness.verdict.checker_process import load_model
+from telegraft.harness.workloads.adapter_error import AdapterError, call_method
+from telegraft.harness.workloads.built_in_workloads import WORKLOADS
+from telegraft.harness.workloads.load_workload import LOAD, LOAD_WEIGHT
+from telegraft.harness.workloads.words import words_of
+from telegraft.harness.workloads.workload import Workload
+from telegraft.impl.cli.portable_paths import portable
+from telegraft.impl.runtime.output import print_warning
+
+SYSTEM_FAULTS = tuple(name for name in DEFAULT_FAULTS if not FAMILIES[name].requires)
+"""The default fault families with ``--system``: those that work with any program."""
+
+TIER_FAULTS = (*SYSTEM_FAULTS, RollingRestart.name)
+"""The default fault families of a system with tiers."""
+
+TIER_LOADS = ((DEFAULT_CLIENTS, DEFAULT_RATE), (DEFAULT_CLIENTS, DEFAULT_RATE), (12, DEFAULT_RATE))
+"""What a campaign draws for it. A request passes through several programs, and workers must keep up."""
+
+
+class SystemParams(Params):
+    """The parameters of a run with ``--system``."""
+
+    kind: ClassVar[str] = "system"
+
+    adapter: str  # a name in ``telegraft.harness.systems.registry``, or the path of a file
+    model: str
+    options: dict[str, str] = pydantic.Field(default_factory=dict)
+    drawn_options: dict[str, str] = pydantic.Field(default_factory=dict)  # from the seed; ``options`` take precedence
+    # How to check the history. ``with_seed`` replaces the default by what the workload says.
+    checker: Checker = pydantic.Field(default_factory=lambda fields: Checker(model=fields["model"], partition_by="key"))
+    adapter_faults: tuple[AdapterFault, ...] = ()  # all that the adapter declares; ``faults`` has the selected ones
+    operations: tuple[str, ...]  # the operation types that clients use
+    fault_s: tuple[float, float] = FAULT_S
+    has_leader: bool = True
+    tiers: dict[str, int] = pydantic.Field(default_factory=dict)  # the size of each
+    faults: tuple[str, ...] = SYSTEM_FAULTS
+    is_rate_fixed: bool = True  # else the clients slow down while the workers lag
+
+    @property
+    def subject(self) -> Subject:
+        built_in = TIER_FAULTS if self.tiers else SYSTEM_FAULTS
+        return Subject(
+            system=self.adapter,
+            checker=self.checker,
+            operations=self.operations,
+            default_faults=(*built_in, *(fault.name for fault in self.adapter_faults if fault.by_default)),
+            fault_s=self.fault_s,
+            has_leader=self.has_leader,
+            has_adapter=True,
+            has_targeted_faults=True,
+            has_load=self.has_load,
+            operation_weight=LOAD_WEIGHT if self.has_load else 1,
+            user_file=self.adapter if self.adapter.endswith(SYSTEM_FILES) else "",
+            options=self.all_options,
+            own_faults=self.adapter_faults,
+            tiers=self.tiers,
+            loads=TIER_LOADS if self.tiers else (),
+        )
+
+    @property
+    def has_jobs(self) -> bool:
+        workload = WORKLOADS.get(self.model)
+        return bool(self.tiers and workload and workload.settle_s)
+
+    @property
+    def paces_adds(self) -> bool:
+        return self.has_jobs and not self.is_rate_fixed and self.rate_per_client == DEFAULT_RATE
+
+    @property
+    def has_load(self) -> bool:
+        """Whether the workload is the ``load`` of a TOML file."""
+        return self.model == LOAD and self.adapter.endswith(".toml")
+
+    @property
+    def all_options(self) -> dict[str, str]:
+        """The adapter's options in this run, drawn or given."""
+        return self.drawn_options | self.options
+
+    def workload(self) -> Workload:
+        return create(self.adapter, self.model, self.all_options).workload()
+
+    def with_adapter_faults(self, adapter: type, declared: Sequence[AdapterFault], named: Sequence[str]) -> Self:
+        """Add the faults that ``adapter`` declares, and select the ``named`` ones. Raises ``ValueError``.
+
+        ``ALL_FAULTS`` among the names selects the adapter's default faults.
+        """
+        taken = {*FAMILIES, ALL_FAULTS, "none"}
+        for fault in declared:
+            if not isinstance(fault, AdapterFault):
+                raise ValueError(f"`faults` of the adapter must list AdapterFault objects, but has {fault!r}")
+            if not re.fullmatch("[a-z][a-z0-9-]*", str(fault.name)) or fault.name in taken:
+                raise ValueError(f"the adapter's fault {fault.name!r} needs an unused name of a-z, 0-9 and dashes")
+            taken.add(fault.name)
+            for method in (fault.start, *filter(None, (fault.heal, fault.recovered))):
+                if not callable(getattr(adapter, str(method), None)):
+                    raise ValueError(
+                        f"the fault {fault.name} must name, in a string, a method of the adapter, not {method!r}"
+                    )
+        params = self.model_copy(update={"adapter_faults": tuple(declared)})
+        params._check_families(name for name in named if name != ALL_FAULTS)
+        wanted = set(named)
+        if ALL_FAULTS in named:
+            wanted.update(fault.name for fault in declared if fault.by_default)
+        chosen = [fault.name for fault in declared if fault.name in wanted]
+        spelled_out = (*self.named_faults, *(name for name in chosen if name in named))
+        faults = tuple(dict.fromkeys((*self.faults, *chosen)))
+        return params.model_copy(update={"faults": faults, "named_faults": spelled_out})
+
+    def with_seed(self, seed: int, *, draws_all: bool = False) -> Self:
+        """Also draw the options in ``System.option_ranges``, on which the workload may depend in turn.
+
+        ``draws_all`` adds those in ``System.campaign_option_ranges``. Raises ``SystemUnusable``.
+        """
+        adapter = load(self.adapter)
+        ranges = option_ranges(adapter) if draws_all else adapter.option_ranges
+        drawn = {  # each from a generator of its own, so that setting one option does not change the others
+            name: str(substream(seed, "option", name).choice(values))
+            for name, values in ranges.items()
+            if name not in self.options
+        }
+
+        system = create(self.adapter, self.model, drawn | self.options)
+        with reporting_errors(f"`workload` of {display_name(self.adapter)} failed"):
+            workload = call_method(system.workload)
+            if not isinstance(workload, Workload):
+                raise TypeError(f"it must return an instance of a subclass of Workload, not {workload!r}")
+            if problem := attributes.describe_wrong_attribute(workload, attributes.OF_WORKLOAD, "workload"):
+                raise AdapterError(problem)
+            _check_shape_ranges(workload)
+            operations = tuple(workload.operations)
+            checker = _checker(workload, system.chosen)
+
+        known = describe_options(adapter, workload.check_options)
+        if unknown := [name for name in self.options if name not in known]:
+            available = "; ".join(f"{name} ({what})" for name, what in known.items()) or "none"
+            raise SystemUnusable(f"unknown option {unknown[0]!r}; available options: {available}", "--option")
+        try:
+            load_model(checker.model, checker.partition_by, checker.options)
+        except (CheckError, ValueError) as error:
+            at_fault = "--option" if checker.options.keys() & self.options.keys() else "--system"
+            raise SystemUnusable(f"the workload cannot be checked: {error}", at_fault) from error
+        return self.model_copy(
+            update={"seed": seed, "drawn_options": drawn, "operations": operations, "checker": checker}
+        )
+
+    def with_local_code(self, file: str, finder: CodeFinder) -> Self:
+        """Also find the files that the options and the model name. Raises ``SystemUnusable``."""
+        options = {name: finder.option(name, value) for name, value in self.options.items()}
+        params = self.model_copy(update={"adapter": file or self.adapter, "options": options})
+        if list(_tiers(params.adapter).items()) != list(self.tiers.items()):
+            raise SystemUnusable(f"the tiers of {params.adapter} have changed, so the run's faults do not fit them")
+        if not (".py:" in self.checker.model or self.checker.model.endswith(".py")):
+            return params
+
+        system = create(params.adapter, params.model, params.all_options)
+        with reporting_errors(f"`workload` of {display_name(params.adapter)} failed"):
+            model = _checker(system.workload(), system.chosen).model
+        return params.model_copy(update={"checker": self.checker.model_copy(update={"model": model})})
+
+    def saved(self) -> dict[str, Any]:
+        fields = super().saved() | {"adapter": portable(self.adapter, self.workdir)}
+        fields["checker"]["model"] = portable(self.checker.model, self.workdir)
+        return fields
+
+    def command_options(self, faults: Sequence[str], out: Path) -> list[str]:
+        more = ["--system", portable(self.adapter, self.workdir), "--model", self.model]
+        for name, value in self.all_options.items():
+            more += ["--option", f"{name}={value}"]
+        return super().command_options(faults, out) + more
+
+
+def params_for(
+    params: Params,
+    system: str,
+    model: str,
+    options: Sequence[str],
+    *,
+    chose_faults: bool = True,
+    adapter_faults: Sequence[str] = (),
+) -> SystemParams:
+    """Validate and return the parameters for a run with this system. Raises ``SystemUnusable``.
+
+    Each option is ``name`` or ``name=value``. Unless ``chose_faults``, only named fault families must be supported.
+    ``adapter_faults`` are the names in ``--faults`` that are not built in.
+    """
+    if sys.platform != "linux":
+        raise SystemUnusable("--system requires Linux, to attribute connections to processes")
+    if system.endswith(SYSTEM_FILES):
+        path = Path(system).resolve()
+        if not path.is_file():
+            raise SystemUnusable(f"{system} does not exist")
+        system = str(path)
+
+    from telegraft.harness.systems.service.adapter import file_warnings  # its HTTP client would slow down every command
+
+    adapter = load(system)
+    if misspelled := next(misspellings(adapter), ""):  # the run would test something else than its author intends
+        raise SystemUnusable(f"{misspelled} If the name is your own, begin it with an underscore")
+    for warning in file_warnings(adapter):
+        print_warning(warning)
+    check_attributes(adapter)
+
+    model = model or adapter.models[0]
+    _check_model(adapter, model)
+    chosen = _parse_options(adapter, options)
+    _check_features(adapter, display_name(system), params)
+    faults = _supported_faults(adapter, params, chose_faults=chose_faults)
+    tiers = _tiers(system)
+    if tiers and params.fault_ports:
+        raise SystemUnusable("the ports of tiers have no names; choose a tier with --targets", "--fault-ports")
+    if tiers and ALL_FAULTS in adapter_faults:
+        faults = tuple(name for name in FAMILIES if name in (*faults, *TIER_FAULTS))
+
+    fields = params.model_dump(include=set(Params.model_fields))
+    fields |= {"adapter": system, "model": model, "options": chosen, "operations": ()}
+    fields |= {"faults": faults, "fault_s": adapter.fault_s, "has_leader": adapter.has_leader, "tiers": tiers}
+    if "operation_timeout_s" not in params.model_fields_set:
+        fields["operation_timeout_s"] = adapter.operation_timeout_s
+    described = SystemParams(**fields)
+    if described.has_jobs and "rate_per_client" not in params.model_fields_set:
+        described = described.model_copy(update={"is_rate_fixed": False})
+    try:
+        described.check_targets()
+    except ValueError as error:
+        raise SystemUnusable(str(error), "--targets") from None
+
+    # The first round checks the adapter's declarations alone, so that an error names the option at fault.
+    for named, at_fault in (((), "--system"), (adapter_faults, "--faults")):
+        try:
+            complete = described.with_adapter_faults(adapter, adapter.faults, named)
+        except ValueError as error:
+            raise SystemUnusable(str(error), at_fault) from error
+    return complete.with_seed(params.seed)
+
+
+def _tiers(system: str) -> dict[str, int]:
+    from telegraft.harness.systems.service.adapter import tier_sizes
+
+    return tier_sizes(load(system)) if system.endswith(".toml") else {}
+
+
+def _check_model(adapter: type[System], model: str) -> None:
+    supported = [name for name in adapter.models if name in WORKLOADS or adapter.workload is not System.workload]
+    if model not in supported:
+        where = words_of(adapter).model_advice.format(", ".join(WORKLOADS))
+        expected = f"; expected one of {', '.join(supported)}" if supported else ""
+        raise SystemUnusable(f"unsupported model {model!r}{expected}. {where}", "--model")
+
+
+def _parse_options(adapter: type[System], options: Sequence[str]) -> dict[str, str]:
+    """Return the value of each ``--option``. A bare name means "true"."""
+    for name, values in option_ranges(adapter).items():
+        if name in options and str(values[0]).lower() not in ("true", "false"):
+            raise SystemUnusable(f"{name} needs a value, as in {name}={values[0]}", "--option")
+
+    chosen = {}
+    for option in options:
+        name, _, value = option.partition("=")
+        chosen[name] = value or "true"
+    return chosen
+
+
+def _check_features(adapter: type[System], name: str, params: Params) -> None:
+    """Raise ``SystemUnusable`` if the run needs a port, a leader or traces that the system lacks."""
+    for port in params.fault_ports:
+        if port not in adapter.ports:
+            raise SystemUnusable(f"unknown port {port!r}; expected any of {', '.join(adapter.ports)}", "--fault-ports")
+    for target in params.targets:
+        if target in ("leader", "follower") and not adapter.has_leader:
+            raise SystemUnusable(f"{name} has no {target}; use minority, majority or all", "--targets")
+    if params.trace and not adapter.capabilities.traces:
+        raise SystemUnusable(f"{name} does not record traces", "--trace")
+
+
+def _supported_faults(adapter: type[System], params: Params, *, chose_faults: bool) -> tuple[str, ...]:
+    """Return the built-in fault families to inject. Those that the user chose must all be supported."""
+    possible = [
+        name for name, family in FAMILIES.items() if family.requires != "disk" or adapter.capabilities.disk_faults
+    ]
+    named = params.faults if chose_faults else params.named_faults
+    if unsupported := [name for name in named if name not in possible]:
+        message = f"this system does not support {', '.join(unsupported)}; expected any of {', '.join(possible)}"
+        raise SystemUnusable(message, "--faults")
+    wanted = (*SYSTEM_FAULTS, *OPTIONAL_FAULTS, *named)
+    return tuple(name for name in params.faults if name in possible and name in wanted)
+
+
+def _check_shape_ranges(workload: Workload) -> None:
+    """Raise ``TypeError`` if a campaign could draw something that is not a shape."""
+    if not isinstance(workload.max_clients, int) or workload.max_clients < 1:
+        raise TypeError(f"`max_clients` must be a positive integer, not {workload.max_clients!r}")
+    for name, values in workload.shape_ranges().items():
+        if name not in Shape.model_fields:
+            raise TypeError(f"`shape_ranges` has {name!r}; expected any of {', '.join(Shape.model_fields)}")
+        if isinstance(values, str) or not isinstance(values, Sequence) or not values:
+            raise TypeError(f"`shape_ranges` must give {name} a non-empty tuple, list or range, not {values!r}")
+        try:
+            for value in values:
+                Shape.model_validate({name: value})
+        except pydantic.ValidationError as invalid:
+            raise TypeError(f"`shape_ranges` has an {describe_invalid_part(invalid)}") from None
+
+
+def _checker(workload: Workload, chosen: Mapping[str, str]) -> Checker:
+    """Return the arguments with which another process can check the workload's history."""
+    model = workload.model
+    has_final_reads = workload.settle_s > 0 and type(workload).read_request is not Workload.read_request
+    if str(model).startswith("eventual-") and not has_final_reads:
+        raise TypeError(f"{model} needs `read_request` and a positive `settle_s`, or a stale read looks like a loss")
+    if not isinstance(model, str):
+        if not isinstance(model, type) or model.__qualname__ != model.__name__:
+            raise TypeError(f"`model` must be a name, or a class at the top level of a module, not {model!r}")
+        module = sys.modules[model.__module__]
+        model = f"{module.__name__ if module.__package__ else module.__file__}:{model.__name__}"
+    options = {name: chosen.get(name, default) for name, default in workload.check_options.items()}
+    return Checker(model=stable_name(model), partition_by=workload.partition_by, options=options)

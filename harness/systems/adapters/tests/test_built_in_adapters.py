@@ -1,0 +1,44 @@
+"""Every built-in adapter starts three real nodes, and starts one of them again after a kill."""
+
+import json
+import pkgutil
+from importlib import import_module
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from telegraft.harness.campaign.track_record.harness_process import run_harness
+from telegraft.harness.systems import System, adapters, registry
+
+SCHEDULE = [{"family": "kill", "target": "follower", "start_s": 3, "duration_s": 1}]
+"""Spares the leader: Redis may lose writes in a failover, and Patroni takes 20 s for one."""
+
+OPTIONS = {"pysyncobj": ["--option", "compact-entries=1000000"]}
+"""A busy machine may depose the leader anyway, and PySyncObj can then lose writes if it sends a snapshot."""
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("name", registry.BUILT_IN)
+def test_cluster_starts_and_survives_the_kill_of_a_node(name):
+    if missing := registry.load(name)().missing():
+        pytest.skip(missing)
+
+    with TemporaryDirectory() as folder:
+        Path(folder).chmod(0o755)  # under root, PostgreSQL runs as another user
+        schedule = Path(folder, "schedule.json")
+        schedule.write_text(json.dumps(SCHEDULE))
+        flags = ["--system", name, "--schedule", str(schedule), "--duration", "10", "--seed", "1"]
+        record = run_harness([*flags, *OPTIONS.get(name, []), "--out", folder, "--no-report"])
+
+    assert record["verdict"] == "valid", record["reason"]
+    assert (record["faults"], record["problems"], record["crashes"]) == ({"kill": 1}, [], [])
+    assert record["system"]["version"]
+
+
+def test_every_adapter_is_in_the_table_from_which_the_tests_start_them():
+    modules = [import_module(found.name) for found in pkgutil.walk_packages(adapters.__path__, f"{adapters.__name__}.")]
+    classes = {value for module in modules for value in vars(module).values() if isinstance(value, type)}
+    defined = {each for each in classes if issubclass(each, System) and each is not System}
+
+    assert defined == {registry.load(name) for name in registry.BUILT_IN if name != "chat"}

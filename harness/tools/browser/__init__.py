@@ -1,1 +1,0 @@
-"""The tests that ``telegraft.harness.tools.browser_check`` runs: scripted walkthroughs, and seeded random sessions."""

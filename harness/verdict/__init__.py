@@ -1,0 +1,1 @@
+"""What a run can find, and how that becomes its verdict. Start at ``decide``."""
