@@ -1,17 +1,17 @@
-"""Reduces evidence to what a claim needs. Every explanation that is minimized by trials uses this module.
+"""Reduces evidence to what a claim needs. The checker, the model checks and the harness all shrink with this module.
 
-``shrink`` removes ever shorter runs of items while a predicate holds, as in delta debugging. Finding k items among n
-takes at most about 2k log2(n) trials, most of them small. ``least`` finds a threshold, such as the length
-of the shortest invalid prefix.
+``shrink`` removes ever shorter chunks of items while a predicate holds, as in delta debugging. Finding k items among n
+takes at most about 2k log2(n) trials, most of them small. ``without_chunks`` lists the same trials in advance, for a
+caller that runs them in parallel. ``least`` finds a threshold, such as the length of the shortest invalid prefix.
 
-Both return only what they were given or what the predicate accepted, so a result is sound even if the predicate is not
-monotone. Neither reads a clock.
+``shrink`` and ``least`` return only what they were given or what the predicate accepted, so a result is sound even if
+the predicate is not monotone. Neither reads a clock.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Generic, NamedTuple, TypeVar
 
 from linearizability.limits import Exhausted
@@ -29,41 +29,60 @@ class Shrunk(NamedTuple, Generic[Item]):
     is_complete: bool
 
 
-def shrink(items: Iterable[Item], holds: Callable[[list[Item]], bool], budget: float = math.inf) -> Shrunk[Item]:
-    """Return a subsequence of ``items`` for which ``holds`` is still true. Earlier items are removed first.
+def shrink(
+    items: Iterable[Item], holds: Callable[[list[Item]], bool], budget: float = math.inf, *, from_end: bool = False
+) -> Shrunk[Item]:
+    """Return a subsequence of ``items`` for which ``holds`` is still true.
 
-    The caller vouches for all ``items`` together. The first trial has none, and the last accepted one is the result.
-    ``budget`` limits the items of all trials together. A predicate with its own measure of work raises ``Exhausted``
-    instead. In both cases, the result is the best so far.
+    Earlier items are removed first, or later ones with ``from_end``. The caller vouches for all ``items`` together. The
+    first trial has none, and the last accepted one is the result. ``budget`` limits the items of all trials together. A
+    predicate with its own measure of work raises ``Exhausted`` instead. In both cases, the result is the best so far.
     """
     kept = list(items)
-
-    def remove_runs(length: int) -> None:
-        nonlocal kept, budget
-        start = 0
-        while start < len(kept):
-            rest = kept[:start] + kept[start + length :]
-            budget -= len(rest)
-            if budget < 0:
-                raise Exhausted("the budget for shrinking was spent")
-            if rest and holds(rest):
-                kept = rest
-            else:
-                start += length
-
     try:
         if not kept or holds([]):
             return Shrunk([], is_complete=True)
 
-        length = len(kept)
-        while length > 1:
-            length = 1 if len(kept) <= FEW_ITEMS else (min(length, len(kept)) + 1) // 2
-            remove_runs(length)
-        if len(kept) <= FEW_ITEMS:
-            remove_runs(2)  # some can only go together, such as an acquire and its release
+        for rest in _removals(kept, from_end):
+            budget -= len(rest)
+            if budget < 0:
+                return Shrunk(kept, is_complete=False)
+            if rest and holds(rest):
+                kept[:] = rest
     except Exhausted:
         return Shrunk(kept, is_complete=False)
     return Shrunk(kept, is_complete=True)
+
+
+def without_chunks(items: Sequence[Item], *, from_end: bool = False) -> Iterator[tuple[Item, ...]]:
+    """Yield the trials that ``shrink`` makes if it accepts none: no items, then all but each half, and so on."""
+    if items:
+        yield ()
+        yield from (tuple(rest) for rest in _removals(list(items), from_end) if rest)
+
+
+def _removals(kept: list[Item], from_end: bool) -> Iterator[list[Item]]:
+    """Yield ``kept`` without each chunk in turn. The caller accepts a trial by copying it into ``kept``."""
+    for length in _chunk_lengths(kept):
+        passed = 0
+        while passed < len(kept):
+            count = len(kept)
+            start = count - passed - length if from_end else passed
+            yield kept[: max(start, 0)] + kept[start + length :]
+
+            # After an accepted trial, the next chunk has moved into the place of the removed one.
+            if len(kept) == count:
+                passed += length
+
+
+def _chunk_lengths(kept: list[Item]) -> Iterator[int]:
+    """Yield the length of the chunks in each round, which depends on how many items are left by then."""
+    length = len(kept)
+    while length > 1:
+        length = 1 if len(kept) <= FEW_ITEMS else (min(length, len(kept)) + 1) // 2
+        yield length
+    if len(kept) <= FEW_ITEMS:
+        yield 2  # some can only go together, such as an acquire and its release
 
 
 def least(holds: Callable[[int], bool], too_low: int, enough: int, guesses: Iterable[int] = ()) -> int:

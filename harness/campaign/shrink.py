@@ -1,7 +1,8 @@
 """Minimizes a failing plan while it still fails in the same way.
 
-Each *pass* proposes simpler plans, the most promising first. A candidate that still fails replaces the plan. A
-candidate may pass by luck, so later rounds make several attempts at each.
+Each *pass* proposes simpler plans, the most promising first. A pass that removes items takes its candidates from
+``linearizability.shrinking``. A candidate that still fails replaces the plan. A candidate may pass by luck, so later
+rounds make several attempts at each.
 
 Candidates run in parallel but are accepted in order, so the result of deterministic runs depends on neither the number
 of jobs nor their speed, unless the time runs out.
@@ -14,25 +15,14 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from itertools import islice
-from typing import Generic, TypeVar
+from typing import Generic
 
 from telegraft.harness.campaign.processes import NoResult, P, R, Runner
-
-T = TypeVar("T")
 
 ATTEMPTS = (1, 2, 4)
 """How many attempts each candidate gets, by round."""
 
 INTERRUPTED = "Shrinking was interrupted."
-
-
-def without_chunks(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
-    """Yield ``items`` without all of them, then without each half, each quarter and so on, as in delta debugging."""
-    size = len(items)
-    while size:
-        for start in reversed(range(0, len(items), size)):
-            yield (*items[:start], *items[start + size :])
-        size = (size + 1) // 2 if size > 1 else 0
 
 
 class BaseShrinker(ABC, Generic[P, R]):

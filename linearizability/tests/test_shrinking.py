@@ -6,7 +6,7 @@ from statistics import median
 import pytest
 
 from linearizability.limits import Exhausted
-from linearizability.shrinking import least, shrink
+from linearizability.shrinking import least, shrink, without_chunks
 
 
 def recorded(holds):
@@ -30,6 +30,18 @@ def test_exactly_the_needed_items_remain_in_their_order():
 
 def test_of_equally_good_items_the_last_remains():
     assert shrink(range(20), bool).items == [19]
+
+
+def test_from_the_end_the_first_of_equally_good_items_remains():
+    assert shrink(range(21), bool, from_end=True).items == [0]
+
+
+@pytest.mark.parametrize("from_end", [False, True])
+def test_the_trials_listed_in_advance_are_those_of_a_predicate_that_accepts_none(from_end):
+    for count in range(12):
+        holds, trials = recorded(lambda rest: False)
+        shrink(range(count), holds, from_end=from_end)
+        assert list(map(list, without_chunks(range(count), from_end=from_end))) == trials
 
 
 def test_of_a_few_items_the_first_goes_even_if_the_second_half_could():

@@ -18,10 +18,11 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from linearizability.shrinking import without_chunks
 from telegraft.harness.campaign.processes import Runner
 from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.real.suspects import MAX_SUSPECTS
-from telegraft.harness.campaign.shrink import BaseShrinker, without_chunks
+from telegraft.harness.campaign.shrink import BaseShrinker
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.timeline import LEAD_IN_S
@@ -85,6 +86,10 @@ def candidates(plan: RunPlan, schedules: Iterable[Iterable[FaultPlan]]) -> Itera
         yield from (replace(each, attempt=attempt) for each in plans if 0 < len(faults_of(each)) <= MAX_SUSPECTS)
 
 
+def _fewer_faults(plan: RunPlan) -> Iterator[tuple[FaultPlan, ...]]:
+    return without_chunks(faults_of(plan), from_end=True)
+
+
 class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
     """Tries ``guesses`` first. ``fits(plan, best)`` says if there is time to run ``plan`` and then measure ``best``."""
 
@@ -98,9 +103,9 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
     ) -> None:
         passes: list[Callable[[RunPlan], Iterable[RunPlan]]] = [
             lambda plan: candidates(plan, map(moved_earlier, guesses)),
-            lambda plan: candidates(plan, map(moved_earlier, (*without_chunks(faults_of(plan)), faults_of(plan)))),
+            lambda plan: candidates(plan, map(moved_earlier, (*_fewer_faults(plan), faults_of(plan)))),
             # Some violations need the state that builds up before the faults.
-            lambda plan: candidates(plan, (*guesses, *without_chunks(faults_of(plan)))),
+            lambda plan: candidates(plan, (*guesses, *_fewer_faults(plan))),
         ]
         super().__init__(plan, outcome, runner, passes)
         self.violation = outcome.violations[0]

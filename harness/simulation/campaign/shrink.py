@@ -13,8 +13,9 @@ from typing import Any
 from msgspec import NODEFAULT
 from msgspec.structs import fields, replace
 
+from linearizability.shrinking import without_chunks
 from telegraft.harness.campaign.processes import Runner
-from telegraft.harness.campaign.shrink import BaseShrinker, without_chunks
+from telegraft.harness.campaign.shrink import BaseShrinker
 from telegraft.harness.simulation.cluster.outcome import Outcome
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.validation import check_plan
@@ -63,7 +64,7 @@ def _shorter_runs(plan: Plan) -> Iterator[Plan]:
 
 
 def _fewer_faults(plan: Plan) -> Iterator[Plan]:
-    return (replace(plan, faults=faults) for faults in without_chunks(plan.faults))
+    return (replace(plan, faults=faults) for faults in without_chunks(plan.faults, from_end=True))
 
 
 def _simpler_fields(plan: Plan) -> Iterator[Plan]:
@@ -89,9 +90,9 @@ def _simpler_fields(plan: Plan) -> Iterator[Plan]:
 def _simpler_values(value: Any, default: Any) -> Iterator[Any]:
     """Yield values between ``default`` and ``value``, the simplest first."""
     if isinstance(value, dict):
-        yield from map(dict, without_chunks(tuple(value.items())))
+        yield from map(dict, without_chunks(tuple(value.items()), from_end=True))
     elif isinstance(value, tuple) and not default:
-        yield from without_chunks(value)
+        yield from without_chunks(value, from_end=True)
     elif value != default:
         yield default
 

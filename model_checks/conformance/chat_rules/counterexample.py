@@ -7,6 +7,8 @@ from contextlib import closing
 from itertools import combinations, permutations, product
 from typing import Any, NamedTuple
 
+from linearizability import shrinking
+from linearizability.limits import Exhausted
 from telegraft.model_checks.conformance.chat_lockstep import Divergence, request_of
 from telegraft.model_checks.conformance.chat_rules import steps
 from telegraft.model_checks.conformance.chat_rules.executor import Executor
@@ -67,46 +69,53 @@ def replay(trace: Sequence[Step]) -> Counterexample | None:
 
 def shrink(failure: Counterexample) -> Counterexample:
     """Remove and simplify steps for as long as the sides still differ."""
-    best = replay(failure.trace)
-    if best is None:
+    replayed = replay(failure.trace)
+    if replayed is None:
         return failure
 
+    best = replayed
     work = 0
-    chunk = len(best.trace)
-    while work < MAX_WORK:
-        for candidate, size in _candidates(list(best.trace), chunk):
-            work += _work_of(candidate)
-            if shorter := replay(candidate):
-                best = shorter
-                chunk = size
-                break
-            if work >= MAX_WORK:
-                break
-        else:
-            return best._replace(is_minimal=True)
-    return best
+
+    def improves(candidate: list[Step]) -> bool:
+        nonlocal best, work
+        if work >= MAX_WORK:
+            raise Exhausted("the budget for shrinking was spent")
+        work += _work_of(candidate)
+        found = replay(candidate)
+
+        # The best trace ends before the last step if an earlier candidate differed sooner.
+        if found is None or len(found.trace) > len(best.trace):
+            return False
+        best = found
+        return True
+
+    if not best.trace:  # the state machine did not start
+        return best._replace(is_minimal=True)
+
+    *earlier, last = best.trace
+    shrinking.shrink(earlier, lambda rest: improves([*rest, last]), from_end=True)
+    try:
+        while any(map(improves, _candidates(list(best.trace)))):
+            pass
+    except Exhausted:
+        return best
+    return best._replace(is_minimal=True)
 
 
-def _candidates(trace: list[Step], chunk: int) -> Iterator[tuple[list[Step], int]]:
-    """Yield simpler traces, the boldest first, each with the size of the chunks to remove next."""
+def _candidates(trace: list[Step]) -> Iterator[list[Step]]:
+    """Yield traces with a simpler step, fewer steps or fewer users, and with the later steps adjusted to the change."""
     last = len(trace) - 1
-    while chunk:
-        for end in range(last, 0, -chunk):
-            yield trace[: max(end - chunk, 0)] + trace[end:], chunk
-        chunk //= 2
-
     for at, step in enumerate(trace):
         replacements = [[simpler] for simpler in _simplifications(step)]
         if at < last:
             replacements.insert(0, [])
         for replacement, following in product(replacements, _renumberings(trace[at + 1 :])):
-            yield trace[:at] + replacement + following, 1
+            yield trace[:at] + replacement + following
     if len(trace) <= MAX_PAIRED_STEPS:
         for pair in combinations(range(last), 2):
-            yield [step for at, step in enumerate(trace) if at not in pair], 1
+            yield [step for at, step in enumerate(trace) if at not in pair]
         for merged in _with_one_actor_fewer(trace):
-            for renumbered in _renumberings(merged):
-                yield renumbered, 1
+            yield from _renumberings(merged)
 
 
 def _renumberings(trace: list[Step]) -> Iterator[list[Step]]:
