@@ -32,6 +32,7 @@ def render(
     *,
     warnings: Sequence[str] = (),
     more_facts: Sequence[tuple[str, str]] = (),
+    more_style: str = "",
 ) -> str:
     """Return the report as one HTML document. ``time`` is a label and seconds; ``sections_html`` follows the banner."""
     parts = [
@@ -48,7 +49,7 @@ def render(
         f"Telegraft, {brand}",
         "\n".join(filter(None, parts)),
         footer="Generated from the run’s verdict.json.",
-        style=stylesheet("report.css"),
+        style=stylesheet("report.css") + more_style,
         script=asset("copy.js"),
     )
 

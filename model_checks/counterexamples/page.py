@@ -14,14 +14,15 @@ from linearizability.report import html_document
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, document, sentence
 from linearizability.verdict import Verdict
+from telegraft.model_checks.counterexamples import sequence_diagram
 from telegraft.model_checks.counterexamples.annotated_trace import Arrow, Step, Trace
 from telegraft.model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
 from telegraft.model_checks.counterexamples.path_file import MODEL_FILE
 from telegraft.model_checks.counterexamples.property_results import Outcome, Status
-from telegraft.model_checks.counterexamples.sequence_diagram import draw
 from telegraft.model_checks.counterexamples.spec_introspection import Narration
 from telegraft.model_checks.counterexamples.state_diff import Change, ChangeKind
 from telegraft.model_checks.counterexamples.text import as_text, ending, opening, status_when
+from telegraft.model_checks.counterexamples.trace_diagram import draw
 from telegraft.spec.language import Eventually
 
 ABOUT_ROWS = "How to read the diagram: each step has a row, and time runs downward."
@@ -44,7 +45,7 @@ def asset(name: str) -> str:
 
 def style() -> str:
     """Return the stylesheet, which the state browser also uses."""
-    return html_document.stylesheet("trace.css", __package__)
+    return html_document.stylesheet("trace.css", __package__) + sequence_diagram.style()
 
 
 def render(trace: Trace, path_file: str | None) -> str:

@@ -1,40 +1,32 @@
-"""Draws a trace as an SVG sequence diagram: one lane per server, one row per step, one arrow per message.
+"""Draws the sequence diagrams of the model checker and the simulator: lanes, a row per step, an arrow per message.
 
-Each message gets its own line within a row, so labels never overlap. Text is not measured; labels are truncated to a
-number of monospaced columns. The lane headings are a separate drawing, so they stay visible while the rows scroll.
-``page.how_to_read`` explains the symbols.
+A row is HTML, with a number, a caption and its own SVG of the lanes. An arrow belongs to the row that sends it and may
+extend over later rows, so rows have known heights in the wide layout. In the compact layout, captions wrap, and an
+arrow must end in its own row. Each message gets its own line within a row, so labels never overlap. Text is not
+measured; labels are truncated to a number of monospaced columns.
+
+All text is escaped here. A page that shows a diagram includes ``style()``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
 from itertools import count
-from typing import Any
+from typing import NamedTuple
 
 from linearizability.report.formatting import escaped, shortened, visible
-from telegraft.model_checks.counterexamples.annotated_trace import Step, Trace
-from telegraft.model_checks.counterexamples.message_tracking import Flight
-from telegraft.model_checks.counterexamples.notation import action_name, brief_text, fields_of
-from telegraft.model_checks.counterexamples.spec_introspection import Log
+from linearizability.report.html_document import asset
 
-LABEL_COLUMNS = 33
-"""Width of a step's label, left of the lanes."""
+CAPTION_COLUMNS = 33
+"""Width of a caption in the wide layout."""
 
-CHARACTER_WIDTH = 7.2
-"""Width of a character at font size 12: 0.6 em in all common monospaced fonts."""
+CAPTION_END = 292
+"""Where the captions end in the wide layout; must match the stylesheet."""
 
-NUMBER_WIDTH = 54
-LEFT = NUMBER_WIDTH + LABEL_COLUMNS * CHARACTER_WIDTH + 18
-"""The position of the first lane. No arrow goes to the left of it."""
-
-LANE_GAP = 162
 ARROW_COLUMNS = 22
 """The width of an arrow's label, which ends before the next lane."""
 
 NAME_COLUMNS = 20
-RIGHT_MARGIN = 74
-"""Margin right of the last lane, for half of its name."""
 
 WIDE_RIGHT_MARGIN = 166
 """The right margin if the last lane sends messages to itself, for their labels."""
@@ -44,14 +36,12 @@ LINE = 17
 """Vertical distance between two messages of a row; a label fits in between."""
 
 ROW_PADDING = 13
-BOTTOM_MARGIN = 20
-"""Margin below the last row."""
 
 ENTRY = 17
 """Width of the box of one entry."""
 
 MAX_ENTRIES = 8
-"""Number of log entries that fit between two lanes. Longer logs show their last entries."""
+"""Number of log entries that fit between two lanes."""
 
 ENTRY_COLUMNS = 2
 LOG_HEIGHT = 24
@@ -60,184 +50,239 @@ LOG_HEIGHT = 24
 STUB = 70
 """Length of the stub of a message that never arrives."""
 
-BACKGROUND_WIDTH = 4000
-"""Width of the background of a row: the page may give the drawing more room than it needs."""
-
 LOOP_X = 13
 BULGE = 46
-"""How far the arrow of a server's message to itself extends from the lane."""
+"""How far the arrow of a lane's message to itself extends from the lane."""
 
 
-NO_LOG = Log((), 0)
-"""The assumed log before the first state, so that empty logs are not drawn there."""
+class Layout(NamedTuple):
+    """A CSS class, and the horizontal distances in pixels."""
+
+    css_class: str
+    left_margin: int
+    lane_gap: int
+    right_margin: int
 
 
-@dataclass(slots=True)
-class _Row:
-    top: float
-    height: float
-    arrivals: dict[int, float]  # position of the flight -> y of its end here
-    departures: dict[int, float]
-    logs: dict[int, Log]
+WIDE = Layout("wide", left_margin=18, lane_gap=162, right_margin=74)
+"""Has room for labels and logs between the lanes. Short captions stand on the left."""
 
-    @property
-    def middle(self) -> float:
-        return self.top + ROW_PADDING
+COMPACT = Layout("compact", left_margin=15, lane_gap=30, right_margin=15)
+"""Has room for many lanes with short names. Captions of any length stand on the right."""
+
+
+class Entry(NamedTuple):
+    label: str
+    is_committed: bool
+
+
+class LaneLog(NamedTuple):
+    """Up to ``MAX_ENTRIES`` boxes on a lane, at the bottom of a row."""
+
+    lane: int
+    entries: Sequence[Entry]
+    tooltip: str
+
+
+class Row(NamedTuple):
+    """A step. Lanes and rows are referred to by their positions, from 0."""
+
+    caption: str
+    marked_lanes: Sequence[int] = ()
+    symbol: str = ""
+    """The character that marks the lanes, or "" for a dot."""
+    css_class: str = ""
+    time: str = ""
+    tooltip: str = ""
+    url: str = ""
+    logs: Sequence[LaneLog] = ()
+
+
+class Message(NamedTuple):
+    """An arrow between two lanes. It is a stub if the message neither arrives, nor is lost, nor is read."""
+
+    source: int
+    dest: int
+    sent_at: int
+    arrived_at: int | None = None
+    lost_at: int | None = None
+    readings: Sequence[int] = ()
+    """The rows that read the message and leave it in flight."""
+    is_copy: bool = False
+    """Whether the network made it, so that it starts between the lanes."""
+    label: str = ""
+    tooltip: str = ""
+
+    def has_end_in(self, row: int) -> bool:
+        return row in (self.arrived_at, self.lost_at, *self.readings)
+
+
+class _Place(NamedTuple):
+    """The vertical position of a row."""
+
+    top: int
+    height: int
+    arrivals: dict[int, int]  # position of the message -> y of its end here
+    departures: dict[int, int]
+
+
+def style() -> str:
+    return asset("sequence_diagram.css", __package__)
 
 
 class Diagram:
-    """The layout and SVG of one trace. ``link`` returns the URL of a step."""
+    """A diagram whose rows are numbered from ``first_number``. The last row returns to the row ``loops_to``, if any."""
 
-    def __init__(self, trace: Trace, link: Callable[[int], str]) -> None:
-        self._trace = trace
-        self._link = link
-        self._lanes = {id_: LEFT + position * LANE_GAP for position, (id_, _) in enumerate(trace.lanes)}
-        self._rows = list(self._layout())
-        last = trace.lanes[-1][0] if trace.lanes else None
-        to_itself = any(trace.narration.ends(flight.message) == (last, last) for flight in trace.flights)
-        right = WIDE_RIGHT_MARGIN if to_itself else RIGHT_MARGIN
-        self.width = LEFT + max(len(trace.lanes) - 1, 0) * LANE_GAP + right
-        self.height = self._rows[-1].top + self._rows[-1].height + BOTTOM_MARGIN
+    def __init__(
+        self,
+        layout: Layout,
+        lanes: Sequence[str],
+        rows: Sequence[Row],
+        messages: Sequence[Message],
+        *,
+        first_number: int = 0,
+        loops_to: int | None = None,
+    ) -> None:
+        self._layout = layout
+        self._lanes = lanes
+        self._rows = rows
+        self._messages = messages
+        self._first_number = first_number
+        self._loops_to = loops_to
+        self._places = list(self._place_rows())
 
-    def _layout(self) -> Iterator[_Row]:
-        top = 0.0
-        shown: dict[int, Log] = {}
-        last = len(self._trace.steps)
-        flights = list(enumerate(self._trace.flights))
-        for number in range(last + 1):
-            arriving = [at for at, each in flights if number in (each.arrived_at, each.lost_at, *each.readings)]
-            departing = [at for at, each in flights if each.sent_at == number]
-            lines = count(top + ROW_PADDING, LINE)
-            arrivals = {position: next(lines) for position in arriving}
-            departures = {position: next(lines) for position in departing}
-            height = ROW_PADDING * 2 + max(len(arriving) + len(departing) - 1, 0) * LINE
-            logs = self._trace.narration.logs(self._trace.path.states[number])
-            changed = {i: log for i, log in logs.items() if shown.get(i, NO_LOG) != log or number == last}
-            shown = logs
-            height += LOG_HEIGHT if changed else 0
-            yield _Row(top, height, arrivals, departures, changed)
+        last = max(len(lanes) - 1, 0)
+        to_itself = any(message.source == message.dest == last for message in messages)
+        self._width = self._x(last) + (WIDE_RIGHT_MARGIN if to_itself else layout.right_margin)
+
+    def _x(self, lane: int) -> int:
+        return self._layout.left_margin + lane * self._layout.lane_gap
+
+    def _place_rows(self) -> Iterator[_Place]:
+        top = 0
+        messages = list(enumerate(self._messages))
+        for at, row in enumerate(self._rows):
+            arriving = [position for position, each in messages if each.has_end_in(at)]
+            departing = [position for position, each in messages if each.sent_at == at]
+
+            # A message that arrives in the row that sends it takes one line, so its arrow is horizontal.
+            lines = dict(zip(dict.fromkeys(arriving + departing), count(top + ROW_PADDING, LINE)))
+            arrivals = {position: lines[position] for position in arriving}
+            departures = {position: lines[position] for position in departing}
+
+            height = ROW_PADDING * 2 + max(len(lines) - 1, 0) * LINE
+            if row.logs:
+                height += LOG_HEIGHT
+            yield _Place(top, height, arrivals, departures)
             top += height
 
-    def svg(self) -> str:
-        """Return the diagram as two SVG elements: the server names that head the columns, then one row per step."""
+    def html(self) -> str:
+        """Return the diagram as a scrollable box: the names of the lanes, then the rows."""
         names = "".join(
-            f'<text x="{_n(self._lanes[id_])}" y="21" text-anchor="middle">{_truncate(name, NAME_COLUMNS)}</text>'
-            for id_, name in self._trace.lanes
+            f'<text x="{self._x(lane)}" y="21" text-anchor="middle">{_truncate(name, NAME_COLUMNS)}</text>'
+            for lane, name in enumerate(self._lanes)
         )
-        what = f"sequence diagram of {len(self._trace.steps)} steps"
-        parts = [self._open("heads", HEADING_HEIGHT, ""), names, "</svg>"]
-        parts += [self._open("rows", self.height, f' role="img" aria-label="{what}"')]
-        parts += [self._row(number, row) for number, row in enumerate(self._rows)]
-        parts += [
-            f'<line class="lane" x1="{_n(x)}" y1="0" x2="{_n(x)}" y2="{_n(self.height)}"/>'
-            for x in self._lanes.values()
-        ]
-        parts += [self._loop()]
-        parts += [self._flight(position, flight) for position, flight in enumerate(self._trace.flights)]
-        parts += [self._actor(step) for step in self._trace.steps]
-        parts += [self._log(row, i, log) for row in self._rows for i, log in row.logs.items()]
-        return "".join(parts) + "</svg>"
+        heads = f'<div class="heads"><b></b>{self._svg(HEADING_HEIGHT, names)}<p></p></div>'
+        rows = "".join(f"<li>{self._row(at, row)}</li>" for at, row in enumerate(self._rows))
+        content = f'<div>{heads}<ol aria-label="sequence diagram">{rows}</ol></div>'
+        return f'<div class="diagram {self._layout.css_class}" tabindex="0">{content}</div>'
 
-    def _open(self, name: str, height: float, more: str) -> str:
-        size = f'width="{_n(self.width)}" height="{_n(height)}" viewBox="0 0 {_n(self.width)} {_n(height)}"'
-        size += ' preserveAspectRatio="xMinYMin"'
-        return f'<svg class="{name}" {size}{more}>'
+    def _svg(self, height: int, shapes: str) -> str:
+        return f'<svg width="{self._width}" height="{height}" aria-hidden="true">{shapes}</svg>'
 
-    def _row(self, number: int, row: _Row) -> str:
-        step = self._trace.steps[number - 1] if number else None
-        words = self._trace.origin if step is None else step.words
-        if step is not None and len(words) > LABEL_COLUMNS:
-            words = action_name(step.action)
-        kind = "row broken" if step is not None and step.violated else "row"
-        y = row.middle + 4
-        back = f'<rect x="0" y="{_n(row.top)}" width="{BACKGROUND_WIDTH}" height="{_n(row.height)}"/>'
-        tooltip = "" if step is None else f"<title>{escaped(f'{number}  {step.headline()}')}</title>"
-        label = (
-            f'<text class="number" x="{NUMBER_WIDTH - 12}" y="{_n(y)}" text-anchor="end">{number}</text>'
-            f'<text x="{NUMBER_WIDTH}" y="{_n(y)}">{_truncate(words, LABEL_COLUMNS)}</text>'
-        )
-        href = escaped(self._link(number))
-        lane = self._lanes.get(step.actor_id, LEFT) if step is not None else LEFT
-        data = f'data-step="{number}" data-lane="{_n(lane)}"'
-        return f'<a class="{kind}" {data} href="{href}">{tooltip}{back}{label}</a>'
+    # --- rows: y is measured from the top of the row ------------------------------------------------------------------
 
-    def _actor(self, step: Step) -> str:
-        x = self._lanes.get(step.actor_id)
-        if x is None:
-            return ""
-        kind = "actor broken" if step.violated else "actor"
-        return f'<circle class="{kind}" cx="{_n(x)}" cy="{_n(self._rows[step.number].middle)}" r="4.5"/>'
+    def _row(self, at: int, row: Row) -> str:
+        place = self._places[at]
+        shapes = [f'<line class="lane" x1="{x}" x2="{x}" y2="100%"/>' for x in map(self._x, range(len(self._lanes)))]
+        shapes += [self._message(position) for position in place.departures]
+        shapes += [self._mark(row, lane) for lane in row.marked_lanes]
+        shapes += [self._log(place, log) for log in row.logs]
 
-    def _log(self, row: _Row, server: int, log: Log) -> str:
-        if server not in self._lanes:
-            return ""
-        shown = list(enumerate(log.entries, 1))[-MAX_ENTRIES:]
-        y = row.top + row.height - LOG_HEIGHT + 2
-        x = self._lanes[server] - ENTRY * max(len(shown), 1) / 2
-        if not shown:
-            return f'<text class="entry" x="{_n(x + ENTRY / 2)}" y="{_n(y + 12)}" text-anchor="middle">empty</text>'
-        boxes = "".join(
-            f'<rect class="entry{" committed" if index <= log.committed else ""}" x="{_n(x + ENTRY * offset)}" '
-            f'y="{_n(y)}" width="{ENTRY}" height="16"/><text class="entry" x="{_n(x + ENTRY * (offset + 0.5))}" '
-            f'y="{_n(y + 12)}" text-anchor="middle">{_truncate(_entry_label(entry), ENTRY_COLUMNS)}</text>'
-            for offset, (index, entry) in enumerate(shown)
-        )
-        listing = ", ".join(f"{index}: {brief_text(entry)}" for index, entry in shown)
-        return f'<g class="log"><title>{escaped(f"log, {listing}")}</title>{boxes}</g>'
+        number = self._first_number + at
+        time = f"<time>{escaped(row.time)}</time> " if row.time else ""
+        caption = _truncate(row.caption, CAPTION_COLUMNS) if self._layout is WIDE else escaped(row.caption)
+        cells = f"<b>{number}</b>{self._svg(place.height, ''.join(shapes))}<p>{time}{caption}</p>"
+        if at == self._loops_to:
+            cells += self._loop(place)
 
-    def _loop(self) -> str:
-        path = self._trace.path
-        if path.loop is None:
-            return ""
-        top = self._rows[path.loop].middle
-        bottom = self._rows[-1].middle
-        if path.stutters:
-            top = bottom - ROW_PADDING
-            turn = f"M{LOOP_X + 9} {_n(bottom + 4)}h-9v-{_n(bottom - top + 4)}h9"
-        else:
-            turn = f"M{LOOP_X + 9} {_n(bottom)}h-9V{_n(top)}h9"
-        head = f"M{LOOP_X + 4} {_n(top - 4)}l6 4l-6 4z"
-        return f'<path class="loop" d="{turn}"/><path class="loop-head" d="{head}"/>'
+        attributes = f'class="{_classes("row", row.css_class)}"'
+        if row.tooltip:
+            attributes += f' title="{escaped(row.tooltip)}"'
+        if not row.url:
+            return f"<div {attributes}>{cells}</div>"
 
-    # --- messages -------------------------------------------------------------------------------------------------
+        # A page's script uses the data to scroll to a step.
+        x = CAPTION_END + self._x(min(row.marked_lanes, default=0))
+        return f'<a {attributes} data-step="{number}" data-lane="{x}" href="{escaped(row.url)}">{cells}</a>'
 
-    def _flight(self, position: int, flight: Flight) -> str:
-        ends = self._trace.narration.ends(flight.message)
-        if ends is None:
-            return ""
+    def _mark(self, row: Row, lane: int) -> str:
+        x = self._x(lane)
+        if row.symbol:
+            return f'<text class="symbol" x="{x}" y="{ROW_PADDING + 5}">{escaped(row.symbol)}</text>'
+        return f'<circle class="{_classes("actor", row.css_class)}" cx="{x}" cy="{ROW_PADDING}" r="4.5"/>'
 
-        source = self._lanes[ends[0]]
-        dest = self._lanes[ends[1]]
-        start_y = self._rows[flight.sent_at].departures[position]
+    def _log(self, place: _Place, log: LaneLog) -> str:
+        y = place.height - LOG_HEIGHT + 2
+        if not log.entries:
+            return f'<text class="entry" x="{self._x(log.lane)}" y="{y + 12}">empty</text>'
+
+        left = self._x(log.lane) - ENTRY * len(log.entries) / 2
+        boxes = []
+        for offset, entry in enumerate(log.entries):
+            x = left + ENTRY * offset
+            kind = "entry committed" if entry.is_committed else "entry"
+            label = _truncate(entry.label, ENTRY_COLUMNS)
+            boxes.append(f'<rect class="{kind}" x="{_n(x)}" y="{y}" width="{ENTRY}" height="16"/>')
+            boxes.append(f'<text class="entry" x="{_n(x + ENTRY / 2)}" y="{y + 12}">{label}</text>')
+        return f'<g class="log"><title>{escaped(log.tooltip)}</title>{"".join(boxes)}</g>'
+
+    def _loop(self, place: _Place) -> str:
+        """Draw the arrow from the last row back to this one, left of the numbers."""
+        top = ROW_PADDING
+        bottom = self._places[-1].top - place.top + ROW_PADDING
+        if bottom == top:
+            top = 0
+            bottom += 4
+        turn = f'<path class="loop" d="M{LOOP_X + 9} {bottom}h-9V{top}h9"/>'
+        head = f'<path class="loop-head" d="M{LOOP_X + 4} {top - 4}l6 4l-6 4z"/>'
+        return f'<svg class="gutter" width="{LOOP_X + 10}" height="{place.height}">{turn}{head}</svg>'
+
+    def _message(self, position: int) -> str:
+        message = self._messages[position]
+        sender = self._places[message.sent_at]
+        source = self._x(message.source)
+        dest = self._x(message.dest)
         half = source + BULGE if source == dest else (source + dest) / 2
-        start_x = source if flight.copy_of is None else half
+        start_x = half if message.is_copy else source
+        start_y = sender.departures[position] - sender.top
 
-        drawn: list[str] = []
-        for number in flight.readings:
-            drawn.append(self._line(start_x, start_y, dest, self._rows[number].arrivals[position], "arrow reading"))
-        if flight.arrived_at is not None:
-            y = self._rows[flight.arrived_at].arrivals[position]
-            drawn.append(self._line(start_x, start_y, dest, y, "arrow"))
-        elif flight.lost_at is not None:
-            y = self._rows[flight.lost_at].arrivals[position]
-            drawn.append(self._line(start_x, start_y, half, y, "arrow lost", head=False))
+        def y_in(row: int) -> int:
+            return self._places[row].arrivals[position] - sender.top
+
+        drawn = [_line(start_x, start_y, dest, y_in(row), "arrow reading") for row in message.readings]
+        if message.arrived_at is not None:
+            drawn.append(_line(start_x, start_y, dest, y_in(message.arrived_at), "arrow"))
+        elif message.lost_at is not None:
+            y = y_in(message.lost_at)
+            drawn.append(_line(start_x, start_y, half, y, "arrow lost", head=False))
             drawn.append(f'<path class="cross" d="M{_n(half - 5)} {_n(y - 5)}l10 10m0 -10l-10 10"/>')
-        elif not flight.readings:
+        elif not message.readings:
             towards = start_x + (STUB if dest >= start_x else -STUB)
-            drawn.append(self._line(start_x, start_y, towards, start_y + STUB / 5, "arrow open", head=False))
+            drawn.append(_line(start_x, start_y, towards, start_y + STUB / 5, "arrow open", head=False))
 
-        label = self._trace.narration.label(flight.message)
-        content = self._trace.narration.content(flight.message)
-        full = content if content.startswith(label) else f"{label}: {content}"
-        lines = "".join(drawn) + _label(start_x, start_y, dest, label)
-        return f'<g class="flight"><title>{escaped(full)}</title>{lines}</g>'
+        if message.label:
+            drawn.append(_label(start_x, start_y, dest, message.label))
+        tooltip = f"<title>{escaped(message.tooltip)}</title>" if message.tooltip else ""
+        return f'<g class="flight">{tooltip}{"".join(drawn)}</g>'
 
-    def _line(self, x1: float, y1: float, x2: float, y2: float, kind: str, *, head: bool = True) -> str:
-        if x1 == x2:
-            curve = f"M{_n(x1)} {_n(y1)}C{_n(x1 + BULGE)} {_n(y1)} {_n(x2 + BULGE)} {_n(y2)} {_n(x2)} {_n(y2)}"
-            return f'<path class="{kind}" d="{curve}"/>' + (_arrowhead(x2 + BULGE, y2, x2, y2) if head else "")
-        line = f'<path class="{kind}" d="M{_n(x1)} {_n(y1)}L{_n(x2)} {_n(y2)}"/>'
-        return line + (_arrowhead(x1, y1, x2, y2) if head else "")
+
+def _line(x1: float, y1: float, x2: float, y2: float, kind: str, *, head: bool = True) -> str:
+    if x1 == x2:
+        curve = f"M{_n(x1)} {_n(y1)}C{_n(x1 + BULGE)} {_n(y1)} {_n(x2 + BULGE)} {_n(y2)} {_n(x2)} {_n(y2)}"
+        return f'<path class="{kind}" d="{curve}"/>' + (_arrowhead(x2 + BULGE, y2, x2, y2) if head else "")
+    line = f'<path class="{kind}" d="M{_n(x1)} {_n(y1)}L{_n(x2)} {_n(y2)}"/>'
+    return line + (_arrowhead(x1, y1, x2, y2) if head else "")
 
 
 def _arrowhead(x1: float, y1: float, x2: float, y2: float) -> str:
@@ -251,12 +296,6 @@ def _arrowhead(x1: float, y1: float, x2: float, y2: float) -> str:
         f"{_n(x2)},{_n(y2)} {_n(back_x - 4 * uy)},{_n(back_y + 4 * ux)} {_n(back_x + 4 * uy)},{_n(back_y - 4 * ux)}"
     )
     return f'<polygon class="head" points="{points}"/>'
-
-
-def _entry_label(entry: Any) -> str:
-    """Return the label of a log entry in the diagram: its term, or its first field if it has no term."""
-    fields = fields_of(entry) or {"": entry}
-    return brief_text(fields.get("term", next(iter(fields.values()), "")))
 
 
 def _label(x: float, y: float, dest: float, label: str) -> str:
@@ -275,6 +314,5 @@ def _n(number: float) -> str:
     return f"{number:.1f}".removesuffix(".0")
 
 
-def draw(trace: Trace, link: Callable[[int], str] = "#step-{}".format) -> str:
-    """Return the diagram of a trace as a scrollable HTML box."""
-    return f'<div class="diagram" tabindex="0">{Diagram(trace, link).svg()}</div>'
+def _classes(first: str, more: str) -> str:
+    return escaped(f"{first} {more}".rstrip())

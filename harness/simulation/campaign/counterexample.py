@@ -13,12 +13,12 @@ import msgspec
 from linearizability.report.formatting import escaped, plural, visible
 from telegraft.harness.simulation.campaign.relevant_events import relevant_events
 from telegraft.harness.simulation.cluster.outcome import Event, Failure, Outcome
+from telegraft.model_checks.counterexamples.sequence_diagram import COMPACT, Diagram, Message, Row
 
 MARKS = {"fault": "✕", "heal": "○", "node": "●", "leader": "★", "operator": "◆", "internal": "▫", "client": "●"}
 LEGEND = "✕ fault, ○ recovery, ★ new leader, ◆ operator, ▫ inside a node, ● node or client, → request"
 
 LANE_COLUMNS = 4
-LANE_PX = 30
 TEXT_COLUMNS = 110
 
 
@@ -57,7 +57,7 @@ def _abbreviated(client: str) -> str:
     return client[0] + digits[-2:]
 
 
-class _Diagram:
+class _Lanes:
     """Assigns the lanes: clients on the left, then nodes."""
 
     def __init__(self, events: tuple[Event, ...]) -> None:
@@ -87,33 +87,6 @@ class _Diagram:
             cells[lane * LANE_COLUMNS] = MARKS[event.kind]
         return "".join(cells)
 
-    def svg_heading(self) -> str:
-        """Draw the names of the lanes."""
-        labels = [f'<text x="{_center_px(lane)}" y="19">{escaped(name)}</text>' for lane, name in enumerate(self.names)]
-        return self._svg(labels)
-
-    def svg_row(self, event: Event) -> str:
-        """Return one row of the sequence diagram as SVG: a vertical line per lane, and the event's arrow and marks."""
-        parts = []
-        for lane in range(len(self.names)):
-            x = _center_px(lane)
-            parts.append(f'<line x1="{x}" x2="{x}" y2="100%"/>')
-
-        if arrow := self.arrow(event):
-            client, node = arrow
-            arrowhead = "m-7 -4l7 4l-7 4"
-            parts.append(f'<path d="M{_center_px(client)} 15H{_center_px(node)}{arrowhead}"/>')
-        for lane in self.marks(event):
-            parts.append(f'<text x="{_center_px(lane)}" y="20">{MARKS[event.kind]}</text>')
-        return self._svg(parts)
-
-    def _svg(self, parts: list[str]) -> str:
-        return f'<svg width="{len(self.names) * LANE_PX}" height="30" aria-hidden="true">{"".join(parts)}</svg>'
-
-
-def _center_px(lane: int) -> int:
-    return lane * LANE_PX + LANE_PX // 2
-
 
 def _time(event: Event) -> str:
     if event.end_s > event.time_s:
@@ -126,14 +99,14 @@ def events_as_text(events: tuple[Event, ...]) -> str:
     if not events:
         return ""
 
-    diagram = _Diagram(events)
+    lanes = _Lanes(events)
     heading = "time (s)"
     width = max(len(heading), *(len(_time(event)) for event in events))
-    lanes = "".join(name.ljust(LANE_COLUMNS) for name in diagram.names)
+    names = "".join(name.ljust(LANE_COLUMNS) for name in lanes.names)
 
-    lines = [f"     {heading:{width}}  {lanes}".rstrip()]
+    lines = [f"     {heading:{width}}  {names}".rstrip()]
     for number, event in enumerate(events, 1):
-        lines.append(f"{number:3}. {_time(event):{width}}  {diagram.text_row(event)}{visible(event.text)}")
+        lines.append(f"{number:3}. {_time(event):{width}}  {lanes.text_row(event)}{visible(event.text)}")
     return "\n".join(lines)
 
 
@@ -151,19 +124,25 @@ def as_text(example: Counterexample) -> str:
     return "\n\n".join(paragraph.rstrip() for paragraph in paragraphs if paragraph)
 
 
+def _events_as_html(events: tuple[Event, ...]) -> str:
+    lanes = _Lanes(events)
+    rows = []
+    requests = []
+    for at, event in enumerate(events):
+        rows.append(Row(event.text, lanes.marks(event), MARKS[event.kind], event.kind, time=f"{_time(event)} s"))
+        if arrow := lanes.arrow(event):
+            requests.append(Message(*arrow, sent_at=at, arrived_at=at))
+    return Diagram(COMPACT, lanes.names, rows, requests, first_number=1).html()
+
+
 def as_html(example: Counterexample) -> str:
     """Format a counterexample as HTML: a sequence diagram of its events, followed by the violated property."""
-    diagram = _Diagram(example.events)
     failure = example.failure
-    rows = []
+    diagram = ""
     legend = ""
     if example.events:
-        rows.append(f'<li class="lanes"><b></b>{diagram.svg_heading()}</li>')
+        diagram = _events_as_html(example.events)
         legend = f'<p class="note">{escaped(LEGEND)}. {example.omission()}</p>'
 
-    for number, event in enumerate(example.events, 1):
-        text = f"<p><time>{_time(event)} s</time> {escaped(event.text)}</p>"
-        rows.append(f'<li class="{event.kind}"><b>{number}</b>{diagram.svg_row(event)}{text}</li>')
-
     contradiction = f'<p class="reason"><b>{escaped(failure.property)}:</b> {escaped(failure.detail)}</p>'
-    return f'<div class="core-scroll"><ol class="sequence">{"".join(rows)}</ol>{contradiction}</div>{legend}'
+    return f'<div class="core-scroll">{diagram}{contradiction}</div>{legend}'

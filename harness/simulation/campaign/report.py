@@ -18,6 +18,7 @@ from telegraft.harness.campaign.seeds import load_summary
 from telegraft.harness.simulation.campaign.campaign import Summary
 from telegraft.harness.simulation.campaign.counterexample import Counterexample, as_html
 from telegraft.harness.simulation.code_coverage import CodeCoverage, Gap
+from telegraft.model_checks.counterexamples import sequence_diagram
 
 
 def write_report(folder: Path) -> Path:
@@ -38,6 +39,7 @@ def render(summary: Summary) -> str:
         time,
         sections_html=example + _retired(summary),
         coverage_html=code,
+        more_style=sequence_diagram.style(),
     )
 
 

@@ -26,8 +26,8 @@ from telegraft.model_checks.counterexamples.page import (
     step_body,
 )
 from telegraft.model_checks.counterexamples.property_results import Outcome
-from telegraft.model_checks.counterexamples.sequence_diagram import draw
 from telegraft.model_checks.counterexamples.spec_introspection import Narration
+from telegraft.model_checks.counterexamples.trace_diagram import draw
 from telegraft.model_checks.explorer.result import Path
 
 MAX_NEXT_STEPS = 400

@@ -16,11 +16,12 @@ from linearizability.report import formatting as markup
 from telegraft.model_checks.counterexamples.annotated_trace import Trace, build_trace
 from telegraft.model_checks.counterexamples.page import asset, render
 from telegraft.model_checks.counterexamples.path_file import dumps
-from telegraft.model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, LABEL_COLUMNS, Diagram
+from telegraft.model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, CAPTION_COLUMNS
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.counterexamples.tests import hostile, lock
 from telegraft.model_checks.counterexamples.tests.golden_traces import TRACES, golden_trace
 from telegraft.model_checks.counterexamples.tests.html_parser import Document, check_harmless
+from telegraft.model_checks.counterexamples.trace_diagram import draw
 from telegraft.model_checks.explorer.result import Path
 
 
@@ -144,14 +145,14 @@ def test_losses_copies_and_messages_in_flight_are_drawn() -> None:
 
 def test_the_drawing_keeps_within_its_frame_and_its_labels_within_their_room() -> None:
     story, _ = hostile_trace()
-    document = Document(Diagram(story, "#step-{}".format).svg())
-    _, rows = document.of("svg")
-    width, height = float(rows["width"] or 0), float(rows["height"] or 0)
+    document = Document(draw(story))
+    width = min(float(svg["width"] or 0) for svg in document.of("svg"))
+    height = min(float(svg["height"] or 0) for svg in document.of("svg"))
     for line in document.of("circle"):
         assert 0 <= float(line["cx"] or -1) <= width
         assert 0 <= float(line["cy"] or -1) <= height
-    for text in document.texts["text"]:
-        assert len(text) <= 6 * max(LABEL_COLUMNS, ARROW_COLUMNS)
+    for text in document.texts["text"] + document.texts["p"]:
+        assert len(text) <= 6 * max(CAPTION_COLUMNS, ARROW_COLUMNS)
 
 
 @pytest.mark.parametrize(

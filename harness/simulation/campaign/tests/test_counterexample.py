@@ -37,6 +37,13 @@ def test_events_up_to_the_contradiction_are_numbered_beside_their_lanes():
     ]
 
 
+def test_the_report_draws_the_events_and_has_the_style_of_the_diagram():
+    page = render(Summary(first_seed=7, counterexample=example()))
+    assert "<time>0.800–0.900 s</time> reads nothing" in page
+    assert page.count('<path class="arrow"') == 2
+    assert ".diagram.compact" in page
+
+
 def test_text_from_a_run_stays_text():
     hostile = "<script>\x1b[2J"
     assert "\x1b" not in as_text(example(hostile))
