@@ -43,36 +43,41 @@ def shrink(
         if not kept or holds([]):
             return Shrunk([], is_complete=True)
 
-        for rest in _removals(kept, from_end):
-            budget -= len(rest)
-            if budget < 0:
-                return Shrunk(kept, is_complete=False)
-            if rest and holds(rest):
-                kept[:] = rest
+        for length in _chunk_lengths(kept):
+            for rest in _removals(kept, length, from_end=from_end):
+                budget -= len(rest)
+                if budget < 0:
+                    return Shrunk(kept, is_complete=False)
+                if rest and holds(rest):
+                    kept[:] = rest
     except Exhausted:
         return Shrunk(kept, is_complete=False)
     return Shrunk(kept, is_complete=True)
 
 
-def without_chunks(items: Sequence[Item], *, from_end: bool = False) -> Iterator[tuple[Item, ...]]:
-    """Yield the trials that ``shrink`` makes if it accepts none: no items, then all but each half, and so on."""
-    if items:
-        yield ()
-        yield from (tuple(rest) for rest in _removals(list(items), from_end) if rest)
+def without_chunks(items: Sequence[Item]) -> Iterator[tuple[Item, ...]]:
+    """Yield the trials that ``shrink`` makes if it accepts none. Longer chunks go first, and among those later ones."""
+    if not items:
+        return
+
+    yield ()
+    kept = list(items)
+    for length in sorted(_chunk_lengths(kept), reverse=True):
+        trials = [tuple(rest) for rest in _removals(kept, length) if rest]
+        yield from reversed(trials)
 
 
-def _removals(kept: list[Item], from_end: bool) -> Iterator[list[Item]]:
+def _removals(kept: list[Item], length: int, *, from_end: bool = False) -> Iterator[list[Item]]:
     """Yield ``kept`` without each chunk in turn. The caller accepts a trial by copying it into ``kept``."""
-    for length in _chunk_lengths(kept):
-        passed = 0
-        while passed < len(kept):
-            count = len(kept)
-            start = count - passed - length if from_end else passed
-            yield kept[: max(start, 0)] + kept[start + length :]
+    passed = 0
+    while passed < len(kept):
+        count = len(kept)
+        start = count - passed - length if from_end else passed
+        yield kept[: max(start, 0)] + kept[start + length :]
 
-            # After an accepted trial, the next chunk has moved into the place of the removed one.
-            if len(kept) == count:
-                passed += length
+        # After an accepted trial, the next chunk has moved into the place of the removed one.
+        if len(kept) == count:
+            passed += length
 
 
 def _chunk_lengths(kept: list[Item]) -> Iterator[int]:

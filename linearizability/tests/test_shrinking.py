@@ -36,12 +36,15 @@ def test_from_the_end_the_first_of_equally_good_items_remains():
     assert shrink(range(21), bool, from_end=True).items == [0]
 
 
-@pytest.mark.parametrize("from_end", [False, True])
-def test_the_trials_listed_in_advance_are_those_of_a_predicate_that_accepts_none(from_end):
+def test_the_trials_listed_in_advance_are_those_of_a_predicate_that_accepts_none():
     for count in range(12):
         holds, trials = recorded(lambda rest: False)
-        shrink(range(count), holds, from_end=from_end)
-        assert list(map(list, without_chunks(range(count), from_end=from_end))) == trials
+        shrink(range(count), holds)
+        assert sorted(map(list, without_chunks(range(count)))) == sorted(trials)
+
+
+def test_the_trials_listed_in_advance_remove_longer_and_later_chunks_first():
+    assert list(map("".join, without_chunks("abcd"))) == ["", "ab", "cd", "abc", "abd", "acd", "bcd"]
 
 
 def test_of_a_few_items_the_first_goes_even_if_the_second_half_could():

@@ -86,10 +86,6 @@ def candidates(plan: RunPlan, schedules: Iterable[Iterable[FaultPlan]]) -> Itera
         yield from (replace(each, attempt=attempt) for each in plans if 0 < len(faults_of(each)) <= MAX_SUSPECTS)
 
 
-def _fewer_faults(plan: RunPlan) -> Iterator[tuple[FaultPlan, ...]]:
-    return without_chunks(faults_of(plan), from_end=True)
-
-
 class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
     """Tries ``guesses`` first. ``fits(plan, best)`` says if there is time to run ``plan`` and then measure ``best``."""
 
@@ -103,9 +99,9 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
     ) -> None:
         passes: list[Callable[[RunPlan], Iterable[RunPlan]]] = [
             lambda plan: candidates(plan, map(moved_earlier, guesses)),
-            lambda plan: candidates(plan, map(moved_earlier, (*_fewer_faults(plan), faults_of(plan)))),
+            lambda plan: candidates(plan, map(moved_earlier, (*without_chunks(faults_of(plan)), faults_of(plan)))),
             # Some violations need the state that builds up before the faults.
-            lambda plan: candidates(plan, (*guesses, *_fewer_faults(plan))),
+            lambda plan: candidates(plan, (*guesses, *without_chunks(faults_of(plan)))),
         ]
         super().__init__(plan, outcome, runner, passes)
         self.violation = outcome.violations[0]

@@ -64,7 +64,7 @@ def _shorter_runs(plan: Plan) -> Iterator[Plan]:
 
 
 def _fewer_faults(plan: Plan) -> Iterator[Plan]:
-    return (replace(plan, faults=faults) for faults in without_chunks(plan.faults, from_end=True))
+    return (replace(plan, faults=faults) for faults in without_chunks(plan.faults))
 
 
 def _simpler_fields(plan: Plan) -> Iterator[Plan]:
@@ -90,9 +90,9 @@ def _simpler_fields(plan: Plan) -> Iterator[Plan]:
 def _simpler_values(value: Any, default: Any) -> Iterator[Any]:
     """Yield values between ``default`` and ``value``, the simplest first."""
     if isinstance(value, dict):
-        yield from map(dict, without_chunks(tuple(value.items()), from_end=True))
+        yield from map(dict, without_chunks(tuple(value.items())))
     elif isinstance(value, tuple) and not default:
-        yield from without_chunks(value, from_end=True)
+        yield from without_chunks(value)
     elif value != default:
         yield default
 
