@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from linearizability.shrinking import shrink
 from telegraft.harness.message import joined, prefixed
 from telegraft.harness.simulation.service.attributes import changes, contents_of
 from telegraft.harness.simulation.service.definition import Service
@@ -12,7 +13,7 @@ from telegraft.harness.simulation.service.instance import Factory, Instance, Res
 from telegraft.harness.simulation.service.twins import DIFFERS, Twins, listed, restores_after
 
 MAX_REDUCTION_STEPS = 1500
-"""The steps that all attempts to reduce a failure may run together."""
+"""The steps that all attempts to reduce a failure may run together, apart from the failing one."""
 
 
 class Reference:
@@ -92,23 +93,21 @@ def _migrate(factory: Factory, version: int, snapshot: bytes, source: int) -> In
 
 def reduce_steps(service: Service, steps: Sequence[Step], found: Diagnosis) -> tuple[list[Step], Diagnosis]:
     """Return as few of the steps as fail in the same way without a cluster, and their diagnosis."""
-    kept = list(steps)
     if found.name in (SHARED_STATE, UNUSABLE):
-        return kept, found  # shared state cannot be reset for another attempt
+        return list(steps), found  # shared state cannot be reset for another attempt
 
-    budget = MAX_REDUCTION_STEPS
-    size = len(kept)
-    while size:
-        for start in reversed(range(0, len(kept) - 1, size)):
-            earlier = kept[:-1]
-            candidate = [*earlier[:start], *earlier[start + size :], kept[-1]]
-            budget -= len(candidate)
-            again = _diagnosis_of_last(service, candidate) if budget > 0 else None
-            if again is not None and (again.name, again.place) == (found.name, found.place):
-                kept = candidate
-                found = again
-        size //= 2
-    return kept, found
+    *earlier, last = steps
+
+    def fails_alike(rest: list[Step]) -> bool:
+        nonlocal found
+        again = _diagnosis_of_last(service, [*rest, last])
+        if again is None or (again.name, again.place) != (found.name, found.place):
+            return False
+        found = again
+        return True
+
+    kept = shrink(earlier, fails_alike, MAX_REDUCTION_STEPS, from_end=True).items
+    return [*kept, last], found
 
 
 def _diagnosis_of_last(service: Service, steps: Sequence[Step]) -> Diagnosis | None:
