@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, TextIO, cas
 import msgspec
 import typer
 
-from linearizability.display.ci_report import CheckResult, write_ci_reports
+from linearizability.shared_output.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 from telegraft.harness.faults.family import TARGETS
 from telegraft.harness.params.base import (
@@ -808,7 +808,7 @@ def execute_run(
     import trio
     from rich.console import Console
 
-    from linearizability.display.output import OutputLost, writing_to
+    from linearizability.shared_output.streams import OutputLost, writing_to
     from telegraft.harness.report.summary import details_text, headline_text, show
     from telegraft.harness.run.display import LiveDisplay, PlainLines
     from telegraft.harness.run.run_setup import enter_network, run_class

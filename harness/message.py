@@ -13,7 +13,7 @@ from typing import Self
 
 from linearizability import _reasons as reasons
 from linearizability._reasons import Parts, Reason
-from linearizability.report.formatting import shortened, visible
+from linearizability.shared_output.formatting import shortened, visible
 
 MAX_CHARS_PER_COLUMN = 4
 """Combining characters take no column, so the width alone would not bound a text."""

@@ -20,10 +20,10 @@ from typing import Any
 
 import trio
 
-from linearizability.explaining.explanation import MAX_CORE_SIZE
+from linearizability.explanation.explanation import MAX_CORE_SIZE
+from linearizability.models.transactions.levels import SEQUENTIAL
 from linearizability.report.contradiction import MAX_ROWS
-from linearizability.report.formatting import visible
-from linearizability.transactions.levels import SEQUENTIAL
+from linearizability.shared_output.formatting import visible
 from telegraft.harness.check_list import checks_of
 from telegraft.harness.checks.check import Check, Context
 from telegraft.harness.checks.history.history_calls import contradiction_lines, recorded_faults

@@ -28,8 +28,8 @@ from io import StringIO
 from pathlib import Path
 
 from linearizability.command import Arguments, run
-from linearizability.display.output import error_line, escaped_line
 from linearizability.saved_runs.folders import LINKS, RESULTS, history_files
+from linearizability.shared_output.streams import error_line, escaped_line
 from linearizability.values import shorten
 from linearizability.verdict import ExitCode, Verdict
 

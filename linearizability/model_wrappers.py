@@ -7,7 +7,12 @@ from copy import deepcopy
 from dataclasses import replace
 from typing import Any
 
-from linearizability.contracts.subclass_overrides import (
+from linearizability.fast_check import FastCheck, FastResult, Monitor, decided
+from linearizability.history import Operation, Order
+from linearizability.model import Accessed, Model, name_of
+from linearizability.search.step_cache import reject_ok_state_pairs, validate_step_result
+from linearizability.search.witness import replay_error
+from linearizability.subclass_overrides import (
     VERSION_HOOKS,
     about_of,
     accesses_of,
@@ -18,13 +23,8 @@ from linearizability.contracts.subclass_overrides import (
     monitor_of,
     online_of,
 )
-from linearizability.fast_check import FastCheck, FastResult, Monitor, decided
-from linearizability.history import Operation, Order
-from linearizability.model import Accessed, Model, name_of
-from linearizability.named_tuples import SCALARS
-from linearizability.search.step_cache import reject_ok_state_pairs, validate_step_result
-from linearizability.search.witness import replay_error
 from linearizability.values import ByContent
+from linearizability.values.named_tuples import SCALARS
 from linearizability.verdict import Decision, Verdict
 
 

@@ -16,10 +16,10 @@ from typing import Any, TypeVar
 
 import pytest
 
-from linearizability.display.output import displayed
 from linearizability.history import CheckError
 from linearizability.model import Model
 from linearizability.recording import DEADLINE_S, Recording
+from linearizability.shared_output.streams import displayed
 
 T = TypeVar("T")
 

@@ -27,10 +27,10 @@ from dataclasses import replace
 from typing import Any, TypeVar, cast
 
 from linearizability.checker import check
-from linearizability.display.output import displayed
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.model import Model
 from linearizability.models import find
+from linearizability.shared_output.streams import displayed
 from linearizability.verdict import Result, Verdict, describe_check
 
 T = TypeVar("T")

@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from linearizability.display.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
+from linearizability.shared_output.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 
 INPUT_SUFFIXES = (".py", ".jsonl", ".ndjson", ".gz")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from linearizability.display.ci_report import CheckResult
+from linearizability.shared_output.ci_report import CheckResult
 from linearizability.tests import corpora
 from linearizability.verdict import Verdict
 from telegraft.dev import nightly

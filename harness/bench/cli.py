@@ -257,7 +257,7 @@ def load_command(
         telegraft bench load --workload send:1 --tls-cost --rounds 5
         telegraft bench load --check --html load.html --json > a.json
     """
-    from linearizability.report.html_document import write_atomically
+    from linearizability.shared_output.html_document import write_atomically
     from telegraft.harness.bench.load import registry, report, results, runner
     from telegraft.harness.bench.load.cluster import Deployment, deployed, temporary_authority
     from telegraft.harness.bench.load.systems import baseline_system, telegraft_system, temporary_system

@@ -17,9 +17,9 @@ from typing import Any
 import msgspec
 import typer
 
-from linearizability.display.ci_report import CheckResult, write_ci_reports
-from linearizability.display.closing_lines import closing_lines
-from linearizability.report.formatting import plural
+from linearizability.shared_output.ci_report import CheckResult, write_ci_reports
+from linearizability.shared_output.closing_lines import closing_lines
+from linearizability.shared_output.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
 from telegraft.harness.campaign.processes import Jobs, Notice, P, R, Results, Runner
 from telegraft.harness.campaign.seeds import BaseSummary, seed_name

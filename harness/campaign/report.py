@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from linearizability.report import sections
-from linearizability.report.formatting import count, duration, escaped, plural
-from linearizability.report.html_document import (
+from linearizability.shared_output.formatting import count, duration, escaped, plural
+from linearizability.shared_output.html_document import (
     Column,
     asset,
     document,

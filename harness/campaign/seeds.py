@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from linearizability.verdict import Verdict
 from telegraft.harness.campaign.processes import NoResult, P, R, Results, RunnerError
 from telegraft.harness.message import Message, as_message, beginning_with, joined, prefixed, suffixed

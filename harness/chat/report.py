@@ -13,10 +13,10 @@ from functools import cached_property
 from typing import Any
 
 from linearizability.history import CheckError, History, Operation, Outcome, by_call, validated
-from linearizability.report.formatting import count, plural, shortened, visible
-from linearizability.report.html_document import Column, note, section, table
 from linearizability.report.log_length_plot import LogPlot, select_plots
 from linearizability.report.sections import copyable
+from linearizability.shared_output.formatting import count, plural, shortened, visible
+from linearizability.shared_output.html_document import Column, note, section, table
 from telegraft.harness.chat.node_report import NodeRecording
 from telegraft.harness.chat.oracle import chat_model
 from telegraft.harness.chat.oracle.commands import BY_NAME

@@ -17,7 +17,7 @@ import httpx2
 import msgspec
 import trio
 
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from telegraft.harness.chat.cluster import Cluster
 from telegraft.harness.chat.demo.guest_chat import open_chat
 from telegraft.harness.chat.demo.web_access import FaultFeed, RedirectServer

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from linearizability.report.formatting import shortened, visible
+from linearizability.shared_output.formatting import shortened, visible
 from telegraft.harness.cluster.log_entries import Entry, Form, last_entries
 
 LINES_SEARCHED = 200

@@ -11,7 +11,7 @@ from functools import partial
 
 import trio
 
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from telegraft.harness.checks.check import Check, Context, Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.cluster.fault_interface import FaultUnsupported

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from linearizability.explaining.explanation import MAX_CORE_SIZE
-from linearizability.report.formatting import shortened
+from linearizability.explanation.explanation import MAX_CORE_SIZE
+from linearizability.shared_output.formatting import shortened
 from telegraft.harness.checks.check import Context
 from telegraft.harness.checks.history.history_calls import contradiction_lines
 from telegraft.harness.checks.history.lost_writes import COLLECTIONS, lost_writes

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator, model_validator
 
-from linearizability.transactions.levels import LEVELS, SEQUENTIAL, allows_stale_reads
+from linearizability.models.transactions.levels import LEVELS, SEQUENTIAL, allows_stale_reads
 from telegraft.harness.cluster.network.wire import Distance
 from telegraft.harness.cluster.topology import Topology
 from telegraft.harness.faults.families.adapter_fault import AdapterFamily, AdapterFault

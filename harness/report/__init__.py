@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from linearizability.report.html_document import write_atomically
+from linearizability.shared_output.html_document import write_atomically
 from telegraft.harness.report.page import contradiction_as_text, render
 from telegraft.harness.report.recorded_run import ReportError, read_run
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from linearizability.report.html_document import note, section
+from linearizability.shared_output.html_document import note, section
 from telegraft.harness.report.crash_section import listing
 from telegraft.harness.report.event_chart import Event, event_chart
 from telegraft.harness.report.recorded_run import RecordedRun

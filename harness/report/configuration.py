@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import shlex
 
-from linearizability.report.formatting import escaped
-from linearizability.report.html_document import Column, block, note, section, table
+from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.html_document import Column, block, note, section, table
 from telegraft.harness.report.recorded_run import RecordedRun, as_text
 
 ADAPTER_COPY = "adapter.txt"

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import msgspec
 
-from linearizability.report.formatting import plural, shortened
-from linearizability.report.html_document import sentence
+from linearizability.shared_output.formatting import plural, shortened
+from linearizability.shared_output.html_document import sentence
 from telegraft.harness.verdict import start_faults
 from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import CrashFinding, CrashOutcome

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from linearizability.report.formatting import escaped
-from linearizability.report.html_document import block, note, section
 from linearizability.report.sections import copyable
+from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.html_document import block, note, section
 from telegraft.harness.report.crash_findings import ATTACH, ShownFinding, reminders
 from telegraft.harness.verdict.result_keys import CrashOutcome
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from linearizability.report.fault_intervals import Fault
-from linearizability.report.formatting import escaped
-from linearizability.report.html_document import note
+from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.html_document import note
 from telegraft.harness.report.recorded_run import RecordedRun
 
 MARGIN_SHARE = 0.1

@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
 from linearizability.history import Operation
-from linearizability.report.formatting import escaped
-from linearizability.report.html_document import section
 from linearizability.report.sections import copyable
+from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.html_document import section
 from telegraft.harness.cluster.log_reading import contains
 from telegraft.harness.report.crash_findings import findings_of
 from telegraft.harness.report.recorded_run import RecordedRun

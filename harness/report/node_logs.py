@@ -13,8 +13,8 @@ from itertools import groupby
 from pathlib import Path
 
 from linearizability.history import Operation
-from linearizability.report.formatting import NS_PER_S, count, escaped, plural, shortened
-from linearizability.report.html_document import note, section
+from linearizability.shared_output.formatting import NS_PER_S, count, escaped, plural, shortened
+from linearizability.shared_output.html_document import note, section
 from telegraft.harness.cluster import log_timestamps
 from telegraft.harness.cluster.log_entries import ANSI_COLOR, format_line
 from telegraft.harness.cluster.log_errors import MAX_COLUMNS, NUMBER

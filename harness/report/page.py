@@ -11,10 +11,10 @@ from linearizability.report import outcome_symbols, sections
 from linearizability.report.chart_data import pack
 from linearizability.report.contradiction import Row, contradiction_lines, labeled
 from linearizability.report.cycle import cycle_lines
-from linearizability.report.formatting import count, duration, escaped, plural
 from linearizability.report.history_view import DISPLAY_OUTCOMES
-from linearizability.report.html_document import Column, Html, note, section, sentence, table
 from linearizability.report.outcome_symbols import DisplayOutcome
+from linearizability.shared_output.formatting import count, duration, escaped, plural
+from linearizability.shared_output.html_document import Column, Html, note, section, sentence, table
 from linearizability.verdict import AnomalyExample
 from telegraft.harness.cluster.topology import short_name
 from telegraft.harness.params.shape import format_parts

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from linearizability.report.formatting import escaped
-from linearizability.report.html_document import note, section
+from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.html_document import note, section
 from telegraft.harness.report.event_chart import Event, event_chart
 from telegraft.harness.report.recorded_run import RecordedRun
 from telegraft.harness.verdict.result_keys import ProtocolOutcome

@@ -22,11 +22,11 @@ from linearizability.formats import jsonl
 from linearizability.formats.files import numbered_lines, open_history
 from linearizability.formats.reader import END_OF_RUN
 from linearizability.history import History, HistoryError, Operation, Outcome, Record
-from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.saved_runs.run_format import format_of
+from linearizability.shared_output.formatting import shortened, visible
 from telegraft.harness.saved_runs import upgrade
 from telegraft.harness.verdict.result import Result
 

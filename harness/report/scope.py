@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import CrashOutcome, VerdictName
 

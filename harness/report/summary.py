@@ -17,9 +17,9 @@ from rich.segment import Segment, Segments
 from rich.table import Table
 from rich.text import Text
 
-from linearizability.display.closing_lines import closing_lines
-from linearizability.report.formatting import plural
-from linearizability.report.html_document import sentence
+from linearizability.shared_output.closing_lines import closing_lines
+from linearizability.shared_output.formatting import plural
+from linearizability.shared_output.html_document import sentence
 from telegraft.harness.cluster.topology import node_label
 from telegraft.harness.params.shape import format_parts
 from telegraft.harness.report import violation_headline

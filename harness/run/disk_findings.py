@@ -6,7 +6,7 @@ import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from linearizability.report.formatting import plural, visible
+from linearizability.shared_output.formatting import plural, visible
 from telegraft.harness.cluster.topology import NO_TIERS, Topology, node_label
 from telegraft.harness.cluster.tracer.files.lost_files import DATA_DROPPED, DATA_LOST
 from telegraft.harness.cluster.tracer.messages import LostFile, TracerStatus

@@ -38,7 +38,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 import trio
 
-from linearizability.report.formatting import visible
+from linearizability.shared_output.formatting import visible
 from linearizability.verdict import EXIT_CODES
 from telegraft.harness import report as reports
 from telegraft.harness.cluster import log_timestamps

@@ -23,7 +23,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from linearizability.explaining.explanation import MAX_CORE_SIZE
+from linearizability.explanation.explanation import MAX_CORE_SIZE
 from linearizability.verdict import ExitCode
 from telegraft.harness.campaign.track_record.bug_catalog import load_catalog
 from telegraft.harness.campaign.track_record.harness_process import NO_VERDICT, run_harness

@@ -9,7 +9,7 @@ import typer
 from typer.testing import CliRunner
 
 from linearizability import __main__ as checker
-from linearizability.display.output import error_line
+from linearizability.shared_output.streams import error_line
 from telegraft.dev.reference.commands import contexts
 from telegraft.impl.cli.app import build
 from telegraft.impl.runtime.output import ERROR_PREFIX

@@ -7,7 +7,7 @@ import typer.main
 
 from linearizability import formats, search
 from linearizability.models import reply_modes
-from linearizability.transactions import levels
+from linearizability.models.transactions import levels
 from telegraft import Client, ClientOptions, Role, Scope
 from telegraft.harness.cli import harness_app
 from telegraft.harness.pytest_helpers.flags import RunFlags, SimulationFlags
@@ -19,7 +19,10 @@ CHOICES = {
     "EngineName in linearizability/search/__init__.py": (search.EngineName, search.ENGINES),
     "FormatName in linearizability/formats/__init__.py": (formats.FormatName, formats.FORMATS),
     "ReplyMeaning in linearizability/models/reply_modes.py": (reply_modes.ReplyMeaning, reply_modes.MEANINGS),
-    "LevelName in linearizability/transactions/levels.py": (levels.LevelName, [*levels.LEVELS, levels.SEQUENTIAL.name]),
+    "LevelName in linearizability/models/transactions/levels.py": (
+        levels.LevelName,
+        [*levels.LEVELS, levels.SEQUENTIAL.name],
+    ),
 }
 
 NOT_PASSED_ON = {"system", "service", "seeds", "out", "no_shrink", "json", "list_systems"}

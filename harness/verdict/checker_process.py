@@ -20,8 +20,8 @@ import msgspec
 import trio
 
 from linearizability._reasons import violated
-from linearizability.display.output import displayed
 from linearizability.history import HistoryError
+from linearizability.shared_output.streams import displayed
 from linearizability.verdict import AnomalyExample, Case, Dependency, reason_of
 from telegraft.harness.message import Message, as_message
 from telegraft.impl.runtime.supervisor import TimeLimit
@@ -185,8 +185,8 @@ def check_history(
     """Check the history file against ``model``, in the calling process."""
     from linearizability import Verdict, check
     from linearizability.formats import jsonl
-    from linearizability.misreading.other_readings import IgnoredReplies
     from linearizability.model import INITIAL
+    from linearizability.recording_mistakes.other_readings import IgnoredReplies
     from linearizability.report.headline import further_examples
 
     try:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import ClassVar
 
-from linearizability.report.formatting import plural
 from linearizability.report.headline import MAX_FAULTS_LISTED
-from linearizability.report.html_document import sentence
+from linearizability.shared_output.formatting import plural
+from linearizability.shared_output.html_document import sentence
 from telegraft.harness.cluster.topology import FRONT
 from telegraft.harness.verdict.remarks import Command, Hint
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from telegraft.harness.verdict.result_keys import StartFaults
 
 METHOD = (

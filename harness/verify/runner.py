@@ -26,8 +26,8 @@ from typing import Any, NamedTuple
 
 import trio
 
-from linearizability.display.ci_report import CheckResult, overall_verdict, write_ci_reports
-from linearizability.report.formatting import plural
+from linearizability.shared_output.ci_report import CheckResult, overall_verdict, write_ci_reports
+from linearizability.shared_output.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
 from telegraft.harness.saved_runs.run_folder import make_unique
 from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result

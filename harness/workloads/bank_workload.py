@@ -94,7 +94,7 @@ def _transfer(client: Client, source: Any, amount: int) -> Request:
 
 
 def _remember(client: Client, reply: Any) -> None:
-    from linearizability.models.balances import parse_balances  # commands start without the checker
+    from linearizability.models.bank.balances import parse_balances  # commands start without the checker
 
     found = {account: int(balance or 0) for account, balance in parse_balances(reply).items()}
     accounts = list(client.pool.seen)

@@ -95,7 +95,7 @@ EXIT_CRASHED = 3
 EXIT_INTERRUPTED = 130
 
 ERROR_PREFIX = "error: "
-"""Begins every error message. ``linearizability.display.output``, which ``impl`` cannot import, has the same."""
+"""Begins every error message. ``linearizability.shared_output.streams``, which ``impl`` cannot import, has the same."""
 
 
 def print_error(error: object, status: int = EXIT_USAGE) -> int:

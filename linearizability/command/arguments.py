@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from linearizability import formats, models
-from linearizability.display.ci_report import JUNIT_HELP, MARKDOWN_HELP
+from linearizability.shared_output.ci_report import JUNIT_HELP, MARKDOWN_HELP
 
 if TYPE_CHECKING:
     from linearizability.models.reply_modes import ReplyMeaning
-    from linearizability.transactions.levels import LevelName
+    from linearizability.models.transactions.levels import LevelName
 
 DEADLINE_S = 60.0
 """The default deadline: enough for any history that can be decided in practice."""
@@ -40,7 +40,7 @@ class Option(NamedTuple):
     @property
     def help(self) -> str:
         from linearizability.models.reply_modes import MEANINGS
-        from linearizability.transactions.levels import KNOWN_LEVELS
+        from linearizability.models.transactions.levels import KNOWN_LEVELS
 
         return self.help_template.format(levels=KNOWN_LEVELS, meanings=", ".join(MEANINGS))
 

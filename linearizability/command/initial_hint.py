@@ -16,8 +16,6 @@ from decimal import Decimal
 from functools import partial
 from typing import Any
 
-from linearizability.causes.failing_part import conflict_of, failing_part
-from linearizability.causes.trials import Trials, up_to_conflict
 from linearizability.checker import run_trial
 from linearizability.history import FAIL, OK, UNKNOWN, History, Operation, without_reply
 from linearizability.key_places import KeyPlace
@@ -25,6 +23,8 @@ from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model, initial_operations
 from linearizability.models.keyed import STORES, Keyed, place_of
 from linearizability.models.operation_parsing import key_and_value
+from linearizability.root_causes.failing_part import conflict_of, failing_part
+from linearizability.root_causes.trials import Trials, up_to_conflict
 from linearizability.vacuity import is_update
 from linearizability.values import ByContent, Keyword, Tagged, field_name, sorted_for_display
 from linearizability.verdict import Result, Verdict
@@ -129,7 +129,7 @@ def _value_read(model: Model[Any], read: Operation) -> Any:
         empty = None if model.name == "map" else ""
         return {} if read.output == empty else {field_name(key_and_value(read)[0]): read.output}
     if model.name == "multi-register":
-        from linearizability.models.register_steps import parse_steps
+        from linearizability.models.transactions.register_steps import parse_steps
 
         first_steps = {key: (f, value) for f, key, value in reversed(parse_steps(read.output) or ())}
         return {key: value for key, (f, value) in reversed(first_steps.items()) if f == "r" and value is not None}

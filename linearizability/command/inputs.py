@@ -11,9 +11,9 @@ from linearizability import formats
 from linearizability.command.arguments import Arguments, format_options
 from linearizability.history import CheckError, History, HistoryError, rewrite
 from linearizability.key_places import MOVED
-from linearizability.misreading.key_shapes import Evidence, find_keys, sample_of
-from linearizability.misreading.misread_warnings import REGISTERS
 from linearizability.models import LOAD_MODEL, stable_name
+from linearizability.recording_mistakes.key_shapes import Evidence, find_keys, sample_of
+from linearizability.recording_mistakes.misread_warnings import REGISTERS
 from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_options
 from linearizability.saved_runs.evident_model import NO_MODEL
 from linearizability.saved_runs.folders import history_files, locate, reject_outdated, run_of

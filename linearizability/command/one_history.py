@@ -25,20 +25,20 @@ from linearizability.command.summary import (
     text_summary,
     verdict_line,
 )
-from linearizability.contracts.subclass_overrides import own_methods
-from linearizability.display.closing_lines import closing_lines
-from linearizability.display.progress import report_phase
 from linearizability.history import CheckError, History, HistoryError, Operation, ReadOperations
 from linearizability.key_places import place_in
-from linearizability.misreading.key_shapes import with_keys_moved
-from linearizability.misreading.other_readings import AmbiguousHistory
-from linearizability.misreading.recorded_keys import with_recorded_keys
 from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed
+from linearizability.recording_mistakes.key_shapes import with_keys_moved
+from linearizability.recording_mistakes.other_readings import AmbiguousHistory
+from linearizability.recording_mistakes.recorded_keys import with_recorded_keys
 from linearizability.report import write_report
 from linearizability.saved_runs.availability import required_share
 from linearizability.saved_runs.conclusion import conclude
 from linearizability.saved_runs.evident_model import NO_MODEL
+from linearizability.shared_output.closing_lines import closing_lines
+from linearizability.shared_output.progress import report_phase
+from linearizability.subclass_overrides import own_methods
 from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict, no_verdict_reason, reason_of
 
 if TYPE_CHECKING:

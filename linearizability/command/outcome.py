@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from linearizability.display.output import error_line
 from linearizability.history import CheckError, HistoryError
+from linearizability.shared_output.streams import error_line
 from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from linearizability.command.arguments import DESCRIPTION, HISTORY_HELP, OPTIONS, Arguments
-from linearizability.display.output import error_line
+from linearizability.shared_output.streams import error_line
 from linearizability.verdict import ExitCode
 
 

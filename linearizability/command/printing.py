@@ -12,7 +12,7 @@ from typing import Any
 from linearizability.command.arguments import Arguments
 from linearizability.command.outcome import Outcome
 from linearizability.command.summary import warning_lines
-from linearizability.display.output import OutputLost, displayed, escaped_line, writing_to
+from linearizability.shared_output.streams import OutputLost, displayed, escaped_line, writing_to
 from linearizability.verdict import ExitCode
 
 LABELS = {ExitCode.VALID: "valid", ExitCode.INVALID: "invalid", ExitCode.UNKNOWN: "unknown", ExitCode.USAGE: "unusable"}

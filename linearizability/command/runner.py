@@ -18,10 +18,10 @@ from linearizability.command.one_history import check_history
 from linearizability.command.outcome import Outcome, crash_of, crashed, input_error
 from linearizability.command.printing import print_count, print_in_full, print_line, print_stderr
 from linearizability.command.usage import require_consistent
-from linearizability.display import progress
-from linearizability.display.ci_report import CheckResult, write_ci_reports
-from linearizability.display.output import OutputLost, displayed, error_line
 from linearizability.history import CheckError
+from linearizability.shared_output import progress
+from linearizability.shared_output.ci_report import CheckResult, write_ci_reports
+from linearizability.shared_output.streams import OutputLost, displayed, error_line
 from linearizability.values.packed_sets import packing_sets
 from linearizability.verdict import ExitCode
 

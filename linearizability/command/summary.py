@@ -9,8 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability import formats
-from linearizability.display.output import escaped_line
-from linearizability.explaining.explanation import format_state
+from linearizability.explanation.explanation import format_state
 from linearizability.history import OK, PENDING, History, HistoryError, Operation, by_call, by_end
 from linearizability.model import INITIAL, Model
 from linearizability.report import contradiction_text
@@ -23,6 +22,7 @@ from linearizability.report.headline import (
     invalid_partition,
     title,
 )
+from linearizability.shared_output.streams import escaped_line
 from linearizability.values import describe_request, literal, shorten
 from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines, reason_of
 
@@ -103,7 +103,7 @@ def json_summary(
 
 def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
     """Return the JSON fields that only guarantees other than linearizability have."""
-    from linearizability.transactions.levels import SEQUENTIAL
+    from linearizability.models.transactions.levels import SEQUENTIAL
 
     reported: dict[str, Any] = {}
     if result.guarantee:
@@ -133,7 +133,7 @@ def isolation_level(model: Model[Any]) -> str | None:
     """Return the name of the isolation level that a model checks, or None if it checks something else."""
     if not model.guarantee:
         return None
-    from linearizability.transactions.isolation import IsolationModel
+    from linearizability.models.transactions.isolation import IsolationModel
 
     return model.level.name if isinstance(model, IsolationModel) else None
 
@@ -142,7 +142,7 @@ def _noun(model: Model[Any]) -> str:
     """Return what precedes the index of an operation in a sentence."""
     if not model.guarantee:
         return "operation "
-    from linearizability.transactions.levels import CALL_PREFIX, SEQUENTIAL
+    from linearizability.models.transactions.levels import CALL_PREFIX, SEQUENTIAL
 
     return CALL_PREFIX if model.guarantee == SEQUENTIAL.noun else "operation "
 
@@ -215,7 +215,7 @@ def text_summary(
 
     text += found_sentences(result, counts)
     if result.clock_error is not None:
-        from linearizability.report.formatting import clock_of
+        from linearizability.shared_output.formatting import clock_of
 
         skew = clock_of(recorded).duration(result.clock_error)
         text.append(f"a clock error of {skew} in each direction would explain the violation")
@@ -223,11 +223,11 @@ def text_summary(
         text.append(STOP_MESSAGES[end])
 
     if result.suspect is not None:
-        from linearizability.explaining.suspect import furthest_order_lines
+        from linearizability.explanation.suspect import furthest_order_lines
 
         text += ["", *furthest_order_lines(model, result.explained_order, result.suspect)]
     if explain and result.core:
-        from linearizability.report.formatting import RECORDS, clock_of
+        from linearizability.shared_output.formatting import RECORDS, clock_of
 
         heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
         text.append("the reply, and the calls that led to the state:" if result.core_is_of_state else f"{heading}:")
@@ -261,7 +261,7 @@ def warning_lines(warnings: Sequence[str]) -> list[str]:
 
 def _example_lines(model: Model[Any], recorded: History, example: AnomalyExample, *, explain: bool) -> list[str]:
     from linearizability.report.cycle import cycle_lines
-    from linearizability.report.formatting import clock_of, visible
+    from linearizability.shared_output.formatting import clock_of, visible
 
     heading = f"example of {example_title(example)}:"
     drawing = cycle_lines(example.cycle, example.cases, model.guarantee)
@@ -276,7 +276,7 @@ def _example_lines(model: Model[Any], recorded: History, example: AnomalyExample
 
 
 def _format_operation(model: Model[Any], op: Operation, labels: Mapping[int, str]) -> str:
-    from linearizability.report.formatting import NS_PER_S
+    from linearizability.shared_output.formatting import NS_PER_S
 
     call_s = op.call / NS_PER_S
     span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
@@ -329,7 +329,7 @@ class Places:
 
     def stale_read_sentence(self) -> str:
         """Return what can replace the reason if that says only that a read returned an overwritten value, or ""."""
-        from linearizability.causes.value_sources import overwritten_read
+        from linearizability.root_causes.value_sources import overwritten_read
 
         found = overwritten_read(self._model, self._result)
         if found is None:

@@ -28,7 +28,6 @@ from pathlib import Path
 from sys import intern
 from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
-from linearizability.display.progress import report_phase, share_read
 from linearizability.formats.fields import (
     FINAL,
     FINAL_READ,
@@ -63,6 +62,7 @@ from linearizability.history import (
 )
 from linearizability.key_places import ABSENT, values_have_keys
 from linearizability.limits import gc_paused
+from linearizability.shared_output.progress import report_phase, share_read
 from linearizability.values import Keyword, equal
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
     from linearizability.models.reply_modes import ReplyMeaning
-    from linearizability.transactions.levels import LevelName
+    from linearizability.models.transactions.levels import LevelName
 
 GROUP = "linearizability.models"
 
@@ -27,38 +27,38 @@ BUILT_IN: LazyTable[Callable[[], Model[Any]]] = LazyTable(
     {
         "register": "models.register:Register",
         "cas-register": "models.register:CasRegister",
-        "group-log": "models.group_log:GroupLog",
-        "joined-logs": "models.joined_logs:JoinedLogs",
-        "kv": "models.kv:KeyValue",
-        "kv-whole": "models.kv:WholeKeyValue",
+        "group-log": "models.log.group_log:GroupLog",
+        "joined-logs": "models.log.joined_logs:JoinedLogs",
+        "kv": "models.register.kv:KeyValue",
+        "kv-whole": "models.register.kv:WholeKeyValue",
         "set": "models.set:Set",
         "counter": "models.counter:Counter",
         "queue": "models.queue:Queue",
         "stack": "models.queue:Stack",
         "priority-queue": "models.queue:PriorityQueue",
         "unordered-queue": "models.queue:UnorderedQueue",
-        "bounded-queue": "models.bounded_queue:BoundedQueue",
+        "bounded-queue": "models.queue.bounded_queue:BoundedQueue",
         "mutex": "models.lock:Mutex",
         "fenced-lock": "models.lock:FencedLock",
         "lease": "models.lock:ExpiringLease",
         "unique-ids": "models.unique_ids:UniqueIds",
         "bank": "models.bank:Bank",
-        "multi-register": "models.multi_register:MultiRegister",
-        "map": "models.kv:Map",
+        "multi-register": "models.transactions.multi_register:MultiRegister",
+        "map": "models.register.kv:Map",
         "log": "models.log:Log",
         "logs": "models.log:Logs",
-        "sparse-log": "models.sparse_log:SparseLog",
+        "sparse-log": "models.log.sparse_log:SparseLog",
     }
 )
 """The built-in models that are checked for linearizability."""
 
 OTHER_GUARANTEES: LazyTable[Callable[[], Model[Any]]] = LazyTable(
     {
-        "eventual-set": "models.eventual_set:EventualSet",
-        "eventual-counter": "models.eventual_counter:EventualCounter",
-        "counter-bounds": "models.eventual_counter:CounterBounds",
-        "bank-total": "models.bank_total:BankTotal",
-        "list-append": "transactions.list_append:ListAppend",
+        "eventual-set": "models.set.eventual_set:EventualSet",
+        "eventual-counter": "models.counter.eventual_counter:EventualCounter",
+        "counter-bounds": "models.counter.eventual_counter:CounterBounds",
+        "bank-total": "models.bank.bank_total:BankTotal",
+        "list-append": "models.transactions.list_append:ListAppend",
         "kafka": "models.kafka:Kafka",
         "echo": "models.echo:Echo",
     }
@@ -67,8 +67,8 @@ OTHER_GUARANTEES: LazyTable[Callable[[], Model[Any]]] = LazyTable(
 
 WITH_LEVELS: LazyTable[Callable[[str], Model[Any]]] = LazyTable(
     {
-        "list-append": "transactions.list_append:ListAppend",
-        "multi-register": "models.register_transactions:RegisterTransactions",
+        "list-append": "models.transactions.list_append:ListAppend",
+        "multi-register": "models.transactions.register_transactions:RegisterTransactions",
     }
 )
 """The built-in models that take an isolation level."""
@@ -148,7 +148,7 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
 
 
 def _sequential(name: str, replies: ReplyMeaning | Literal[""]) -> Model[Any]:
-    from linearizability.models.sequential_registers import SequentialRegisters
+    from linearizability.models.transactions.sequential_registers import SequentialRegisters
 
     if name not in WITH_SEQUENTIAL:
         advice = "For transactions, give --level strong-session-serializable" if name in WITH_LEVELS else "Omit it"

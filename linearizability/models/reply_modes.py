@@ -11,7 +11,6 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Literal, NamedTuple, TypeAlias
 
-from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import FastResult
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.model import Model, ModelError, project_by_partition
@@ -19,6 +18,7 @@ from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.operation_parsing import is_word
 from linearizability.models.register import is_mismatch
 from linearizability.search.witness import replay_error
+from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, as_value, equal, literal
 from linearizability.verdict import Verdict
 
@@ -47,7 +47,7 @@ class Updates(NamedTuple):
 
 
 def _stored_text(state: Any, input: Any) -> Any:
-    from linearizability.models.kv import value_of
+    from linearizability.models.register.kv import value_of
 
     return value_of(state, input[1])
 

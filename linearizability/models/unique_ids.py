@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Contradiction, FastResult
 from linearizability.history import UNKNOWN, HistoryError, Operation, Order, Outcome, rewrite
 from linearizability.limits import ticking
 from linearizability.model import WHOLE, Model
 from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request
+from linearizability.subclass_overrides import built_in
 from linearizability.values import as_value, literal
 from linearizability.verdict import Verdict
 

@@ -25,12 +25,12 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.checker import check_part
-from linearizability.explaining.explanation import NO_ORDER
-from linearizability.explaining.finding import Finding, partition_suffix, prefix_partition
+from linearizability.explanation.explanation import NO_ORDER
+from linearizability.explanation.finding import Finding, partition_suffix, prefix_partition
 from linearizability.fast_check import Contradiction
 from linearizability.history import UNKNOWN, History, Operation, Outcome
 from linearizability.model import WHOLE, Model
-from linearizability.monitors import METHOD
+from linearizability.models.monitoring import METHOD
 from linearizability.online.partitions import InitialOperations, PartitionChecks, PartitionMonitors
 from linearizability.verdict import PartitionResult, Result, Verdict
 

@@ -17,21 +17,21 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from linearizability import formats
-from linearizability.causes.failed_writes import name_failed_writes
-from linearizability.causes.value_sources import name_sources
 from linearizability.checker import DECIDING_METHODS, check, check_part, confirm_verdict, run_trial
-from linearizability.contracts.subclass_overrides import online_of, own_methods
 from linearizability.formats import FORMATS, FormatName, recognised, unknown_format
 from linearizability.formats.fields import key_as_detail
 from linearizability.formats.files import GZIP_MAGIC, HEAD_BYTES, UTF_8_BOM, UTF_16_BOMS
 from linearizability.formats.reader import RecordReader
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.limits import MAX_CONFIGURATIONS, Limits
-from linearizability.misreading.misread_warnings import add_warnings
-from linearizability.misreading.recorded_keys import is_one_object
 from linearizability.model import Model, ModelError, initial_operations, name_of
 from linearizability.models.keyed import Keyed
 from linearizability.online.check_scheduler import Watcher
+from linearizability.recording_mistakes.misread_warnings import add_warnings
+from linearizability.recording_mistakes.recorded_keys import is_one_object
+from linearizability.root_causes.failed_writes import name_failed_writes
+from linearizability.root_causes.value_sources import name_sources
+from linearizability.subclass_overrides import online_of, own_methods
 from linearizability.values import equal
 from linearizability.verdict import Result, Verdict, reason_of
 

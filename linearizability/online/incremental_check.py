@@ -17,6 +17,7 @@ from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
 from typing import Any, TypeAlias
 
+from linearizability.explanation.state_before_violation import StateBefore, explain_order
 from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
@@ -24,7 +25,6 @@ from linearizability.model_wrappers import CopyingModel
 from linearizability.search.frontier import Frontier
 from linearizability.search.just_in_time import UNLIMITED_MOVES
 from linearizability.search.resumed_search import ResumedSearch
-from linearizability.search.state_before_violation import StateBefore, explain_order
 from linearizability.search.step_cache import UnhashableState
 from linearizability.verdict import Verdict
 

@@ -17,16 +17,16 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from linearizability.contracts.subclass_overrides import about_of, has_built_in_partition, monitor_of, online_of
-from linearizability.explaining.explanation import explain_by_state
-from linearizability.explaining.finding import Violation, partition_suffix
+from linearizability.explanation.explanation import explain_by_state
+from linearizability.explanation.finding import Violation, partition_suffix
 from linearizability.fast_check import Contradiction, FastResult, Monitor, poll
 from linearizability.history import Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import WHOLE, Model, initial_operations, object_label
 from linearizability.model_wrappers import ModelWrapper
-from linearizability.monitors.recent_values import ValueWindow
+from linearizability.models.queue.recent_values_monitor import ValueWindow
 from linearizability.online.incremental_check import IncrementalCheck
+from linearizability.subclass_overrides import about_of, has_built_in_partition, monitor_of, online_of
 from linearizability.verdict import PartitionResult, Result, Verdict
 
 

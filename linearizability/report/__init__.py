@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any
 
 from linearizability.history import History
-from linearizability.misreading.recorded_keys import with_recorded_keys
 from linearizability.model import Model
+from linearizability.recording_mistakes.recorded_keys import with_recorded_keys
 from linearizability.verdict import Result
 
 __all__ = ["contradiction_text", "write_report"]
@@ -39,7 +39,7 @@ def write_report(
     options that select ``model`` are added. ``notes`` are sentences to show beside the verdict.
     """
     from linearizability.report import page
-    from linearizability.report.html_document import write_atomically
+    from linearizability.shared_output.html_document import write_atomically
 
     model = with_recorded_keys(model, (*history.operations, *history.failed))
     write_atomically(Path(target), page.render(model, history, result, command, notes=notes))
@@ -49,6 +49,6 @@ def contradiction_text(model: Model[Any], history: History, result: Result) -> l
     """Return the lines that draw the contradicting operations in a terminal; [] if there are none."""
     from linearizability.report import page
     from linearizability.report.contradiction import contradiction_lines
-    from linearizability.report.formatting import clock_of
+    from linearizability.shared_output.formatting import clock_of
 
     return contradiction_lines(page.rows_of(model, result), clock_of(history))

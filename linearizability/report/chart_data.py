@@ -21,10 +21,10 @@ from dataclasses import asdict
 from typing import Any
 
 from linearizability.report import log_length_plot
-from linearizability.report.formatting import visible
 from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
+from linearizability.shared_output.formatting import visible
 
 
 def pack(

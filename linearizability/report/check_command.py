@@ -13,8 +13,8 @@ from linearizability.model_wrappers import CopyingModel
 from linearizability.models import BUILT_IN, FOUND_AS, OTHER_GUARANTEES, WITH_LEVELS
 from linearizability.models.keyed import Keyed
 from linearizability.models.reply_modes import WithReplies
-from linearizability.models.sequential_registers import SequentialRegisters
-from linearizability.transactions.levels import SEQUENTIAL
+from linearizability.models.transactions.levels import SEQUENTIAL
+from linearizability.models.transactions.sequential_registers import SequentialRegisters
 
 PLACEHOLDER = "FILE.py:FUNCTION"
 

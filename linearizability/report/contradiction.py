@@ -16,9 +16,9 @@ from itertools import repeat
 from math import ceil, floor, log10
 from typing import NamedTuple
 
-from linearizability.report.formatting import NANOSECONDS, Clock, columns, escaped, shortened, visible, wrapped
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.strips import Strip, StripRow, strip_rows
+from linearizability.shared_output.formatting import NANOSECONDS, Clock, columns, escaped, shortened, visible, wrapped
 
 MAX_ROWS = 12
 """Longer contradictions are truncated. One that the checker could minimize has at most four rows."""

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from linearizability.report.formatting import escaped, plural, visible
-from linearizability.report.html_document import note
-from linearizability.transactions.levels import CALL_PREFIX, SEQUENTIAL
+from linearizability.models.transactions.levels import CALL_PREFIX, SEQUENTIAL
+from linearizability.shared_output.formatting import escaped, plural, visible
+from linearizability.shared_output.html_document import note
 from linearizability.verdict import Case, Dependency
 
 MAX_EDGES = 40

@@ -20,10 +20,10 @@ from typing import Any
 
 from linearizability.history import UNKNOWN, History, Operation, Outcome, Process
 from linearizability.model import INITIAL
-from linearizability.report import palette
 from linearizability.report.fault_intervals import Fault, FaultPairing, Leadership, leaderships
-from linearizability.report.formatting import NANOSECONDS, NS_PER_S, clock_of, shortened, visible
 from linearizability.report.outcome_symbols import DisplayOutcome
+from linearizability.shared_output import palette
+from linearizability.shared_output.formatting import NANOSECONDS, NS_PER_S, clock_of, shortened, visible
 from linearizability.values import ByContent, sorted_for_display
 
 VALUE_COLUMNS = 120

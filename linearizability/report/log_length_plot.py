@@ -22,7 +22,7 @@ from typing import Any, TypeAlias
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Observation
 from linearizability.log.content_conflicts import shown_messages
 from linearizability.log.write_time_bounds import Bounds
-from linearizability.report.formatting import shortened, visible
+from linearizability.shared_output.formatting import shortened, visible
 
 MAX_LOGS = 24
 """Maximum logs per page: those in the contradiction first, then the longest."""

@@ -28,17 +28,17 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from linearizability.causes.failing_part import failing_part
-from linearizability.causes.trials import STEPS_PER_CONFIGURATION
 from linearizability.checker import check
-from linearizability.contracts.subclass_overrides import version_hooks
-from linearizability.explaining.explanation import MAX_CORE_SIZE
+from linearizability.explanation.explanation import MAX_CORE_SIZE
 from linearizability.formats import jsonl
 from linearizability.history import UNKNOWN, History, Operation, Order, Outcome, Process, by_call
 from linearizability.limits import Exhausted
 from linearizability.model import INITIAL, Model
 from linearizability.report.history_view import name_of
+from linearizability.root_causes.failing_part import failing_part
+from linearizability.root_causes.trials import STEPS_PER_CONFIGURATION
 from linearizability.shrinking import shrink
+from linearizability.subclass_overrides import version_hooks
 from linearizability.values import scalars
 from linearizability.verdict import Result, Verdict, reason_of
 

@@ -9,18 +9,16 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from linearizability.causes.failed_writes import MAX_NAMED_WRITES
-from linearizability.explaining.explanation import format_state
+from linearizability.explanation.explanation import format_state
 from linearizability.history import CheckError, History, Operation, Order, Outcome, validated
 from linearizability.limits import Exhausted
 from linearizability.log.claims import Claims
 from linearizability.model import Model
 from linearizability.model_wrappers import CopyingModel
-from linearizability.report import html_document, log_length_plot, sections
+from linearizability.report import log_length_plot, sections
 from linearizability.report.chart_data import pack
 from linearizability.report.check_command import check_command
 from linearizability.report.contradiction import MAX_ROWS, Row, labeled
-from linearizability.report.formatting import count, escaped, plural
 from linearizability.report.headline import (
     distinct_examples,
     faults_at,
@@ -30,11 +28,14 @@ from linearizability.report.headline import (
     title,
 )
 from linearizability.report.history_view import DISPLAY_OUTCOMES, HistoryView, display_text
-from linearizability.report.html_document import Column, Html, note, section, table
 from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.sections import copyable
 from linearizability.report.violation_counts import Parts, count_by_class, examples_by_class
+from linearizability.root_causes.failed_writes import MAX_NAMED_WRITES
 from linearizability.search.state_table import distinct
+from linearizability.shared_output import html_document
+from linearizability.shared_output.formatting import count, escaped, plural
+from linearizability.shared_output.html_document import Column, Html, note, section, table
 from linearizability.values import describe_request, shorten
 from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines, reason_of
 

@@ -12,17 +12,17 @@ from math import ceil
 from string import Template
 from typing import Any
 
-from linearizability.report import html_document
 from linearizability.report import outcome_symbols as symbols
 from linearizability.report.contradiction import Contradiction, Row
 from linearizability.report.cycle import cycle_html, cycle_lines
-from linearizability.report.formatting import count, escaped, plural
 from linearizability.report.headline import MAX_WARNINGS, example_title
 from linearizability.report.history_view import HistoryView
-from linearizability.report.html_document import Column, Html, asset, block, note, section, sentence, table
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.strips import Strip
+from linearizability.shared_output import html_document
+from linearizability.shared_output.formatting import count, escaped, plural
+from linearizability.shared_output.html_document import Column, Html, asset, block, note, section, sentence, table
 from linearizability.verdict import AnomalyExample, Case, Dependency
 
 SCRIPTS = ("copy.js", "tables.js", "model.js", "draw.js", "lanes.js", "plots.js", "log_length.js", "report.js")

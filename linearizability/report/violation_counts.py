@@ -16,15 +16,15 @@ from math import inf
 from time import monotonic
 from typing import Any, Protocol, TypeAlias, runtime_checkable
 
-from linearizability.contracts.subclass_overrides import built_in_name
 from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.models.keyed import Keyed
 from linearizability.models.register import register_access
+from linearizability.models.register.last_writes_monitor import observations
 from linearizability.models.reply_modes import WithReplies
-from linearizability.monitors.last_writes import observations
 from linearizability.report.headline import UNCLASSIFIED
+from linearizability.subclass_overrides import built_in_name
 from linearizability.values import as_value, describe_request, name_operation
 from linearizability.verdict import AnomalyExample, Result
 

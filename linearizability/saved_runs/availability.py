@@ -6,7 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from linearizability.history import FAIL, OK, PENDING, CheckError, History
-from linearizability.models.kafka_operations import WITHOUT_EFFECT
+from linearizability.models.kafka.operations import WITHOUT_EFFECT
 from linearizability.values import literal
 
 if TYPE_CHECKING:

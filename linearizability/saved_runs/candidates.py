@@ -12,8 +12,8 @@ from functools import cache
 from typing import NamedTuple
 
 from linearizability.history import CheckError
-from linearizability.misreading.key_shapes import Evidence, Keys
-from linearizability.misreading.recorded_keys import DoubtfulKeys
+from linearizability.recording_mistakes.key_shapes import Evidence, Keys
+from linearizability.recording_mistakes.recorded_keys import DoubtfulKeys
 from linearizability.verdict import Result, Verdict
 
 WEAKER = {

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 from linearizability.history import OK, CheckError, History, Operation
 from linearizability.key_places import KeyPlace, named_place, place_in
-from linearizability.misreading.key_shapes import Evidence, Keys, find_keys
-from linearizability.misreading.misread_warnings import KEYED_MODELS, REGISTERS
-from linearizability.misreading.recorded_keys import keys_name_objects
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, WITH_LEVELS
+from linearizability.recording_mistakes.key_shapes import Evidence, Keys, find_keys
+from linearizability.recording_mistakes.misread_warnings import KEYED_MODELS, REGISTERS
+from linearizability.recording_mistakes.recorded_keys import keys_name_objects
 from linearizability.saved_runs.availability import SOME, TOTAL
 from linearizability.saved_runs.evident_model import NO_MODEL, listed, plausible_models, require_register, steps_in
 from linearizability.saved_runs.folders import LOG, REPLAY
@@ -156,7 +156,7 @@ def _find_place(operations: Sequence[Operation]) -> tuple[KeyPlace | None, Keys 
 
 
 def _choose_level(choices: Choices, names: Sequence[str], operations: Sequence[Operation]) -> None:
-    from linearizability.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS
+    from linearizability.models.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS
 
     if not names:
         if choices.value("model") == "multi-register" and (choices.value("partition") or _repeats_write(operations)):

@@ -51,7 +51,7 @@ def _assumes_finished_run(result: Result, history: History) -> bool:
     if any(op.is_final or op.input[0] == FINAL_READ for op in history.operations):
         return False
 
-    from linearizability.models.kafka_anomalies import LOST, UNSEEN  # imported late: few runs are truncated
+    from linearizability.models.kafka.anomalies import LOST, UNSEEN  # imported late: few runs are truncated
 
     return result.model == "eventual-counter" or result.anomalies.keys() <= {LOST, UNSEEN}
 

@@ -10,8 +10,8 @@ from linearizability import models
 from linearizability.formats.fields import FINAL_READ
 from linearizability.history import OK, CheckError, HistoryError, Operation
 from linearizability.key_places import KeyPlace
-from linearizability.misreading.key_shapes import SAMPLE_OPERATIONS, sample_of
-from linearizability.models import kafka_operations
+from linearizability.models.kafka import operations as kafka_operations
+from linearizability.recording_mistakes.key_shapes import SAMPLE_OPERATIONS, sample_of
 from linearizability.values import field_name, is_transaction, literal, shorten, value_key
 
 NO_MODEL = "no model was given"

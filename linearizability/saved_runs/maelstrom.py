@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from linearizability.history import History, Operation, Outcome, Process, by_call
-from linearizability.models import kafka_operations
+from linearizability.models.kafka import operations as kafka_operations
 
 MIN_RECOVERY_NS = 9 * 10**9
 """Maelstrom waits 10 s for the nodes to converge. Then each client reads once."""

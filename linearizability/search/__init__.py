@@ -12,13 +12,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Literal, Protocol, TypeAlias
 
-from linearizability.contracts.subclass_overrides import has_built_in_step
 from linearizability.history import Operation
 from linearizability.limits import Limits
 from linearizability.model import Model, ModelError
 from linearizability.search.guided_search import GuidedSearch
 from linearizability.search.just_in_time import Furthest
 from linearizability.search.step_cache import Steps
+from linearizability.subclass_overrides import has_built_in_step
 from linearizability.verdict import Verdict
 
 

@@ -22,12 +22,12 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
-from linearizability.contracts.subclass_overrides import accesses_of
 from linearizability.history import OK, Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.just_in_time import Furthest, Search
 from linearizability.search.timeline import Move, Trail
+from linearizability.subclass_overrides import accesses_of
 from linearizability.verdict import Verdict
 
 if TYPE_CHECKING:

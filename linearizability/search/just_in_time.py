@@ -40,12 +40,12 @@ from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from linearizability.contracts.subclass_overrides import looks_ahead
 from linearizability.history import OK, Operation
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.step_cache import Steps
 from linearizability.search.timeline import Configuration, Move, Timeline, Trail
+from linearizability.subclass_overrides import looks_ahead
 from linearizability.verdict import Verdict
 
 if TYPE_CHECKING:

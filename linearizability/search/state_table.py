@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Iterable
 
-from linearizability.named_tuples import exact, same_classes
 from linearizability.values import ByContent
+from linearizability.values.named_tuples import exact, same_classes
 
 
 class StateTable:

@@ -19,10 +19,10 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, TypeGuard
 
-from linearizability.contracts.subclass_overrides import has_built_in_states, is_valid_for_step
 from linearizability.history import READ, UNKNOWN, Operation
 from linearizability.model import Model, ModelError, name_of
 from linearizability.search.state_table import StateTable, is_unchanged
+from linearizability.subclass_overrides import has_built_in_states, is_valid_for_step
 from linearizability.values import PLAIN, class_key
 
 

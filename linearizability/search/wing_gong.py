@@ -22,12 +22,12 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.contracts.subclass_overrides import has_built_in_states
 from linearizability.history import Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.state_table import StateTable
 from linearizability.search.step_cache import UnhashableState, note_boolean_state, validate_step_result
+from linearizability.subclass_overrides import has_built_in_states
 from linearizability.verdict import Verdict
 
 States: TypeAlias = frozenset[int]

@@ -10,11 +10,11 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from linearizability.contracts.subclass_overrides import has_built_in_states, has_built_in_step, looks_ahead
 from linearizability.history import OK, Operation
 from linearizability.model import Model
 from linearizability.search.state_table import StateTable, distinct
 from linearizability.search.step_cache import note_boolean_state
+from linearizability.subclass_overrides import has_built_in_states, has_built_in_step, looks_ahead
 
 MAX_STATES = 16
 """The states of a nondeterministic model multiply until a read tells them apart. More are replayed one at a time."""

@@ -10,10 +10,10 @@ import math
 from collections.abc import Sequence
 from typing import Any
 
-from linearizability.contracts.subclass_overrides import has_built_in_states
 from linearizability.history import Operation, Outcome
 from linearizability.model import Model
-from linearizability.named_tuples import exact
+from linearizability.subclass_overrides import has_built_in_states
+from linearizability.values.named_tuples import exact
 
 
 def explainable(model: Model[Any], operations: Sequence[Operation]) -> bool:

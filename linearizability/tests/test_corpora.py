@@ -6,9 +6,9 @@ import pytest
 
 from linearizability import Verdict, check
 from linearizability.models import find
+from linearizability.models.transactions.list_append import ListAppend
 from linearizability.search import DEFAULT_ENGINE, ENGINES
 from linearizability.tests.corpora import ETCD_LOGS, KV_HISTORIES, read_or_skip
-from linearizability.transactions.list_append import ListAppend
 
 VALID_ETCD_LOGS = {2, 5, 7, 18, 25, 31, 38, 45, 48, 49, 51, 53, 56, 67, 75, 76, 80, 87, 92, 98, 100, 101, 102}
 """The logs that are linearizable according to Porcupine's tests."""

@@ -10,8 +10,8 @@ import pytest
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.fast_check import Contradiction, FastResult
 from linearizability.model import WHOLE
+from linearizability.models.queue.recent_values_monitor import RecentValues
 from linearizability.models.register import Register
-from linearizability.monitors.recent_values import RecentValues
 
 WRITE = Operation(0, 0, 0, 10, ("write", 1), None)
 READ = Operation(1, 1, 20, 30, ("read", None), 1)

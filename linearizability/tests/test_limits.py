@@ -19,7 +19,7 @@ from linearizability.limits import (
 )
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
-from linearizability.models.kv import KeyValue
+from linearizability.models.register.kv import KeyValue
 from linearizability.search import ENGINES
 
 

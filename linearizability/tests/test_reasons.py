@@ -10,11 +10,11 @@ import pytest
 from linearizability import History, Operation, Verdict, check, checker, models
 from linearizability.__main__ import main
 from linearizability._reasons import sentences, with_period, without_period
-from linearizability.causes import value_sources
 from linearizability.command.summary import text_summary
-from linearizability.explaining import explanation
+from linearizability.explanation import explanation
 from linearizability.history import OK
 from linearizability.report.page import render
+from linearizability.root_causes import value_sources
 from linearizability.verdict import Decision, reason_lines, reason_of
 
 USERS_TEXT = "the order of J. Doe is empty. It had two items"

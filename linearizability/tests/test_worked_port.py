@@ -99,7 +99,7 @@ def test_the_hooks_change_no_verdict():
 
 @pytest.mark.long
 def test_an_order_with_too_many_states_is_left_out_of_the_explanation(monkeypatch):
-    monkeypatch.setattr("linearizability.explaining.explanation._find_core", lambda *arguments: None)
+    monkeypatch.setattr("linearizability.explanation.explanation._find_core", lambda *arguments: None)
     appends = [
         Operation(n, 0, 2 * n, 2 * n + 1, ("append", {"stream": "a", "records": [n]}), "error") for n in range(12)
     ]

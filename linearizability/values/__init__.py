@@ -23,7 +23,7 @@ from numbers import Integral, Rational
 from typing import Any, TypeVar
 
 from linearizability.history import UNKNOWN, Operation, Unknown
-from linearizability.named_tuples import same_classes
+from linearizability.values.named_tuples import same_classes
 from linearizability.values.packed_sets import PackedSet
 
 Item = TypeVar("Item")

@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from linearizability.display.closing_lines import with_closing_lines
+from linearizability.shared_output.closing_lines import with_closing_lines
 from linearizability.verdict import EXIT_CODES
 from telegraft.impl.cli.options import JsonOption
 from telegraft.model_checks.cli.common import CommandError, parse_size, status_line

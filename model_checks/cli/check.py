@@ -18,8 +18,8 @@ from typing import Annotated, Any, ClassVar
 
 import typer
 
-from linearizability.display.closing_lines import closing_lines
-from linearizability.report.formatting import plural, visible
+from linearizability.shared_output.closing_lines import closing_lines
+from linearizability.shared_output.formatting import plural, visible
 from linearizability.verdict import ExitCode
 from telegraft.impl.cli.help import PlainCommand
 from telegraft.impl.cli.options import JsonOption

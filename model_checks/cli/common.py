@@ -21,8 +21,8 @@ from typing import Literal
 
 import typer
 
-from linearizability.display.ci_report import CheckResult, overall_verdict, write_ci_reports
-from linearizability.display.output import OutputLost, writing_to
+from linearizability.shared_output.ci_report import CheckResult, overall_verdict, write_ci_reports
+from linearizability.shared_output.streams import OutputLost, writing_to
 from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
 from telegraft.impl.cli.arguments import given_arguments
 from telegraft.impl.cli.portable_paths import portable

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from linearizability.display.closing_lines import with_closing_lines
+from linearizability.shared_output.closing_lines import with_closing_lines
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.extras import missing_extra
 from telegraft.model_checks.ci_options import Junit, Markdown

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import typer
 
-from linearizability.display.ci_report import CheckResult
-from linearizability.display.closing_lines import with_closing_lines
-from linearizability.report.formatting import visible
+from linearizability.shared_output.ci_report import CheckResult
+from linearizability.shared_output.closing_lines import with_closing_lines
+from linearizability.shared_output.formatting import visible
 from linearizability.verdict import ExitCode, Verdict
 from telegraft.impl.runtime.output import print_error
 from telegraft.model_checks.ci_options import would_overwrite_input

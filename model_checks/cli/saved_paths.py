@@ -13,7 +13,7 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from linearizability.display.closing_lines import with_closing_lines
+from linearizability.shared_output.closing_lines import with_closing_lines
 from linearizability.verdict import ExitCode
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.cli.portable_paths import portable

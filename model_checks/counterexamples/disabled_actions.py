@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from linearizability.named_tuples import same_classes
+from linearizability.values.named_tuples import same_classes
 from telegraft.model_checks.counterexamples.notation import Vocabulary, action_name, action_text
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance, Narration
 from telegraft.spec.language import Disabled

@@ -29,7 +29,7 @@ from operator import attrgetter
 from types import ModuleType
 from typing import Any
 
-from linearizability.named_tuples import SCALARS, attributes, compared_attributes
+from linearizability.values.named_tuples import SCALARS, attributes, compared_attributes
 from telegraft.model_checks.counterexamples.snapshot import member_text, snapshot
 
 TEXT_MAX_CHARACTERS = 100_000

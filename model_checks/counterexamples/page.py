@@ -10,9 +10,9 @@ from collections.abc import Iterable, Sequence
 from string import Template
 from typing import Any
 
-from linearizability.report import html_document
-from linearizability.report.formatting import escaped
-from linearizability.report.html_document import block, document, sentence
+from linearizability.shared_output import html_document
+from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.html_document import block, document, sentence
 from linearizability.verdict import Verdict
 from telegraft.model_checks.counterexamples.annotated_trace import Arrow, Step, Trace
 from telegraft.model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of

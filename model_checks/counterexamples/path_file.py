@@ -20,7 +20,7 @@ from typing import Any
 
 import msgspec
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.counterexamples.disabled_actions import Enablement, explain_action, vocabulary_of
 from telegraft.model_checks.counterexamples.notation import (
     NotationError,

@@ -15,7 +15,7 @@ from itertools import combinations, pairwise
 from types import FunctionType
 from typing import Any, NamedTuple
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.explorer.callbacks import strict_properties
 from telegraft.model_checks.explorer.result import Behavior
 from telegraft.spec.language import (

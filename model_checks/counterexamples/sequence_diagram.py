@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Any
 
-from linearizability.report.formatting import escaped, shortened, visible
+from linearizability.shared_output.formatting import escaped, shortened, visible
 from telegraft.model_checks.counterexamples.annotated_trace import Step, Trace
 from telegraft.model_checks.counterexamples.message_tracking import Flight
 from telegraft.model_checks.counterexamples.notation import action_name, brief_text, fields_of

@@ -11,7 +11,7 @@ from functools import cached_property
 from itertools import count
 from typing import Any
 
-from linearizability.named_tuples import SCALARS, attributes, compared_attributes
+from linearizability.values.named_tuples import SCALARS, attributes, compared_attributes
 
 MAX_SNAPSHOT_PARTS = 10_000
 TOO_LARGE = "(too large to show)"

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
-from linearizability.report.formatting import plural, visible
+from linearizability.shared_output.formatting import plural, visible
 from telegraft.model_checks.counterexamples.annotated_trace import Step, Trace
 from telegraft.model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
 from telegraft.model_checks.counterexamples.property_results import Outcome, Status

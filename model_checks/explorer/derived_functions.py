@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from types import ModuleType
 from typing import Any
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.counterexamples.notation import action_text
 from telegraft.model_checks.counterexamples.snapshot import snapshot
 from telegraft.model_checks.explorer.compiled_steps import checked_group, steps_of_group

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 from itertools import islice
 from typing import Any
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.counterexamples.notation import action_name
 from telegraft.model_checks.explorer.encoding import FINGERPRINT_MASK, fingerprint
 from telegraft.model_checks.explorer.specification import State, Symmetric

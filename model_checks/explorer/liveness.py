@@ -32,7 +32,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.explorer.encoding import order_key
 from telegraft.model_checks.explorer.limits import Clock
 from telegraft.model_checks.explorer.result import Path

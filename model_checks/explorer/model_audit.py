@@ -17,7 +17,7 @@ from functools import partial
 from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.counterexamples.notation import action_name, action_text
 from telegraft.model_checks.counterexamples.snapshot import TOO_LARGE, snapshot
 from telegraft.model_checks.explorer.audit.counted_call import counted_call

@@ -24,7 +24,7 @@ from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any, TypeVar, cast
 
-from linearizability.named_tuples import class_identity
+from linearizability.values.named_tuples import class_identity
 
 OUR_PACKAGES = ("telegraft", "linearizability")
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.counterexamples.notation import action_name, text_of
 from telegraft.model_checks.explorer.encoding import has_encoding, order_key
 from telegraft.model_checks.explorer.result import Path

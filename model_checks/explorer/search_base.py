@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any, NamedTuple
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.explorer.beyond_bounds import BeyondBounds
 from telegraft.model_checks.explorer.encoding import has_encoding
 from telegraft.model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback

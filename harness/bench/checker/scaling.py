@@ -176,7 +176,11 @@ def measure_in_process(case: Case) -> tuple[float, int, int]:
 
 def plot(rows: Sequence[Row]) -> str:
     """Return an SVG plot of time per operation by history length. Raise ``ValueError`` if no series has two points."""
-    from linearizability.report.line_plot import Line, log_axis, svg_file  # here, to keep it out of the measured RSS
+    from linearizability.shared_output.line_plot import (  # here, to keep it out of the measured RSS
+        Line,
+        log_axis,
+        svg_file,
+    )
 
     lines = []
     for name, kind in PLOTTED.items():

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TextIO
 
 from linearizability import Operation, Verdict, check
-from linearizability.explaining.explanation import MAX_CORE_SIZE
+from linearizability.explanation.explanation import MAX_CORE_SIZE
 from linearizability.models import find
 from telegraft.harness.bench.checker.porcupine import Corpus
 from telegraft.harness.bench.framework import BenchmarkError, Figure, Log, launch, medians, python, timed

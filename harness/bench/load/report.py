@@ -5,10 +5,10 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from linearizability.report import html_document
-from linearizability.report.formatting import escaped, plural
-from linearizability.report.html_document import Column, document, note, section, stylesheet
-from linearizability.report.line_plot import Axis, Line, figure, linear_axis, log_axis
+from linearizability.shared_output import html_document
+from linearizability.shared_output.formatting import escaped, plural
+from linearizability.shared_output.html_document import Column, document, note, section, stylesheet
+from linearizability.shared_output.line_plot import Axis, Line, figure, linear_axis, log_axis
 from telegraft.harness.bench.framework import TEXT_COLUMNS, Table, figure_table, format_number
 from telegraft.harness.bench.load import targets
 from telegraft.harness.bench.load.results import MAIN_SYSTEM, LoadRun, Report, Row, load_label, workload_label

@@ -14,7 +14,7 @@ from statistics import fmean, median
 
 import msgspec
 
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from telegraft.harness.bench.framework import InputError
 from telegraft.harness.bench.load.cluster import Counters
 from telegraft.harness.bench.load.generator import Stats

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from telegraft.harness.bench.framework import Figure, Relation, format_number
 from telegraft.harness.bench.load.results import BASELINE, MAIN_SYSTEM, WITHOUT_TLS, Load, Row, load_label
 

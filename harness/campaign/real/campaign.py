@@ -29,8 +29,8 @@ import msgspec
 import typer
 from msgspec.structs import replace
 
-from linearizability.report.formatting import plural
-from linearizability.report.html_document import sentence
+from linearizability.shared_output.formatting import plural
+from linearizability.shared_output.html_document import sentence
 from linearizability.verdict import Verdict
 from telegraft.harness import report as run_report
 from telegraft.harness.campaign.processes import NoResult, Notice, Results, Runner, RunnerError

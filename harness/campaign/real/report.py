@@ -8,8 +8,8 @@ from pathlib import Path
 from urllib.parse import quote
 
 from linearizability.report import sections
-from linearizability.report.formatting import escaped, plural
-from linearizability.report.html_document import note, section, sentence, write_atomically
+from linearizability.shared_output.formatting import escaped, plural
+from linearizability.shared_output.html_document import note, section, sentence, write_atomically
 from telegraft.harness.campaign import report
 from telegraft.harness.campaign.cli import failure_lines, labeled, total_lines
 from telegraft.harness.campaign.real.campaign import Reproduction, Summary

@@ -10,8 +10,8 @@ import re
 
 import msgspec
 
-from linearizability.report.formatting import plural
-from linearizability.report.html_document import sentence
+from linearizability.shared_output.formatting import plural
+from linearizability.shared_output.html_document import sentence
 from telegraft.harness.verdict.remarks import Command
 from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.warnings import AboutFile, AboutHistory, AboutSteps, OtherWarning

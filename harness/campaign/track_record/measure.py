@@ -19,7 +19,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from linearizability.verdict import ExitCode
 from telegraft.harness.campaign.track_record.bug_catalog import Bug, Catalog, Control
 from telegraft.harness.campaign.track_record.harness_process import NO_VERDICT, run_harness

@@ -8,11 +8,11 @@ from typing import Any, NamedTuple
 
 from linearizability import Model, Operation, Verdict
 from linearizability._reasons import suffixed
-from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Contradiction, FastResult
 from linearizability.limits import Exhausted, Limits, limits_of
 from linearizability.search.just_in_time import Search
 from linearizability.search.witness import order_error
+from linearizability.subclass_overrides import built_in
 from telegraft.harness.chat.oracle import excuses
 from telegraft.harness.chat.oracle.commands import FIRST_RULES, TODAYS_RULES, changed_before_v10
 from telegraft.harness.chat.oracle.conflicts import conflicts_of

@@ -11,12 +11,12 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
 from linearizability import Model, Operation, Result
-from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import FastResult
 from linearizability.history import History, validated
 from linearizability.limits import Exhausted, gc_paused, ticking
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation
 from linearizability.model import WHOLE
+from linearizability.subclass_overrides import built_in
 from telegraft.harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES
 from telegraft.harness.chat.oracle.conflicts import conflicts_of
 from telegraft.harness.chat.oracle.decision import decide, possible_rules

@@ -19,7 +19,7 @@ import msgspec
 from linearizability import UNKNOWN, Operation
 from linearizability.history import History, by_call
 from linearizability.log.diagnosis import prefix_through
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from telegraft.harness.chat.oracle.commands import REUSED
 from telegraft.harness.chat.oracle.history_records import OPEN_DIRECTORY
 from telegraft.harness.chat.replay.run_files import INFLUENCE_MARK

@@ -14,9 +14,9 @@ from linearizability import Model, Operation, Result, Verdict
 from linearizability._reasons import marked, sentences, suffixed
 from linearizability.history import History
 from linearizability.limits import Exhausted, Limits
-from linearizability.report.formatting import plural
 from linearizability.report.history_view import HistoryView
 from linearizability.report.violation_counts import count_by_class
+from linearizability.shared_output.formatting import plural
 from linearizability.verdict import no_verdict_reason, reason_of
 from telegraft.harness.chat.oracle.excuses import ExcuseWarning, unless_excused
 from telegraft.harness.chat.replay.coverage import accepted_counts

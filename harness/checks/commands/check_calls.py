@@ -6,7 +6,7 @@ import math
 import re
 from dataclasses import dataclass
 
-from linearizability.report.formatting import NS_PER_S, plural, shortened
+from linearizability.shared_output.formatting import NS_PER_S, plural, shortened
 from telegraft.harness.faults.nemesis import RECOVERY_S, Nemesis
 from telegraft.harness.systems.service.commands import QUOTED_CHARS, Call
 

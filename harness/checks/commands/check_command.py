@@ -21,8 +21,8 @@ from typing import NamedTuple
 
 import trio
 
-from linearizability.report.formatting import NS_PER_S, plural
 from linearizability.report.headline import faults_during, listed_faults
+from linearizability.shared_output.formatting import NS_PER_S, plural
 from telegraft.harness.checks.check import Context, Found, ServiceCheck
 from telegraft.harness.checks.commands.check_calls import CheckCall, FaultExcuses
 from telegraft.harness.checks.history.history_calls import recorded_faults

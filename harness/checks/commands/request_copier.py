@@ -35,7 +35,7 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from linearizability.report.formatting import NS_PER_S, shortened
+from linearizability.shared_output.formatting import NS_PER_S, shortened
 from telegraft.harness.cluster.fault_interface import FaultableCluster
 from telegraft.harness.cluster.network.direct_stream import DirectStream, connect
 from telegraft.harness.cluster.network.http_streams import (

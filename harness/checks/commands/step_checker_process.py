@@ -17,9 +17,9 @@ from pathlib import Path
 import msgspec
 
 from linearizability.formats import jsonl
-from linearizability.report.formatting import plural, visible
 from linearizability.report.headline import faults_during
 from linearizability.report.history_view import HistoryView
+from linearizability.shared_output.formatting import plural, visible
 from linearizability.verdict import Verdict
 from telegraft.harness.checks.commands.steps import StepCheck, StepRequest
 from telegraft.harness.cluster.log_timestamps import Growth

@@ -12,8 +12,8 @@ from typing import Any
 
 import trio
 
-from linearizability.models.balances import Money, parse_balances
-from linearizability.models.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
+from linearizability.models.bank.balances import Money, parse_balances
+from linearizability.models.bank.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
 from linearizability.values import literal, shorten
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.checks.history.history_calls import recorded_calls

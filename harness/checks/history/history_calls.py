@@ -12,7 +12,7 @@ import msgspec
 from linearizability import Operation
 from linearizability.formats import jsonl
 from linearizability.report.fault_intervals import Fault, FaultPairing
-from linearizability.report.formatting import plural, shortened
+from linearizability.shared_output.formatting import plural, shortened
 from linearizability.values import as_value
 from telegraft.harness.workloads.keyed_workload import PROGRESS_KEY
 from telegraft.harness.workloads.recorder import NEMESIS

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 import msgspec
 import trio
 
-from linearizability.explaining.explanation import MAX_CORE_SIZE
+from linearizability.explanation.explanation import MAX_CORE_SIZE
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.checks.history.history_calls import contradiction_lines
 from telegraft.harness.params.shape import KeyPool

@@ -19,7 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from linearizability.report.formatting import shortened, visible
+from linearizability.shared_output.formatting import shortened, visible
 from telegraft.harness.cluster.log_entries import ANSI_COLOR, format_line
 from telegraft.harness.cluster.log_errors import MAX_COLUMNS, NUMBER
 from telegraft.harness.cluster.log_reading import read_end, written_bytes

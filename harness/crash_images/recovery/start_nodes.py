@@ -19,7 +19,7 @@ from typing import Any, Literal, NamedTuple
 
 import trio
 
-from linearizability.report.formatting import visible
+from linearizability.shared_output.formatting import visible
 from telegraft.harness.checks.check import Context
 from telegraft.harness.checks.commands.check_command import CheckCommand, Complaint, evidence_of
 from telegraft.harness.cluster.fault_interface import NodeFailed

@@ -20,7 +20,7 @@ from functools import partial
 
 import trio
 
-from linearizability.report.formatting import visible
+from linearizability.shared_output.formatting import visible
 from telegraft.harness.checks.check import Context
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.node import SupervisedNode

@@ -17,7 +17,7 @@ from contextlib import asynccontextmanager, suppress
 import trio
 from msgspec.structs import replace
 
-from linearizability.report.formatting import visible
+from linearizability.shared_output.formatting import visible
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.tracer.crash_points import CrashPoint
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk

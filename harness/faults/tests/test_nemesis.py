@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from linearizability.report.palette import family_colors
+from linearizability.shared_output.palette import family_colors
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cluster.disk_control import DiskState
 from telegraft.harness.faults.families.disk import SLOW_MS

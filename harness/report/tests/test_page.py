@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import quickjs
 
-from linearizability.report.html_document import asset
 from linearizability.report.sections import QUANTILE_LINES, quantile, script
 from linearizability.report.tests.fixtures import HOSTILE, Document, checked, data_of
+from linearizability.shared_output.html_document import asset
 from telegraft.harness.report import ReportError, write_report
 from telegraft.harness.report.recorded_run import read_run
 from telegraft.harness.report.tests.fixtures import ALICE, GENERAL, MS, History, everything

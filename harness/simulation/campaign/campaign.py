@@ -23,7 +23,7 @@ from pathlib import Path
 
 import msgspec
 
-from linearizability.report.formatting import plural, visible
+from linearizability.shared_output.formatting import plural, visible
 from linearizability.verdict import Verdict
 from telegraft.harness.campaign.processes import NoResult, Results, Runner
 from telegraft.harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds, seed_name

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import typer
 
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from telegraft.harness.campaign.cli import (
     choose_runner,
     conclude,

@@ -10,7 +10,7 @@ from textwrap import fill
 
 import msgspec
 
-from linearizability.report.formatting import escaped, plural, visible
+from linearizability.shared_output.formatting import escaped, plural, visible
 from telegraft.harness.simulation.campaign.relevant_events import relevant_events
 from telegraft.harness.simulation.cluster.outcome import Event, Failure, Outcome
 

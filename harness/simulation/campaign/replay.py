@@ -20,7 +20,7 @@ from typing import TypeVar
 
 import msgspec
 
-from linearizability.report.formatting import plural
+from linearizability.shared_output.formatting import plural
 from telegraft.harness.campaign.seeds import BaseSummary, load_summary, seed_name
 from telegraft.harness.campaign.shrink import INTERRUPTED
 from telegraft.harness.campaign.versions import differences, versions

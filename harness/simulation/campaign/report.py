@@ -6,8 +6,8 @@ from itertools import groupby
 from pathlib import Path
 
 from linearizability.report import sections
-from linearizability.report.formatting import escaped
-from linearizability.report.html_document import (
+from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.html_document import (
     block,
     note,
     section,

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import trio
 
-from linearizability.report.formatting import shortened, visible
+from linearizability.shared_output.formatting import shortened, visible
 from telegraft.harness.cluster.log_entries import ANSI_COLOR
 from telegraft.harness.cluster.log_errors import buried_error, uncaught_error
 from telegraft.harness.cluster.process_tree import ProcessTree

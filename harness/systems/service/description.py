@@ -15,7 +15,7 @@ from typing import Annotated, Any, NamedTuple
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
 
-from linearizability.report.formatting import visible
+from linearizability.shared_output.formatting import visible
 from telegraft.harness.cluster.topology import FRONT, host_names
 from telegraft.harness.faults.family import TARGETS
 from telegraft.harness.params.base import MAX_NODES, MAX_OPERATION_TIMEOUT_S

@@ -11,9 +11,9 @@ import pytest
 
 from linearizability import checker
 from linearizability.__main__ import main
-from linearizability.display import progress
-from linearizability.explaining import explanation
+from linearizability.explanation import explanation
 from linearizability.formats.reader import RecordReader
+from linearizability.shared_output import progress
 
 
 class Terminal:

@@ -12,14 +12,14 @@ from collections import Counter
 import pytest
 
 from linearizability import Operation, Outcome, Verdict, check
+from linearizability.explanation.minimal_core import until
 from linearizability.log.check import METHOD, check_log
 from linearizability.log.diagnosis import prefix_through
 from linearizability.log.tests.corners import CORNERS
 from linearizability.log.tests.seeded_histories import history
-from linearizability.misreading.other_readings import AmbiguousHistory
 from linearizability.models.log import Log
+from linearizability.recording_mistakes.other_readings import AmbiguousHistory
 from linearizability.search import ENGINES
-from linearizability.search.minimal_core import until
 from linearizability.search.tests.comparison import PARTS
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable

@@ -14,6 +14,7 @@ from typing import NamedTuple
 import pytest
 
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
+from linearizability.explanation.tests.cores import contradict_each_other
 from linearizability.log.claims import NO_BOUND, Range
 from linearizability.log.solver import Change, ranges_where
 from linearizability.log.tests.seeded_histories import (
@@ -22,13 +23,12 @@ from linearizability.log.tests.seeded_histories import (
     sparse_history,
 )
 from linearizability.models import find
-from linearizability.models.group_log import GroupLog
-from linearizability.models.joined_logs import JoinedLogs
-from linearizability.models.sparse_log import SparseLog
-from linearizability.monitors import run_monitor
+from linearizability.models.log.group_log import GroupLog
+from linearizability.models.log.joined_logs import JoinedLogs
+from linearizability.models.log.sparse_log import SparseLog
+from linearizability.models.monitoring import run_monitor
 from linearizability.search import ENGINES
 from linearizability.search.tests.comparison import PARTS
-from linearizability.search.tests.cores import contradict_each_other
 from linearizability.tests.brute_force import explainable
 
 SLOW_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))

@@ -17,9 +17,9 @@ import pytest
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check, formats
 from linearizability.__main__ import main
 from linearizability.models import find
+from linearizability.models.counter.subset_sums import SubsetSums
 from linearizability.models.final_reads import ASSUMED_FINAL
 from linearizability.models.keyed import Keyed
-from linearizability.models.subset_sums import SubsetSums
 from linearizability.recording import Recording
 from linearizability.report.minimal_history import to_json_lines
 
@@ -242,14 +242,14 @@ def test_sums_beyond_the_limit_are_unknown_and_hide_no_other_violation(monkeypat
     calls = [add(1), *unanswered, final(5)]
     assert check(find("eventual-counter"), in_sequence(calls)).anomaly == "impossible-sum"
 
-    monkeypatch.setattr("linearizability.models.eventual_counter.MAX_STEPS", 0)
+    monkeypatch.setattr("linearizability.models.counter.eventual_counter.MAX_STEPS", 0)
     assert "too many different sums" in check(find("eventual-counter"), in_sequence(calls)).reason
     assert check(find("eventual-counter"), in_sequence([*calls, final(0)])).anomaly == "undercount"
 
 
 @pytest.mark.parametrize("max_blocks", [16, 1_000])
 def test_subset_sums_agree_with_enumeration(max_blocks, monkeypatch):
-    monkeypatch.setattr("linearizability.models.subset_sums.MAX_BLOCKS", max_blocks)
+    monkeypatch.setattr("linearizability.models.counter.subset_sums.MAX_BLOCKS", max_blocks)
     rng = random.Random(5)
     for size in (9, 700, 3_000, 10**20) * 5:
         amounts = [rng.randint(-size, size) for _ in range(7)]

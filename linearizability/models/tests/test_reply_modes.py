@@ -7,7 +7,7 @@ import pytest
 from linearizability import HistoryError, ModelError, Verdict, check
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
-from linearizability.monitors.tests.support import assert_no_false_alarm
+from linearizability.models.tests.monitor_support import assert_no_false_alarm
 from linearizability.search.tests.comparison import compare_with_brute_force
 from linearizability.tests.histories import SUBJECTS, Subject
 from linearizability.tests.support import sequence

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from linearizability import CheckError, Verdict, models
-from linearizability.models.bank_total import BankTotal
+from linearizability.models.bank.bank_total import BankTotal
 from linearizability.models.keyed import Keyed
 from linearizability.online.follow import StopReason, can_follow, follow
 from linearizability.online.tests.recordings import MARK, Recording

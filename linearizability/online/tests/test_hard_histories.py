@@ -4,11 +4,11 @@ import pytest
 
 from linearizability import HistoryError, Operation, Verdict, check
 from linearizability.models import find
-from linearizability.models.bounded_queue import BoundedQueue
 from linearizability.models.keyed import Keyed
-from linearizability.models.kv import WholeKeyValue
+from linearizability.models.queue.bounded_queue import BoundedQueue
 from linearizability.models.register import Register
-from linearizability.monitors.tests.support import sequential
+from linearizability.models.register.kv import WholeKeyValue
+from linearizability.models.tests.monitor_support import sequential
 from linearizability.online import check_scheduler
 from linearizability.online.follow import StopReason, follow
 from linearizability.online.tests.recordings import Recording, drawn, lines_of

@@ -19,9 +19,9 @@ from linearizability.report.contradiction import (
     ticks_of,
     window_of,
 )
-from linearizability.report.formatting import LINES, NANOSECONDS
 from linearizability.report.outcome_symbols import DisplayOutcome
-from linearizability.report.palette import family_colors
+from linearizability.shared_output.formatting import LINES, NANOSECONDS
+from linearizability.shared_output.palette import family_colors
 
 
 def row(index: int, call: int, end: int | None, request: str = "x", timeout_at: int | None = None) -> Row:

@@ -7,9 +7,9 @@ from linearizability.command.summary import text_summary
 from linearizability.history import History, Operation, Outcome
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
+from linearizability.models.transactions.tests.notation import history
+from linearizability.models.transactions.tests.stores import as_registers
 from linearizability.report import page
-from linearizability.transactions.tests.notation import history
-from linearizability.transactions.tests.stores import as_registers
 
 
 def text_and_page(model, operations):

@@ -5,6 +5,7 @@ import shlex
 import pytest
 
 from linearizability import Operation
+from linearizability.models.transactions.levels import LEVELS
 from linearizability.saved_runs.choices import LEVEL_SYNONYMS
 from linearizability.saved_runs.maelstrom import WORKLOADS, _reads_after_recovery
 from linearizability.saved_runs.tests.stores import (
@@ -19,7 +20,6 @@ from linearizability.saved_runs.tests.stores import (
     read,
     save,
 )
-from linearizability.transactions.levels import LEVELS
 
 
 def keyed_register(value):

@@ -14,7 +14,7 @@ import pytest
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from linearizability.limits import Limits
 from linearizability.models.keyed import Keyed
-from linearizability.models.multi_register import MultiRegister, Values
+from linearizability.models.transactions.multi_register import MultiRegister, Values
 from linearizability.search import guided_search
 from linearizability.search.guided_search import GuidedSearch
 from linearizability.search.just_in_time import UNLIMITED_MOVES, Search

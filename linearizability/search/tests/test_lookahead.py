@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from linearizability import Model, Operation, Outcome, Verdict, check
-from linearizability.contracts.subclass_overrides import looks_ahead
 from linearizability.limits import Limits
 from linearizability.models import BUILT_IN, find
 from linearizability.models.counter import Counter
 from linearizability.search.just_in_time import MAX_WATCHED, UNLIMITED_MOVES, Search
+from linearizability.subclass_overrides import looks_ahead
 from linearizability.tests.histories import SUBJECTS, draw
 
 LOOKING_AHEAD = [name for name in SUBJECTS if looks_ahead(SUBJECTS[name].model())]

@@ -8,16 +8,16 @@ from itertools import count
 import pytest
 
 from linearizability import Model, Verdict, check
-from linearizability.contracts.subclass_overrides import looks_ahead
 from linearizability.limits import Limits
 from linearizability.model_wrappers import CopyingModel
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
-from linearizability.models.kv import KeyValue
 from linearizability.models.register import Register
+from linearizability.models.register.kv import KeyValue
 from linearizability.search import DEFAULT_ENGINE, ENGINES, Searches, just_in_time
 from linearizability.search.tests.comparison import compare_with_brute_force
 from linearizability.search.witness import replay_error
+from linearizability.subclass_overrides import looks_ahead
 from linearizability.tests.support import sequence
 
 

@@ -20,7 +20,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from linearizability.report import html_document
+from linearizability.shared_output import html_document
 from telegraft.impl.http.server import AddressInUse, serve
 from telegraft.impl.runtime.port_conflicts import holder
 from telegraft.model_checks.cli.state_browser import page

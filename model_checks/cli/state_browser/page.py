@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from string import Template
 from urllib.parse import urlencode
 
-from linearizability.report import html_document
-from linearizability.report.formatting import escaped
-from linearizability.report.html_document import document
+from linearizability.shared_output import html_document
+from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.html_document import document
 from telegraft.model_checks.cli.state_browser.path_replay import NextStep, StateBrowser, format_choices, state_digest
 from telegraft.model_checks.counterexamples.annotated_trace import build_trace
 from telegraft.model_checks.counterexamples.disabled_actions import Enablement, Explanation

@@ -7,7 +7,7 @@ import difflib
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.conformance.program_logs.log_audit import LogAudit
 from telegraft.model_checks.conformance.program_logs.unnamed_classes import UnnamedClasses
 from telegraft.model_checks.conformance.program_logs.values import folded

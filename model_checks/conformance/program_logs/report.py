@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path as File
 from typing import Any
 
-from linearizability.report.formatting import visible
+from linearizability.shared_output.formatting import visible
 from linearizability.verdict import Verdict
 from telegraft.model_checks.conformance.program_logs.model import SURVEYED_STATES, LogModel
 from telegraft.model_checks.conformance.program_logs.validation import LogResult

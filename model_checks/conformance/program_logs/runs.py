@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any, NamedTuple
 
-from linearizability.report.formatting import visible
+from linearizability.shared_output.formatting import visible
 from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 from telegraft.model_checks.conformance.program_logs.lost_lines import LostLines, TooMuchWork
 from telegraft.model_checks.conformance.program_logs.model import LogModel

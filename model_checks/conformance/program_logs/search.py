@@ -15,7 +15,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from functools import reduce
 from typing import Any, NamedTuple
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 from telegraft.model_checks.conformance.program_logs.lost_lines import Losses, LostLines, Needs, either
 from telegraft.model_checks.conformance.program_logs.model import LogModel

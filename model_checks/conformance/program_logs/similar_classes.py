@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, 
 from enum import Enum, Flag
 from typing import Any, TypeAlias
 
-from linearizability.named_tuples import SCALARS
+from linearizability.values.named_tuples import SCALARS
 from telegraft.model_checks.conformance.program_logs.logged_step import logged_arguments
 from telegraft.model_checks.conformance.program_logs.values import Unnamed, class_names, matches, record_fields
 from telegraft.model_checks.counterexamples.notation import action_name, defaults_of, fields_of

@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import Any
 
-from linearizability.report.formatting import visible
+from linearizability.shared_output.formatting import visible
 from linearizability.verdict import Verdict
 from telegraft.model_checks.conformance.program_logs.diagnosis import diagnose
 from telegraft.model_checks.conformance.program_logs.log_folders import is_rotated_from, older_pieces

@@ -12,7 +12,7 @@ from functools import partial
 
 import pytest
 
-from linearizability.report import formatting as markup
+from linearizability.shared_output import formatting as markup
 from telegraft.model_checks.counterexamples.annotated_trace import Trace, build_trace
 from telegraft.model_checks.counterexamples.page import asset, render
 from telegraft.model_checks.counterexamples.path_file import dumps

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from types import BuiltinMethodType, MethodType
 from typing import Any, NamedTuple
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.counterexamples.notation import action_text
 from telegraft.model_checks.counterexamples.snapshot import TOO_LARGE, snapshot
 from telegraft.model_checks.explorer.audit.model_code import Namespace, model_namespaces

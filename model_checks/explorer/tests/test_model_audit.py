@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 from typer.testing import CliRunner
 
-from linearizability.named_tuples import exact
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.explorer import explore as explore_module
 from telegraft.model_checks.explorer import model_audit, state_orbits

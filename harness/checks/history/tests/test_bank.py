@@ -2,7 +2,7 @@
 
 import pytest
 
-from linearizability.models.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
+from linearizability.models.bank.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
 from telegraft.harness.checks.history.bank import Bank
 from telegraft.harness.checks.tests.support import (
     MemoryStore,

@@ -1,1 +1,0 @@
-"""Decides how far the checker may rely on a model's methods."""

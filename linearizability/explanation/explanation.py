@@ -1,0 +1,321 @@
+"""Explains why a partition is invalid, with a few operations and a sentence.
+
+There are two kinds of explanation. The first that needs at most ``MAX_CORE_SIZE`` operations is used:
+
+- A *core*: operations that contradict each other whatever else happened. It comes from the model's fast check or
+  from ``search.minimal_core``.
+- The *state before*: every order that explains the earlier replies leads to states in which the next reply is
+  impossible (``search.state_before_violation``). The operations are that reply and the calls that led to the state.
+  They contradict each other only given all other replies, like two holders of a lock, which any release would excuse.
+
+If the states are too hard to find, the model's monitor may supply the reason. The work is bounded by that of the check.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import Any
+
+from linearizability._reasons import marked, sentences, suffixed
+from linearizability.explanation.finding import Finding, Violation, prefix_partition
+from linearizability.explanation.minimal_core import Core, irreducible_core, is_contradiction, quick_core, until
+from linearizability.explanation.overwrites import recent_past
+from linearizability.explanation.state_before_violation import StateBefore, locate_violation, state_before
+from linearizability.fast_check import Contradiction
+from linearizability.history import Operation, Outcome, by_call
+from linearizability.limits import Exhausted, Limits
+from linearizability.model import Model
+from linearizability.model_wrappers import fast_check_of
+from linearizability.search.step_cache import UnhashableState
+from linearizability.values import elided_difference, literal, shorten
+
+MAX_CORE_SIZE = 4
+"""The most operations in an explanation; more are hard to read."""
+
+MAX_OPERATIONS_FOR_STATES = 5_000
+"""If a fast check gave the reason, longer histories get no order and states: finding them is slower than the check."""
+
+MAX_OPERATIONS_FOR_CORE = 300
+"""If a monitor gave a reason, longer histories are not searched for a core."""
+
+# Limits on the operations, states and concurrent calls that one sentence lists.
+MAX_NAMED_OPERATIONS = 8
+MAX_NAMED_STATES = 3
+MAX_NAMED_CONCURRENT = 3
+
+MIN_CORE_BUDGET = 600
+"""Configurations and operations available for finding a core, however fast the check was: a few milliseconds."""
+
+MIN_READ_CORE_BUDGET = 3_000
+"""The budget if a read contradicts a state that a few calls produced, where a small core nearly always exists."""
+
+CORE_TRIALS = 20
+"""The trials needed to find a small core among all operations. If they cost too much, only the calls that produced the
+state are tried."""
+
+MAX_LOCATING_CHECKS = 10
+"""The budget for finding the offending return when nothing else locates it, in multiples of the check."""
+
+MIN_STATE_BUDGET = 200
+"""Configurations available for finding the state before, however short the history is."""
+
+RECENT_STATE_BUDGET = 5_000
+"""Configurations available for finding it from the recent past of a long register."""
+
+NO_ORDER = "no order of the operations explains all replies"
+
+
+def explain_violation(model: Model[Any], violation: Violation, limits: Limits, *, explain: bool) -> Finding:
+    """Explain an invalid partition. An error during the explanation does not hide the violation."""
+    known = violation.contradiction
+    if known is not None and not explain:
+        return Finding(known.words, anomaly=known.anomaly, clock_error=known.clock_error)
+    if not explain:
+        return Finding(_unexplained_reply(model, violation.offending, violation.where))
+    try:
+        return _explain(model, violation, limits)
+    except UnhashableState:
+        raise
+    except Exception as error:
+        if known is not None:
+            return Finding.of(known)
+        fallback = _unexplained_reply(model, violation.offending, violation.where)
+        failure = f" (the explanation failed: {type(error).__name__}: {error})"
+        return Finding(suffixed(fallback, failure), unexplained=violation.offending)
+
+
+def _explain(model: Model[Any], violation: Violation, limits: Limits) -> Finding:
+    """Return the best explanation within the limits: a few contradicting operations, or else the state before the
+    first impossible reply, or else that reply alone."""
+    known = violation.contradiction
+    operations = violation.operations
+    offending = violation.offending
+    budget = violation.configurations + len(operations) + MIN_STATE_BUDGET  # for each step: about what the check took
+    if known is not None and _is_sufficient(known, violation):
+        return Finding.of(known, _brief_state_before(model, violation, limits, budget))
+
+    before: StateBefore | None = None
+    core: Core | None = None
+    with suppress(Exhausted):  # the verdict stands; explain it with what was found so far
+        if recent := _recent_state_before(model, violation, limits):
+            return explain_by_state(model, recent, violation)
+        if not violation.is_indivisible:
+            before = state_before(model, fast_check_of(model), operations, offending, limits, budget)
+
+        from_monitor = violation.run_monitor() if before is None else None
+        if from_monitor is None or len(operations) <= MAX_OPERATIONS_FOR_CORE:
+            core = _find_core(model, violation, before, limits)
+        if from_monitor is not None and core is None:
+            text = prefix_partition(from_monitor.words, violation.where)
+            return Finding(text, from_monitor.operations, from_monitor.is_minimal, from_monitor.anomaly)
+
+        if core is None and before is None and known is None and offending is None:
+            offending = locate_violation(model, operations, limits, MAX_LOCATING_CHECKS * budget)
+            if offending is not None:
+                before = state_before(model, fast_check_of(model), operations, offending, limits, budget)
+
+    if core is not None:
+        text = model.explain(core.operations) or _describe_core(model, core, violation.where)
+        return Finding(text, core.operations, core.is_minimal, model.classify(core.operations), before=before)
+    if before is not None:
+        return explain_by_state(model, before, violation)
+    if known is not None:
+        return Finding.of(known)
+    return _explain_by_reply(model, violation, offending)
+
+
+def _is_sufficient(known: Contradiction, violation: Violation) -> bool:
+    """Return whether a fast check's contradiction can be reported without searching for a smaller one."""
+    return len(known.operations) <= MAX_CORE_SIZE or known.anomaly is not None or violation.is_indivisible
+
+
+def _brief_state_before(model: Model[Any], violation: Violation, limits: Limits, budget: int) -> StateBefore | None:
+    """Return the state before a contradiction that is already known, if it is cheap to find."""
+    if violation.is_indivisible or len(violation.operations) > MAX_OPERATIONS_FOR_STATES:
+        return None
+
+    last = violation.offending or _last_return_of(violation.contradiction)
+    try:
+        return state_before(model, fast_check_of(model), violation.operations, last, limits, budget, is_brief=True)
+    except Exhausted:
+        return None
+
+
+def _recent_state_before(model: Model[Any], violation: Violation, limits: Limits) -> StateBefore | None:
+    """Return the state before the reply at which the search of a long register ended, if its recent past shows it."""
+    offending = violation.offending
+    if offending is None or not violation.configurations or len(violation.operations) <= MAX_OPERATIONS_FOR_STATES:
+        return None
+    past = until(violation.operations, offending)
+    recent = recent_past(model, past, offending)
+    if recent is past:
+        return None
+
+    before = state_before(model, fast_check_of(model), recent, offending, limits, RECENT_STATE_BUDGET)
+    if before is None or before.offending in before.order:  # only older replies rule it out
+        return None
+    named = {op.index for op in (*before.causes, *before.producers)}
+    recorded = {op.index: op for op in violation.operations if op.index in named}
+    causes = tuple(recorded[op.index] for op in before.causes)
+    producers = tuple(recorded[op.index] for op in before.producers)
+    return before._replace(order=(), causes=causes, producers=producers, source=None)
+
+
+def _explain_by_reply(model: Model[Any], violation: Violation, offending: Operation | None) -> Finding:
+    """Report the impossible reply, with all calls before it if they are few."""
+    operations = violation.operations
+    last = offending or _last_return(operations)
+    past = tuple(op for op in operations if op.call <= (last.ret or 0))
+    if len(past) > MAX_CORE_SIZE:
+        past = () if offending is None else (offending,)
+    return Finding(_unexplained_reply(model, offending, violation.where), past)
+
+
+def explain_by_state(model: Model[Any], before: StateBefore, violation: Violation) -> Finding:
+    """Explain a violation by the states that the object could have had before the first impossible reply."""
+    core = tuple(sorted((*before.causes, before.offending), key=by_call))
+    text = model.explain(core) or _describe_state_before(model, before, violation)
+    return Finding(text, core, len(core) == 1, model.classify(core), before=before, core_is_of_state=True)
+
+
+def _find_core(model: Model[Any], violation: Violation, before: StateBefore | None, limits: Limits) -> Core | None:
+    """Return a few operations that contradict each other whatever else happened, if they are found quickly."""
+    operations = violation.operations
+    offending = before.offending if before is not None else violation.offending or _last_return(operations)
+    if model.explanation_model() is not None:
+        return irreducible_core(model, operations, offending, limits)
+
+    if before is None:
+        budget = 2 * CORE_TRIALS * len(operations)
+        core = quick_core(model, operations, offending, is_first=False, limits=limits, budget=budget)
+        return core if core is not None and len(core.operations) <= MAX_CORE_SIZE else None
+
+    is_read = model.only_reads(offending.input, offending.output)
+    min_budget = MIN_READ_CORE_BUDGET if is_read and before.is_short else MIN_CORE_BUDGET
+    if len(operations) * CORE_TRIALS <= min_budget:
+        core = quick_core(model, operations, offending, is_first=True, limits=limits, budget=min_budget, before=before)
+        return core if core is not None and core.is_minimal and len(core.operations) <= MAX_CORE_SIZE else None
+    return _contradicting_pair(model, operations, before, limits, None if is_read else violation.configurations)
+
+
+def _contradicting_pair(
+    model: Model[Any], operations: Sequence[Operation], before: StateBefore, limits: Limits, budget: int | None
+) -> Core | None:
+    """Return the impossible reply and one call that contradicts it, if one of the two likeliest calls does."""
+    if before.since is None:
+        return None
+
+    offending = before.offending
+    # The reply was possible before ``since``, and all returns before it are explained: neither suffices alone.
+    for guess in {op.index: op for op in (*before.causes[-1:], before.since)}.values():
+        if is_contradiction(model, operations, (guess, offending), limits, budget):
+            return Core(tuple(sorted((guess, offending), key=by_call)), True, False)
+    return None
+
+
+def _last_return(operations: Sequence[Operation]) -> Operation:
+    return max((op for op in operations if op.ret is not None), key=lambda op: (op.ret or 0, op.index))
+
+
+def _last_return_of(known: Contradiction | None) -> Operation | None:
+    """Return the last operation of a contradiction to return, or None unless all have the outcome ok."""
+    if known is None or not known.operations or any(op.outcome is not Outcome.OK for op in known.operations):
+        return None
+    return _last_return(known.operations)
+
+
+def _name_operation(model: Model[Any], op: Operation) -> str:
+    return f"operation {op.index} of process {op.process}: {shorten(model.describe_operation(op))}"
+
+
+def _unexplained_reply(model: Model[Any], op: Operation | None, where: str) -> str:
+    if op is None:
+        return marked(NO_ORDER + where, names_partition=bool(where))
+    return marked(
+        f"no order of the operations explains the reply to operation {op.index} of process {op.process}{where}: "
+        f"{shorten(model.describe_operation(op))}",
+        names_partition=bool(where),
+    )
+
+
+def _describe_core(model: Model[Any], core: Core, where: str) -> str:
+    """Return a generic sentence saying that the operations in ``core`` contradict each other."""
+    reported = "; ".join(_name_operation(model, op) for op in core.operations[:MAX_NAMED_OPERATIONS])
+    reported += "; ..." if len(core.operations) > MAX_NAMED_OPERATIONS else ""
+    rest = "whatever else happened" if core.is_open_world else "whether or not the others took effect"
+    count = len(core.operations)
+    claim = "this cannot be true" if count == 1 else f"these {count} operations cannot all be true"
+    return marked(f"{claim}{where}, {rest}: {reported}", names_partition=bool(where))
+
+
+def _describe_state_before(model: Model[Any], before: StateBefore, violation: Violation) -> str:
+    """Describe the state before a reply, the calls that produced it, and the concurrent updates."""
+    text = [_unexplained_reply(model, before.offending, violation.where)]
+    if len(before.states) > 1:
+        named = "; ".join(format_state(model, state) for state in before.states[:MAX_NAMED_STATES])
+        more = f"; and {len(before.states) - MAX_NAMED_STATES} more" if len(before.states) > MAX_NAMED_STATES else ""
+        text.append(f"Every order that explains the replies before it leads to one of these states: {named}{more}")
+    elif before.states:
+        only = format_state(model, before.states[0])
+        text.append(f"Every order that explains the replies before it leads to this state: {only}")
+    else:
+        text.append(
+            f"An order that explains the replies before it leads to this state: {format_state(model, before.reached)}; "
+            "and no other order allows this reply"
+        )
+    text += hidden_difference(model, before.offending, before.states[:MAX_NAMED_STATES] or [before.reached])
+    text += _describe_causes(model, before)
+    concurrent = _concurrent_updates(model, before, violation.operations)
+    if concurrent:
+        numbers = ", ".join(str(op.index) for op in concurrent[:MAX_NAMED_CONCURRENT])
+        more = f" and {len(concurrent) - MAX_NAMED_CONCURRENT} more" if len(concurrent) > MAX_NAMED_CONCURRENT else ""
+        text.append(
+            f"Concurrent updates that cannot explain it: operation{'s' * (len(concurrent) > 1)} {numbers}{more}"
+        )
+    return sentences(*text)
+
+
+def _describe_causes(model: Model[Any], before: StateBefore) -> Iterator[str]:
+    """Yield a sentence about the calls that produced the state, and one about the other calls in the core."""
+    if before.producers:
+        state = f"The state {format_state(model, before.reached)}" if len(before.states) > 1 else "The state"
+        yield f"{state} was produced by " + "; ".join(_name_operation(model, op) for op in before.producers)
+
+    others = [op for op in before.causes if op not in before.producers]
+    named = "; ".join(_name_operation(model, op) for op in others)
+    if others == [before.since]:
+        yield f"The reply was last possible before {named}"
+    elif others:
+        yield f"The calls that led to it include {named}"
+
+
+def _concurrent_updates(model: Model[Any], before: StateBefore, operations: Sequence[Operation]) -> list[Operation]:
+    """Return the state-changing operations that were in progress when the first impossible reply arrived."""
+    end = before.offending.ret or 0
+    reported = {before.offending.index, *(op.index for op in (*before.causes, *before.producers))}
+    updates = []
+    for op in operations:
+        if op.call > end or op.index in reported:
+            continue
+        # A call of unknown outcome is not in progress: its client gave up.
+        is_in_progress = op.outcome is Outcome.PENDING or (op.ret is not None and op.ret > end)
+        if is_in_progress and not model.only_reads(op.input, op.output):
+            updates.append(op)
+    return updates
+
+
+def format_state(model: Model[Any], state: Any) -> str:
+    """Describe a state on one line, shortened if necessary."""
+    return shorten(model.describe_state(state))
+
+
+def hidden_difference(model: Model[Any], op: Operation, states: Iterable[Any]) -> list[str]:
+    """Return a sentence about a difference in the elided middle of a reply and the most similar state, or none.
+
+    Only their descriptions are compared, so a reply that does not begin like any state gets no sentence.
+    """
+    quotes = elided_difference(literal(op.output), map(model.describe_state, states))
+    if quotes is None:
+        return []
+    return [f"At its first difference, the reply has ({quotes[0]}) instead of ({quotes[1]})"]

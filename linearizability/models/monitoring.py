@@ -1,0 +1,33 @@
+"""Monitors: cheap incremental checks that find common violations of the built-in models (``fast_check.Monitor``)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from operator import itemgetter
+from typing import Any
+
+from linearizability.fast_check import Contradiction, poll
+from linearizability.history import Operation
+from linearizability.limits import ticking
+from linearizability.model import Model
+from linearizability.subclass_overrides import monitor_of
+
+METHOD = "monitor"
+
+
+def run_monitor(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> Contradiction | None:
+    """Run the model's monitor over a complete partition, and return the violation that it finds, if any."""
+    monitor = monitor_of(model)
+    if monitor is None:
+        return None
+    for _, is_end, op in ticking(events_of(operations), tick):
+        (monitor.ended if is_end else monitor.called)(op)
+    return poll(monitor, tick)
+
+
+def events_of(operations: Sequence[Operation]) -> list[tuple[int, bool, Operation]]:
+    """Return the calls and ends of operations in time order, each with its instant and whether it is an end."""
+    events = [(op.call, False, op) for op in operations]
+    events += [(op.call if op.ret is None else op.ret, True, op) for op in operations]
+    events.sort(key=itemgetter(0))  # stable, so calls come first at equal instants
+    return events

@@ -1,0 +1,53 @@
+"""A bounded queue whose capacity is not given is decided without the general search."""
+
+from __future__ import annotations
+
+import random
+from collections import deque
+
+import pytest
+
+from linearizability import Operation, Verdict, check
+from linearizability.models import find
+from linearizability.models.queue.fast_paths import bounded_queue
+
+
+def simulated(seed, calls=300, clients=10, capacity=8):
+    """Each client calls, takes effect and returns in three separate steps."""
+    rng, inside, done, running = random.Random(seed), deque(), [], {}
+    for now in range(1, 100 * calls):
+        client = rng.randrange(clients)
+        if client not in running:
+            if len(done) + len(running) < calls:
+                running[client] = [now, ("enqueue", now) if rng.random() < 0.55 else ("dequeue", None)]
+        elif len(running[client]) == 3:
+            call, request, reply = running.pop(client)
+            done.append(Operation(call, client, call, now, request, reply))
+            if len(done) == calls:
+                break
+        elif running[client][1][0] == "dequeue":
+            running[client].append(inside.popleft() if inside else None)
+        elif len(inside) == capacity:
+            running[client].append(False)
+        else:
+            inside.append(running[client][1][1])
+            running[client].append(None)
+    return done
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(3))
+def test_an_unknown_capacity_needs_no_general_search(seed):
+    result = check(find("bounded-queue"), simulated(seed), max_configurations=1_000)
+    assert (result.verdict, result.partitions[0].method) == (Verdict.VALID, "bounded-queue")
+
+
+def test_no_guided_search_runs_on_a_violation_that_the_monitor_finds(monkeypatch):
+    searches, search = [], bounded_queue.Search
+    monkeypatch.setattr(bounded_queue, "Search", lambda *args: searches.append(args) or search(*args))
+    valid = simulated(0, calls=60, clients=3, capacity=2)
+    later = valid[-1].ret + 1
+    phantom = Operation(later, 0, later, later + 1, ("dequeue", None), "never enqueued")
+    assert (check(find("bounded-queue"), [*valid, phantom]).verdict, len(searches)) == (Verdict.INVALID, 0)
+    assert check(find("bounded-queue"), valid).verdict is Verdict.VALID
+    assert searches

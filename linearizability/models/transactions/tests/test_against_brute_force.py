@@ -1,0 +1,112 @@
+"""Compares the checker with brute force on small histories, of lists and of registers, at all levels."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from itertools import combinations
+
+import pytest
+
+from linearizability import Operation, Verdict, check
+from linearizability.models import find
+from linearizability.models.transactions.dependency_graph import cycles, version_order
+from linearizability.models.transactions.levels import FORBIDDEN_FROM, LEVELS, LOST_WRITE, SUFFIXES, weakest_form
+from linearizability.models.transactions.tests.brute_force import BASES, FORMS, must_precede, satisfied_levels
+from linearizability.models.transactions.tests.stores import as_registers, small_history, snapshot_history
+
+NAMES = [form + base for form in FORMS for base in BASES]
+KINDS = {"list-append": lambda history: history, "multi-register": as_registers}
+ONLY_LISTS = {"duplicate-element", "incompatible-order", "reordered-append"}
+
+
+def compare(name: str, histories: Iterable[list[Operation]]) -> Counter[str]:
+    """Assert agreement on list-append histories, as the model ``name`` has them. Count verdicts and anomalies."""
+    seen: Counter[str] = Counter()
+    for number, history in enumerate(map(KINDS[name], histories)):
+        satisfied = satisfied_levels(history)
+        for level in NAMES:
+            model, where = find(name, level=level), (number, level)
+            result = check(model, history, witness=True, max_bytes=None, allow_vacuous=True)
+            seen[f"{level} {result.verdict}"] += 1
+            seen.update(list(result.anomalies))
+            seen["by search"] += bool(result.cases)
+            assert (result.verdict is Verdict.INVALID) == (level not in satisfied), where
+            if level in satisfied:
+                assert {other for other in NAMES if LEVELS[level].implies(LEVELS[other])} <= satisfied, where
+            assert [example.anomaly for example in result.examples] == [*result.anomalies, *result.allowed_anomalies]
+            if result.verdict is Verdict.UNKNOWN:
+                assert is_vacuous(history), where
+            elif result.verdict is Verdict.INVALID:
+                assert_is_cycle(result, history)
+                weakest = result.weakest_violated.replace("strict-", "strong-")
+                violated = {other for other in NAMES if LEVELS[weakest].implies(LEVELS[other])} - satisfied
+                assert violated == {weakest}, where
+            elif level.endswith("serializable"):
+                assert_is_serial(model, result.partitions[0].witness, history, level.removesuffix("serializable"))
+    return seen
+
+
+def is_vacuous(history) -> bool:
+    steps = [step for op in history if op.outcome == "ok" for step in op.output]
+    return all(f != "r" for f, _, _ in steps) or all(f == "r" and not value for f, _, value in steps)
+
+
+def assert_is_cycle(result, history) -> None:
+    if result.cycle and result.anomaly.startswith("G"):
+        base, form, _ = cycles.classify(tuple((edge.source, edge.kind) for edge in result.cycle))
+        may_rest_on_form = result.cases or "later, since" in result.reason  # a form may order two writes
+        forms = SUFFIXES[form:] if may_rest_on_form else [SUFFIXES[form]]
+        assert result.anomaly in [base + suffix for suffix in forms]
+    for edge in result.cycle:
+        if form := {"process": "strong-session-", "realtime": "strong-"}.get(edge.kind):
+            assert must_precede(history[edge.source], history[edge.target], form)
+
+
+def assert_is_serial(model, order, history, form) -> None:
+    assert {op.index for op in order} >= {op.index for op in history if op.outcome == "ok"}
+    assert not any(must_precede(later, op, form) for op, later in combinations(order, 2))
+    state = model.init()
+    for op in order:
+        (state,) = model.step(state, op.input, op.output)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", KINDS)
+def test_a_sample_of_histories_matches_brute_force(name: str) -> None:
+    seen = compare(name, map(small_history, range(600)))
+    for level in NAMES:
+        assert min(seen[f"{level} valid"], seen[f"{level} invalid"]) >= 20, level
+    unseen = {anomaly for anomaly in FORBIDDEN_FROM if not seen[weakest_form(anomaly).name]}
+    unseen.remove(LOST_WRITE)  # these histories mark no read as final; see test_final_reads
+    assert unseen <= {"G-nonadjacent", *(() if name == "list-append" else ("G0", *ONLY_LISTS))}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", KINDS)
+def test_histories_that_need_the_search_match_brute_force(name: str) -> None:
+    assert compare(name, map(snapshot_history, range(100)))["by search"] > 0
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("name", KINDS)
+def test_verdicts_do_not_depend_on_the_limits_of_the_cycle_search(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cycles, "WORK_PER_START", ())
+    assert compare(name, map(small_history, range(600, 750)))["G2-item"] > 0
+
+
+@pytest.mark.long
+def test_verdicts_do_not_depend_on_when_the_search_drops_its_assumptions(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(version_order, "PATIENCE", 1)
+    assert compare("multi-register", map(snapshot_history, range(100, 160)))["by search"] > 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", KINDS)
+@pytest.mark.parametrize("tenth", range(10))
+def test_100_000_histories_agree(name: str, tenth: int) -> None:
+    seen = compare(name, map(small_history, range(9_000 * tenth, 9_000 * (tenth + 1))))
+    seen += compare(name, map(snapshot_history, range(1_000 * tenth, 1_000 * (tenth + 1))))
+    print(*sorted(seen.items()), sep="\n")
+    possible = [anomaly for anomaly in FORBIDDEN_FROM if name == "list-append" or anomaly not in ONLY_LISTS]
+    assert all(seen[weakest_form(anomaly).name] for anomaly in possible)
