@@ -19,7 +19,7 @@ from __future__ import annotations
 import enum
 import math
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from itertools import chain
 from operator import attrgetter
@@ -81,6 +81,22 @@ def by_end(op: Operation) -> tuple[int, int]:
 def without_reply(op: Operation) -> Operation:
     """Return ``op`` as a pending call, which may take effect at any later time, or never."""
     return replace(op, ret=None, output=UNKNOWN, outcome=PENDING)
+
+
+def history_prefix(operations: Sequence[Operation], instant: float, later: Sequence[Operation] = ()) -> list[Operation]:
+    """Return the history as of ``instant``: later calls are dropped, and later returns become unknown outcomes.
+    Operations in ``later`` count as returning later even if they return at ``instant``."""
+    tied = {op.index for op in later}
+    prefix = []
+    for op in operations:
+        if op.call > instant:
+            continue
+        end = math.inf if op.ret is None else op.ret
+        if end <= instant and op.index not in tied:
+            prefix.append(op)
+        else:
+            prefix.append(replace(op, ret=None, outcome=Outcome.UNKNOWN))
+    return prefix
 
 
 class CheckError(Exception):

@@ -16,11 +16,10 @@ from dataclasses import replace
 from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.fast_check import FastCheck, FastResult
-from linearizability.history import OK, Operation, by_end
+from linearizability.history import OK, Operation, by_end, history_prefix
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.model_wrappers import fast_check_of, partition_model
-from linearizability.models.intervals import history_prefix
 from linearizability.search import Engine, EngineType, Searches
 from linearizability.shrinking import least
 from linearizability.verdict import Verdict

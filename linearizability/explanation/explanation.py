@@ -3,9 +3,9 @@
 There are two kinds of explanation. The first that needs at most ``MAX_CORE_SIZE`` operations is used:
 
 - A *core*: operations that contradict each other whatever else happened. It comes from the model's fast check or
-  from ``search.minimal_core``.
+  from ``minimal_core``.
 - The *state before*: every order that explains the earlier replies leads to states in which the next reply is
-  impossible (``search.state_before_violation``). The operations are that reply and the calls that led to the state.
+  impossible (``state_before_violation``). The operations are that reply and the calls that led to the state.
   They contradict each other only given all other replies, like two holders of a lock, which any release would excuse.
 
 If the states are too hard to find, the model's monitor may supply the reason. The work is bounded by that of the check.

@@ -1,6 +1,23 @@
-"""Looks up models by name: the built-in ones, then those in the entry-point group ``linearizability.models``.
+"""The built-in models, and the lookup of any model by its name.
 
-A name of the form ``FILE.py``, ``FILE.py:NAME`` or ``MODULE:NAME`` selects a model that has no entry point.
+Each family has a folder with its models, fast paths and monitors. The folder's ``__init__`` defines the model that it
+is named for, and describes that model's operations.
+
+    register/       register, cas-register, kv, kv-whole, map
+    queue/          queue, stack, priority-queue, unordered-queue, bounded-queue
+    set/            set, eventual-set
+    counter/        counter, eventual-counter, counter-bounds
+    lock/           mutex, fenced-lock, lease
+    bank/           bank, bank-total
+    log/            log, logs, sparse-log, joined-logs, group-log
+    kafka/          kafka
+    transactions/   multi-register, list-append, and every ``--level``
+
+``unique_ids`` and ``echo`` are models of one file. ``keyed`` and ``reply_modes`` wrap a model for ``--partition`` and
+``--replies``. The other modules are helpers that several families share.
+
+``find`` looks for a name among the built-in models, then in the entry-point group ``linearizability.models``. A name of
+the form ``FILE.py``, ``FILE.py:NAME`` or ``MODULE:NAME`` selects a model that has no entry point.
 """
 
 from __future__ import annotations

@@ -1,4 +1,14 @@
-"""Helpers shared by the fast paths: intervals, sorting by instant, and minimizing contradictions."""
+"""Helpers shared by the fast paths: intervals, sorting by instant, and minimizing contradictions.
+
+A fast path is a polynomial-time check that verifies its own assumptions (``linearizability.fast_check``). It builds a
+linearization, which is then replayed. Other histories are left to the general search.
+
+An operation takes effect at an *instant* of its closed interval, which is unbounded if it has no return. Sorting by
+instants respects real time however ties are broken, so a check only needs to find the instants.
+
+An update of unknown outcome happened if a response reflects it; otherwise it is omitted, which does not change the
+verdict. A read with an unknown outcome or response gives no information.
+"""
 
 from __future__ import annotations
 
@@ -9,15 +19,23 @@ from dataclasses import dataclass, replace
 from typing import TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult
-from linearizability.history import UNKNOWN, Operation, Outcome, by_call
+from linearizability.history import UNKNOWN, Operation, Outcome, by_call, history_prefix
 from linearizability.shrinking import least, shrink
 from linearizability.verdict import Verdict
 
 NEVER = math.inf
 """Return time of an operation that never returned. Used only in comparisons."""
 
+MAX_SHORT_HISTORY = 30
+"""Maximum length of a history left to the general explanation, which may list all its operations."""
+
 Placed = tuple[float, int, int, Operation]
 """An operation with its sort key: its instant, then two numbers that break ties."""
+
+
+def is_short(history: Sequence[Operation]) -> bool:
+    """Return whether the history is short enough for ``explanation.explanation`` to explain it instead."""
+    return len(history) <= MAX_SHORT_HISTORY
 
 
 def end(op: Operation) -> float:
@@ -119,21 +137,6 @@ def _shortest_invalid_prefix(
     count = least(is_invalid, 0, len(returns), guesses=(likely, likely - 1))
     offending = returns[count - 1] if is_earliest else None
     return past, refutation, offending
-
-
-def history_prefix(operations: Sequence[Operation], instant: float, later: Sequence[Operation] = ()) -> list[Operation]:
-    """Return the history as of ``instant``: later calls are dropped, and later returns become unknown outcomes.
-    Operations in ``later`` count as returning later even if they return at ``instant``."""
-    tied = {op.index for op in later}
-    prefix = []
-    for op in operations:
-        if op.call > instant:
-            continue
-        if end(op) <= instant and op.index not in tied:
-            prefix.append(op)
-        else:
-            prefix.append(replace(op, ret=None, outcome=Outcome.UNKNOWN))
-    return prefix
 
 
 def minimize_refutation(

@@ -1,4 +1,4 @@
-"""Monitors: cheap incremental checks that find common violations of the built-in models (``fast_check.Monitor``)."""
+"""Runs a model's monitor: a cheap incremental check that finds common violations (``fast_check.Monitor``)."""
 
 from __future__ import annotations
 

@@ -22,6 +22,10 @@ from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outc
 from linearizability.key_places import ABSENT, KEY_ONLY, STORE
 from linearizability.values import Keyword, as_key, equal, literal
 
+KAFKA_WITHOUT_EFFECT = ("crash", "debug-topic-partitions")
+KAFKA_OPERATIONS = ("send", "poll", "txn", "assign", "subscribe", *KAFKA_WITHOUT_EFFECT)
+"""By these names, the command recognizes a history of the model ``kafka`` without loading that model."""
+
 KV_OPERATIONS = ("get", "put", "append", "cas")
 MAP_OPERATIONS = ("get", "put", "delete", "cas", "put_if_absent")
 

@@ -26,14 +26,13 @@ SPANNING_KEYS = frozenset(("txn", "send", "poll", "transfer", "generate"))
 MIN_REQUEST_IDS = 10
 """Fewer keys may all differ by chance, although they name objects."""
 
-MODELS_PACKAGE = Keyed.__module__.rpartition(".")[0]
-
 
 def is_one_object(model: Model[Any]) -> bool:
     """Return whether a model is built in, and does not read the keys by itself."""
     while isinstance(model, ModelWrapper) and not isinstance(model, Keyed):
         model = model.model
-    is_built_in = type(model).__module__.rpartition(".")[0] == MODELS_PACKAGE
+    path = type(model).__module__.split(".")
+    is_built_in = path[:2] == ["linearizability", "models"] and "tests" not in path
     return is_built_in and not isinstance(model, Keyed) and "key" not in model.reads_fields
 
 

@@ -25,7 +25,8 @@ from linearizability.shared_output.formatting import count, escaped, plural
 from linearizability.shared_output.html_document import Column, Html, asset, block, note, section, sentence, table
 from linearizability.verdict import AnomalyExample, Case, Dependency
 
-SCRIPTS = ("copy.js", "tables.js", "model.js", "draw.js", "lanes.js", "plots.js", "log_length.js", "report.js")
+SHARED_SCRIPTS = ("copy.js", "tables.js")
+CHART_SCRIPTS = ("model.js", "draw.js", "lanes.js", "plots.js", "log_length.js", "report.js")
 """The script's parts, in dependency order."""
 
 QUANTILE_LINES = (("p50", 2.2, "none"), ("p95", 1.8, "7 3"), ("p99", 1.5, "2 3"), ("max", 0.9, "none"))
@@ -82,7 +83,9 @@ MAX_LEGEND_FAMILIES = 12
 
 def script() -> str:
     """Return the report's JavaScript: all its source files, concatenated inside one function scope."""
-    return '(() => {\n"use strict";\n' + "\n".join(asset(name) for name in SCRIPTS) + "})();\n"
+    parts = [asset(name) for name in SHARED_SCRIPTS]
+    parts += [asset(name, __package__) for name in CHART_SCRIPTS]
+    return '(() => {\n"use strict";\n' + "\n".join(parts) + "})();\n"
 
 
 def page(title: str, brand: str | tuple[str, str], name: str, parts: Iterable[str], footer: str, data: Any) -> str:
@@ -220,7 +223,7 @@ def timeline(view: HistoryView, logs: Sequence[LogPlot], has_core: bool, *, has_
         crossing_key = CROSSING_KEY if any(plot.crosses for plot in logs) else ""
         log_plot = LOG_PLOT.format(options=_options([plot.name for plot in logs]), impossible=crossing_key)
 
-    return NO_SCRIPT + Template(asset("timeline.html")).substitute(
+    return NO_SCRIPT + Template(asset("timeline.html", __package__)).substitute(
         outcomes="".join(outcome_chips),
         kinds="".join(kind_chips),
         group=escaped(view.group_noun),

@@ -4,7 +4,7 @@ A stale read contradicts the write that it missed, so a minimal core has only th
 a value that nobody wrote. The write that the read saw completes the picture. It is reported as ``Result.sources``, so
 that the core stays minimal.
 
-Where a reply names a written value, the place of that value is viewed as a register, and ``monitors.last_writes`` tells
+Where a reply names a written value, the place of that value is viewed as a register, and ``last_writes_monitor`` tells
 which write the reply saw. In other models, such as a counter, the source is the update that led to the state which the
 read shows (``StateBefore.source``).
 """

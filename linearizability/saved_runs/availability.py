@@ -6,7 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from linearizability.history import FAIL, OK, PENDING, CheckError, History
-from linearizability.models.kafka.operations import WITHOUT_EFFECT
+from linearizability.models.operation_parsing import KAFKA_WITHOUT_EFFECT
 from linearizability.values import literal
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def shortfall(history: History, share: Fraction) -> Shortfall | None:
     do those that only tell a client to crash.
     """
     operations = [op for op in history.operations + history.failed if op.outcome is not PENDING]
-    operations = [op for op in operations if op.input[0] not in WITHOUT_EFFECT]
+    operations = [op for op in operations if op.input[0] not in KAFKA_WITHOUT_EFFECT]
     completed = Counter(op.input[0] for op in operations)
     succeeded = Counter(op.input[0] for op in operations if op.outcome is OK)
     failed = Counter(op.input[0] for op in operations if op.outcome is FAIL)

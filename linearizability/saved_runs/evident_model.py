@@ -10,7 +10,7 @@ from linearizability import models
 from linearizability.formats.fields import FINAL_READ
 from linearizability.history import OK, CheckError, HistoryError, Operation
 from linearizability.key_places import KeyPlace
-from linearizability.models.kafka import operations as kafka_operations
+from linearizability.models.operation_parsing import KAFKA_OPERATIONS
 from linearizability.recording_mistakes.key_shapes import SAMPLE_OPERATIONS, sample_of
 from linearizability.values import field_name, is_transaction, literal, shorten, value_key
 
@@ -41,7 +41,7 @@ BY_OPERATIONS: Sequence[tuple[Collection[str], Collection[str], Mapping[str, str
     ({"echo"}, (), {"echo": ""}),
     ({"generate"}, (), {"unique-ids": ""}),
     ({"broadcast"}, {"read", FINAL_READ}, {"eventual-set": ""}),
-    ({"send", "poll"}, kafka_operations.OPERATIONS, {"kafka": ""}),
+    ({"send", "poll"}, KAFKA_OPERATIONS, {"kafka": ""}),
     ({"cas"}, {"read", "write"}, {"cas-register": ""}),
     ({"write"}, {"read"}, {"register": ""}),
     ({"remove", "contains"}, {"add", "read", FINAL_READ}, {"set": ""}),
@@ -62,7 +62,7 @@ BY_STEP = {"append": "list-append", "w": "multi-register", "write": "multi-regis
 def plausible_models(operations: Sequence[Operation], used: set[str], place: KeyPlace | None) -> Mapping[str, str]:
     """Return the models for operations with the ``used`` names. Raise ``CheckError`` if there is none."""
     # Transactions may be named read and write. Those of Kafka are among its other operations.
-    is_kafka = used <= set(kafka_operations.OPERATIONS) and not used.isdisjoint(("send", "poll"))
+    is_kafka = used <= set(KAFKA_OPERATIONS) and not used.isdisjoint(("send", "poll"))
     if not is_kafka and ("txn" in used or all(is_transaction(op.input) for op in operations)):
         names = (field_name(step[0]) for step in steps_in(operations))
         if steps := set(islice(filter(BY_STEP.__contains__, names), SAMPLE_OPERATIONS)):

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from linearizability.history import History, Operation, Outcome, Process, by_call
-from linearizability.models.kafka import operations as kafka_operations
+from linearizability.models.operation_parsing import KAFKA_OPERATIONS
 
 MIN_RECOVERY_NS = 9 * 10**9
 """Maelstrom waits 10 s for the nodes to converge. Then each client reads once."""
@@ -31,7 +31,7 @@ WORKLOADS = {
     "g-counter": Workload({"add", "read"}, "eventual-counter", has_final_reads=True),
     "pn-counter": Workload({"add", "read"}, "eventual-counter", has_final_reads=True),
     "lin-kv": Workload({"read", "write", "cas"}, "cas-register", partition="0"),
-    "kafka": Workload(kafka_operations.OPERATIONS, "kafka"),
+    "kafka": Workload(KAFKA_OPERATIONS, "kafka"),
     "txn-list-append": Workload({"txn"}, "list-append"),
     "txn-rw-register": Workload({"txn"}, "multi-register"),
 }

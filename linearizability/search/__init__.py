@@ -2,9 +2,8 @@
 
 There are two independent engines, so that tests can compare them: ``just_in_time`` (the default) and ``wing_gong`` (the
 published algorithm without refinements). ``guided_search`` and ``read_sources`` extend the first for transactions on
-registers. ``witness`` replays every order found. ``minimal_core`` and ``state_before_violation`` explain an invalid
-history. ``frontier`` and ``resumed_search`` support growing histories. ``outages`` and ``dives`` help the default
-engine through calls that timed out together.
+registers. ``witness`` replays every order found. ``frontier`` and ``resumed_search`` support growing histories.
+``outages`` and ``dives`` help the default engine through calls that timed out together.
 """
 
 from __future__ import annotations

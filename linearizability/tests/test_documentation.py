@@ -180,3 +180,10 @@ def test_every_model_and_format_is_documented() -> None:
         assert f"`{name}`" in MODELS_PAGE, name
     for name in formats.FORMATS:
         assert f"`{name}`" in FORMATS_PAGE, name
+
+
+def test_the_guide_names_the_module_of_each_built_in_class() -> None:
+    table = PYTHON_PAGE.partition("| module in `linearizability.models` |")[2].partition("\n\n")[0]
+    rows = [re.findall(r"`([\w.]+)`", row) for row in table.splitlines()[2:]]
+    documented = {f"models.{module}:{name}" for module, *classes in rows for name in classes}
+    assert documented == {*models.BUILT_IN.data.values(), *models.OTHER_GUARANTEES.data.values()}

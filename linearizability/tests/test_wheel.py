@@ -76,7 +76,7 @@ def test_the_wheel_works_by_itself(tmp_path: Path) -> None:
         assert b"linearizability.pytest_plugin" in archive.read(metadata.replace("METADATA", "entry_points.txt"))
     here = {f"linearizability/{path.relative_to(PACKAGE).as_posix()}" for path in modules()}
     here.remove("linearizability/build_version.py")
-    assets = {f"linearizability/report/assets/{path.name}" for path in (PACKAGE / "report" / "assets").iterdir()}
+    assets = {path.relative_to(PACKAGE.parent).as_posix() for path in PACKAGE.glob("*/assets/*")}
     assert assets
     assert {name for name in names if ".dist-info/" not in name} == here | assets | {"linearizability/py.typed"}
 

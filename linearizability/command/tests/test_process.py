@@ -5,6 +5,7 @@ import json
 import subprocess
 import sys
 import time
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,9 @@ from linearizability.tests.command_line import history
 MAX_OWN_MODULES = 86
 
 UNUSED_LIBRARIES = "typer importlib.metadata importlib.resources xml hashlib shutil"
-UNUSED_MODULES = "online log transactions report.page report.html_document formats.edn models.queue models.kafka"
+UNUSED_MODULES = (
+    "online log report.page shared_output.html_document formats.edn models.queue models.kafka models.transactions"
+)
 
 
 def after_check(words, expression, setup=""):
@@ -43,6 +46,7 @@ def test_a_small_check_loads_only_what_it_uses(words):
     loaded = set(after_check(words, "list(sys.modules.keys() - at_start)"))
     own = {name.removeprefix("linearizability.") for name in loaded if name.startswith("linearizability.")}
     assert not loaded.intersection(UNUSED_LIBRARIES.split())
+    assert all(find_spec(f"linearizability.{name}") for name in UNUSED_MODULES.split())
     assert not own.intersection(UNUSED_MODULES.split())
     assert len(own) <= MAX_OWN_MODULES
 

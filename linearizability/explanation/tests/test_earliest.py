@@ -11,8 +11,8 @@ import pytest
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
 from linearizability.explanation import earliest
 from linearizability.fast_check import FastResult
+from linearizability.history import history_prefix
 from linearizability.models import find
-from linearizability.models.intervals import history_prefix
 from linearizability.models.keyed import STORES, Keyed
 from linearizability.report.headline import invalid_partition
 from linearizability.tests.brute_force import all_partitions_explainable

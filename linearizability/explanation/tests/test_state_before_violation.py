@@ -85,7 +85,7 @@ def test_the_states_are_those_of_all_orders(name: str) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("name", KINDS)
 def test_where_the_states_are_too_many_the_fast_check_gives_the_order(name: str, monkeypatch) -> None:
-    monkeypatch.setattr("linearizability.models.queue.fast_paths.minimal_conflicts.MAX_SHORT_HISTORY", 0)
+    monkeypatch.setattr("linearizability.models.intervals.MAX_SHORT_HISTORY", 0)
     monkeypatch.setattr("linearizability.search.frontier.EXTRA_STATES", -1_000)
     monkeypatch.setattr("linearizability.search.frontier.SHORT_HISTORY", 0)
     model, invalid, reported = find(name), 0, 0

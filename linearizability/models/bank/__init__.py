@@ -4,6 +4,8 @@ Inputs are ``("transfer", {"from": a, "to": b, "amount": n})``, ``("deposit", {"
 ``("withdraw", ...)`` likewise, and ``("read", anything)``, whose output maps accounts to balances. Amounts are
 non-negative integers. The reply false to a transfer or withdrawal means insufficient funds. Accounts start at 0, and a
 read may omit those at 0. Account names are compared as strings, since JSON has no other keys.
+
+A bank has no fast path, and its monitor is ``models.totals_monitor``. ``bank_total`` checks only the total.
 """
 
 from __future__ import annotations

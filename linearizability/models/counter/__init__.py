@@ -4,6 +4,9 @@ Inputs are ``("add", amount)`` and ``("read", anything)``. An amount may be nega
 add is an acknowledgment; a number in it, such as the new sum, is checked only with ``reply_modes``.
 
 A read of null means that nothing was added yet, as when a store lacks the key. Such a counter may also read as 0.
+
+If all amounts are the same positive number, ``fast_path`` decides in n log n steps. The monitor is
+``models.totals_monitor``, which banks and bounded queues share. ``eventual_counter`` has the weaker guarantees.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Checks Kafka-style logs, like the ``kafka`` workloads of Jepsen and Maelstrom.
 
 Producers send messages to keys and get their offsets. Consumers poll the keys that are assigned to them, and may lag.
-See ``kafka_operations`` for the operations, and ``kafka_logs``, ``kafka_order`` and ``kafka_delivery`` for the checks.
+The module ``operations`` describes the operations. ``logs``, ``order`` and ``delivery`` check them, and ``anomalies``
+names what they find.
 """
 
 from __future__ import annotations

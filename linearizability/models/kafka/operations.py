@@ -16,7 +16,12 @@ from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation
-from linearizability.models.operation_parsing import invalid_value, parse_request
+from linearizability.models.operation_parsing import (
+    KAFKA_OPERATIONS,
+    KAFKA_WITHOUT_EFFECT,
+    invalid_value,
+    parse_request,
+)
 from linearizability.values import as_integer, as_value, equal, field_name, literal, shorten
 
 SEND = "send"
@@ -25,8 +30,6 @@ ASSIGN = "assign"
 SUBSCRIBE = "subscribe"
 
 WITH_STEPS = (SEND, POLL, "txn")
-WITHOUT_EFFECT = ("crash", "debug-topic-partitions")
-OPERATIONS = (*WITH_STEPS, ASSIGN, SUBSCRIBE, *WITHOUT_EFFECT)
 
 REBALANCE_LOG = "rebalance-log"
 SEEK_TO_BEGINNING = "seek-to-beginning?"
@@ -68,8 +71,8 @@ class Call(NamedTuple):
 
 def parse_call(op: Operation) -> Call:
     """Parse an operation. Raise ``HistoryError`` if it is malformed."""
-    f, value = parse_request(op.input, OPERATIONS, op.index)
-    if f in WITHOUT_EFFECT:
+    f, value = parse_request(op.input, KAFKA_OPERATIONS, op.index)
+    if f in KAFKA_WITHOUT_EFFECT:
         call = Call(op)
     elif f in WITH_STEPS:
         call = _parse_steps(op, value)

@@ -4,7 +4,7 @@ A ``mutex`` takes ``("acquire", anything)`` and ``("release", anything)``. The r
 it held, or that the releasing client did not hold it; ``partition`` rewrites these to the read-only inputs
 ``("refused", None)`` and ``("not released", None)``. Any other release is legal only while it is held. The model
 ignores which client holds it, because a client gets a new process number after a timeout. If every process releases
-only what it acquired, ``fast_paths.owned_mutex`` decides.
+only what it acquired, ``fast_path`` decides.
 
 In a ``fenced-lock``, an acquire returns a token greater than all earlier ones, or false if the lock is held. The first
 token may be any integer. ``renew`` and ``release`` take the token and return whether it was still valid. A ``lease``

@@ -21,8 +21,7 @@ from typing import NamedTuple
 from linearizability.fast_check import Contradiction, FastResult
 from linearizability.history import UNKNOWN, Operation, Outcome, Process, by_call
 from linearizability.limits import ticking
-from linearizability.models.intervals import NEVER, Placed, end, sort_by_instant
-from linearizability.models.queue.fast_paths.minimal_conflicts import is_short
+from linearizability.models.intervals import NEVER, Placed, end, is_short, sort_by_instant
 from linearizability.verdict import Verdict
 
 METHOD = "owned-mutex"

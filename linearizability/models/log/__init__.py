@@ -1,7 +1,10 @@
 """Models append-only logs: ``log``, and ``logs``, whose values are ``[log name, value]`` with a partition per log.
 
-``log.operations`` describes the operations. The package ``log`` has an exact near-linear check for histories with
-unique messages and few unknowns; all others use the search.
+``linearizability.log.operations`` describes the operations. ``sparse_log``, ``joined_logs`` and ``group_log`` model
+other kinds of logs.
+
+Their fast paths and monitors are in ``linearizability.log``, which programs also use without a model. It has an exact
+near-linear check for histories with unique messages and few unknowns; all others use the search.
 """
 
 from __future__ import annotations

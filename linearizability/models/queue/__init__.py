@@ -8,8 +8,10 @@ empty, and returns them in that order (see ``drains``).
 The priority queue returns any value of the lowest priority, which is the value itself or the first element of a list
 ``[priority, item]``. Priorities are all numbers or all strings. The unordered queue returns any value that it holds.
 
-The fast checks need unique values. If a value repeats, the history is split where the collection was certainly empty
-(``fast_paths.history_splitting``), so that only the parts with repeats are searched.
+A queue's history is checked by ``fast_paths.unique_queue``, and the other collections have their checks beside it.
+These need unique values. If a value repeats, the history is split where the collection was certainly empty
+(``fast_paths.history_splitting``), so that only the parts with repeats go to ``linearizability.search``. While that is
+slow, ``recent_values_monitor`` looks for a violation. ``bounded_queue`` models a queue with a capacity.
 """
 
 from __future__ import annotations

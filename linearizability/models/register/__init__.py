@@ -3,6 +3,9 @@
 Inputs are ``("read", anything)`` and ``("write", value)``. ``cas-register`` adds ``("cas", (old, new))``: the replies
 false and ``MISMATCH`` mean that the value differed and nothing changed; null, true, "ok" and the pair itself mean that
 it was set. A ``fail`` is not a mismatch: the operation did not happen, so it says nothing about the value.
+
+If no value is written twice, ``fast_path`` decides in n log n steps. ``last_writes_monitor`` finds common violations in
+other histories. ``kv`` models stores with a register for each key.
 """
 
 from __future__ import annotations

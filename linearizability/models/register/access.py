@@ -1,4 +1,4 @@
-"""Defines how a model describes an operation to the monitors of ``last_writes``."""
+"""Defines how a model describes an operation to ``last_writes_monitor``."""
 
 from __future__ import annotations
 

@@ -4,6 +4,10 @@ Inputs are ``("add", element)``, ``("remove", element)``, ``("contains", element
 returns each element once, in any order, or null if there is none. Maelstrom's ``broadcast`` is an add. An add or remove
 that changed nothing may return false; ``partition`` rewrites it to a lookup. Each element is a partition, unless a read
 of the whole set ties them together.
+
+``element_fast_path`` decides an element that is added and removed at most once, in linear time.
+``grow_only_fast_path`` decides a history of adds and reads in which no element is added twice, in n log n steps plus
+the elements read. ``eventual_set`` checks a set that is only eventually consistent.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
-"""Checks transactions on lists or registers against an isolation level.
+"""Models transactions on lists or registers, and checks them against an isolation level.
 
-``levels`` says which level forbids what. ``list_inference`` and ``register_inference`` find the anomalies that need no
-cycle and the ``dependencies`` between transactions. ``graph`` decides whether those form a cycle, ``cycles`` finds and
-names short ones, ``shortcuts`` shortens them, and ``examples`` explains them. Where the unknown order of writes
-matters, ``version_order`` searches for one, and ``refutation`` explains why there is none, with ``case_analysis``.
-``findings`` runs these steps, and ``isolation`` gives the verdict. The models are ``list_append`` and
-``models.register_transactions``.
+The models are ``list_append``, ``multi_register`` (strict serializability), ``register_transactions`` (any level) and
+``sequential_registers``. ``isolation`` gives the verdict at a level, and ``levels`` says which level forbids what.
+``list_inference`` and ``register_inference`` find the anomalies that need no cycle, and the dependencies between
+transactions. ``dependency_graph`` looks for cycles among those.
 """

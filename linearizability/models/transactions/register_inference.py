@@ -13,7 +13,7 @@ writes. This gives the edges ``OTV`` and ``FRACTURED_READ``. In a session, it mu
 write of each key, which gives ``MISSED_OWN_WRITE``. With these edges, the graph decides every level up to read atomic.
 
 The input of an operation is ``("txn", steps)`` with hashable keys and values, and its output is the tuple of the values
-that it read, as ``models.register_steps`` returns them.
+that it read, as ``register_steps`` returns them.
 """
 
 from __future__ import annotations

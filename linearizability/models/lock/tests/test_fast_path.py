@@ -8,8 +8,7 @@ from collections import Counter
 import pytest
 
 from linearizability import Operation, Outcome, Verdict, check
-from linearizability.models import find
-from linearizability.models.queue.fast_paths import minimal_conflicts
+from linearizability.models import find, intervals
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.support import no_tick, sequence
@@ -67,9 +66,7 @@ def test_verdict_matches_brute_force():
 
 @pytest.mark.long
 def test_refusals_are_explained_as_brute_force_does(monkeypatch):
-    monkeypatch.setattr(
-        minimal_conflicts, "MAX_SHORT_HISTORY", 0
-    )  # short histories are explained by the general search
+    monkeypatch.setattr(intervals, "MAX_SHORT_HISTORY", 0)  # short histories are explained by the general search
     model, seen = find("mutex"), Counter()
     for seed in range(2 * HISTORIES):
         rng = random.Random(f"refused {seed}")

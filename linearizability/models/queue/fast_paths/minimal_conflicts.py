@@ -20,14 +20,11 @@ from linearizability.fast_check import Contradiction
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.models.intervals import Refutation, end
+from linearizability.models.intervals import Refutation, end, is_short
 from linearizability.models.queue.fast_paths.unanswered_removals import MissedDeadline
 from linearizability.models.queue.fast_paths.value_lifetimes import Lifetime, ValueHistory, Vocabulary, value_of
 from linearizability.shrinking import shrink
 from linearizability.values import literal, shorten
-
-MAX_SHORT_HISTORY = 30
-"""Maximum length of a history left to the general explanation, which may list all its operations."""
 
 MAX_PUTS_CITED = 3
 """Maximum number of puts that an explanation cites."""
@@ -83,11 +80,6 @@ def cite_puts(found: Contradiction, history: Sequence[Operation], names: Vocabul
         f"; {shorten(literal(op.input[1]))} was {names.was_put} by operation {op.index}" for op in puts[:MAX_PUTS_CITED]
     ]
     return replace(found, words=suffixed(found.words, "".join(arrivals)))
-
-
-def is_short(history: Sequence[Operation]) -> bool:
-    """Return whether the history is short enough for ``explaining.explanation`` to explain it instead."""
-    return len(history) <= MAX_SHORT_HISTORY
 
 
 def minimize(model: Model[Any], history: Sequence[Operation], found: Refutation, names: Vocabulary) -> Contradiction:

@@ -31,18 +31,10 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
-from linearizability.history import OK, UNKNOWN, Operation, by_call
+from linearizability.history import OK, UNKNOWN, Operation, by_call, history_prefix
 from linearizability.limits import gc_paused
 from linearizability.model import Model
-from linearizability.models.intervals import (
-    NEVER,
-    Placed,
-    Refutation,
-    end,
-    history_prefix,
-    run_check,
-    sort_by_instant,
-)
+from linearizability.models.intervals import NEVER, Placed, Refutation, end, run_check, sort_by_instant
 from linearizability.models.queue.fast_paths.minimal_conflicts import (
     cite_puts,
     explain_false_empty,

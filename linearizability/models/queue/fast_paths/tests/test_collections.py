@@ -9,8 +9,7 @@ from collections import Counter
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
-from linearizability.models import find
-from linearizability.models.queue.fast_paths import minimal_conflicts
+from linearizability.models import find, intervals
 from linearizability.models.queue.fast_paths.tests.comparison import compare
 from linearizability.search import ENGINES
 from linearizability.tests.brute_force import explainable
@@ -25,7 +24,7 @@ MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
 @pytest.fixture(autouse=True)
 def _fast_path_explanations(monkeypatch):
     """Use the fast paths' explanations, which short histories normally bypass."""
-    monkeypatch.setattr(minimal_conflicts, "MAX_SHORT_HISTORY", 0)
+    monkeypatch.setattr(intervals, "MAX_SHORT_HISTORY", 0)
 
 
 @pytest.mark.parametrize("name", long_except("stack", KINDS))

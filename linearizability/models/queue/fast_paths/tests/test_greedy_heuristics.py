@@ -28,7 +28,7 @@ def disable_exact_checks(patch):
 @pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
 def test_the_exact_check_without_the_greedy_pass_matches_brute_force(name, monkeypatch):
-    monkeypatch.setattr("linearizability.models.queue.fast_paths.minimal_conflicts.MAX_SHORT_HISTORY", 0)
+    monkeypatch.setattr("linearizability.models.intervals.MAX_SHORT_HISTORY", 0)
     disable_single_pass(monkeypatch)
     compare(name, range(500))
 
