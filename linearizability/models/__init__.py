@@ -93,6 +93,13 @@ WITH_LEVELS: LazyTable[Callable[[str], Model[Any]]] = LazyTable(
 WITH_SEQUENTIAL = ("register", "cas-register", "kv", "map")
 """The built-in models that take the level ``sequential``."""
 
+UNNAMED_CLASSES = (
+    "models.transactions.register_transactions:RegisterTransactions",
+    "models.transactions.sequential_registers:SequentialRegisters",
+    "models.transactions.levels:Level",
+)
+"""The classes that no model's name stands for, and that saved runs may have stored under an earlier module."""
+
 LOAD_MODEL = "load-calls"
 """The model of a Telegraft run with ``load``. It accepts every history, so only the harness can load it."""
 
@@ -105,7 +112,8 @@ def names() -> list[str]:
 def stable_name(model: str) -> str:
     """Return the name of one of our models that is given as ``MODULE:CLASS``. Any other model stays as it is.
 
-    Only the class counts, because the module may have moved since a run has stored it.
+    Only the class counts, because the module may have moved since a run has stored it. One of
+    ``UNNAMED_CLASSES`` gets its present module instead of a name.
     """
     module, _, kind = model.rpartition(":")
     if module.removeprefix("telegraft.").startswith("harness.") and kind == "LoadCalls":
@@ -115,6 +123,9 @@ def stable_name(model: str) -> str:
         for name, reference in (BUILT_IN.data | OTHER_GUARANTEES.data).items():
             if str(reference).endswith(f":{kind}"):
                 return name
+        for reference in UNNAMED_CLASSES:
+            if reference.endswith(f":{kind}"):
+                return f"linearizability.{reference}"
     return model
 
 
