@@ -42,7 +42,7 @@ PROPERTY_TESTS = (
     "impl/chat",
     "impl/http",
     "impl/api",
-    "linearizability/monitors",
+    "linearizability/version_monitor",
     "linearizability/search",
 )
 """The packages whose property tests get fresh seeds."""

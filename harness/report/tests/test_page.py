@@ -228,7 +228,8 @@ def test_names_stand_for_ids_in_the_reason(tmp_path: Path) -> None:
 
 
 def test_the_script_draws_the_quantile_lines_of_the_key() -> None:
-    drawn = re.findall(r"\{ fraction: ([\d.]+), width: ([\d.]+), dash: \[([\d, ]*)\] \}", asset("plots.js"))
+    script = asset("plots.js", "linearizability.report")
+    drawn = re.findall(r"\{ fraction: ([\d.]+), width: ([\d.]+), dash: \[([\d, ]*)\] \}", script)
     assert [(float(width), dash.replace(",", "") or "none") for _, width, dash in drawn] == [
         (width, dashes) for _, width, dashes in QUANTILE_LINES
     ]

@@ -41,7 +41,7 @@ class Store(small_system.SmallStore):
         ("telegraft.harness.run.load_workload:LoadCalls", "load-calls"),
         ("linearizability.models.cas_register:CasRegister", "cas-register"),
         ("linearizability.models.lease:ExpiringLease", "lease"),
-        ("linearizability.models.transactions.list_append:ListAppend", "list-append"),
+        ("linearizability.transactions.list_append:ListAppend", "list-append"),  # keep-old-name
         ("shop.models:CasRegister", "shop.models:CasRegister"),
         ("linearizability.py:CasRegister", "linearizability.py:CasRegister"),
         ("shop.load_workload:LoadCalls", "shop.load_workload:LoadCalls"),

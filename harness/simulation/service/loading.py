@@ -74,7 +74,7 @@ class _Unpickler(pickle.Unpickler):
             return Service
         if (model := stable_name(f"{module}:{name}")) in (*BUILT_IN_MODELS, *OTHER_GUARANTEES):
             return type(find(model))
-        return super().find_class(module, name)
+        return super().find_class(model.rpartition(":")[0] or module, name)
 
 
 @contextmanager
