@@ -1,6 +1,23 @@
-"""Looks up models by name: the built-in ones, then those in the entry-point group ``linearizability.models``.
+"""The built-in models, and the lookup of any model by its name.
 
-A name of the form ``FILE.py``, ``FILE.py:NAME`` or ``MODULE:NAME`` selects a model that has no entry point.
+Each family has a folder with its models, fast paths and monitors. The folder's ``__init__`` defines the model that it
+is named for, and describes that model's operations.
+
+    register/       register, cas-register, kv, kv-whole, map
+    queue/          queue, stack, priority-queue, unordered-queue, bounded-queue
+    set/            set, eventual-set
+    counter/        counter, eventual-counter, counter-bounds
+    lock/           mutex, fenced-lock, lease
+    bank/           bank, bank-total
+    log/            log, logs, sparse-log, joined-logs, group-log
+    kafka/          kafka
+    transactions/   multi-register, list-append, and every ``--level``
+
+``unique_ids`` and ``echo`` are models of one file. ``keyed`` and ``reply_modes`` wrap a model for ``--partition`` and
+``--replies``. The other modules are helpers that several families share.
+
+``find`` looks for a name among the built-in models, then in the entry-point group ``linearizability.models``. A name of
+the form ``FILE.py``, ``FILE.py:NAME`` or ``MODULE:NAME`` selects a model that has no entry point.
 """
 
 from __future__ import annotations
@@ -16,7 +33,7 @@ if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
     from linearizability.models.reply_modes import ReplyMeaning
-    from linearizability.transactions.levels import LevelName
+    from linearizability.models.transactions.levels import LevelName
 
 GROUP = "linearizability.models"
 
@@ -27,38 +44,38 @@ BUILT_IN: LazyTable[Callable[[], Model[Any]]] = LazyTable(
     {
         "register": "models.register:Register",
         "cas-register": "models.register:CasRegister",
-        "group-log": "models.group_log:GroupLog",
-        "joined-logs": "models.joined_logs:JoinedLogs",
-        "kv": "models.kv:KeyValue",
-        "kv-whole": "models.kv:WholeKeyValue",
+        "group-log": "models.log.group_log:GroupLog",
+        "joined-logs": "models.log.joined_logs:JoinedLogs",
+        "kv": "models.register.kv:KeyValue",
+        "kv-whole": "models.register.kv:WholeKeyValue",
         "set": "models.set:Set",
         "counter": "models.counter:Counter",
         "queue": "models.queue:Queue",
         "stack": "models.queue:Stack",
         "priority-queue": "models.queue:PriorityQueue",
         "unordered-queue": "models.queue:UnorderedQueue",
-        "bounded-queue": "models.bounded_queue:BoundedQueue",
+        "bounded-queue": "models.queue.bounded_queue:BoundedQueue",
         "mutex": "models.lock:Mutex",
         "fenced-lock": "models.lock:FencedLock",
         "lease": "models.lock:ExpiringLease",
         "unique-ids": "models.unique_ids:UniqueIds",
         "bank": "models.bank:Bank",
-        "multi-register": "models.multi_register:MultiRegister",
-        "map": "models.kv:Map",
+        "multi-register": "models.transactions.multi_register:MultiRegister",
+        "map": "models.register.kv:Map",
         "log": "models.log:Log",
         "logs": "models.log:Logs",
-        "sparse-log": "models.sparse_log:SparseLog",
+        "sparse-log": "models.log.sparse_log:SparseLog",
     }
 )
 """The built-in models that are checked for linearizability."""
 
 OTHER_GUARANTEES: LazyTable[Callable[[], Model[Any]]] = LazyTable(
     {
-        "eventual-set": "models.eventual_set:EventualSet",
-        "eventual-counter": "models.eventual_counter:EventualCounter",
-        "counter-bounds": "models.eventual_counter:CounterBounds",
-        "bank-total": "models.bank_total:BankTotal",
-        "list-append": "transactions.list_append:ListAppend",
+        "eventual-set": "models.set.eventual_set:EventualSet",
+        "eventual-counter": "models.counter.eventual_counter:EventualCounter",
+        "counter-bounds": "models.counter.eventual_counter:CounterBounds",
+        "bank-total": "models.bank.bank_total:BankTotal",
+        "list-append": "models.transactions.list_append:ListAppend",
         "kafka": "models.kafka:Kafka",
         "echo": "models.echo:Echo",
     }
@@ -67,14 +84,21 @@ OTHER_GUARANTEES: LazyTable[Callable[[], Model[Any]]] = LazyTable(
 
 WITH_LEVELS: LazyTable[Callable[[str], Model[Any]]] = LazyTable(
     {
-        "list-append": "transactions.list_append:ListAppend",
-        "multi-register": "models.register_transactions:RegisterTransactions",
+        "list-append": "models.transactions.list_append:ListAppend",
+        "multi-register": "models.transactions.register_transactions:RegisterTransactions",
     }
 )
 """The built-in models that take an isolation level."""
 
 WITH_SEQUENTIAL = ("register", "cas-register", "kv", "map")
 """The built-in models that take the level ``sequential``."""
+
+UNNAMED_CLASSES = (
+    "models.transactions.register_transactions:RegisterTransactions",
+    "models.transactions.sequential_registers:SequentialRegisters",
+    "models.transactions.levels:Level",
+)
+"""The classes that no model's name stands for, and that saved runs may have stored under an earlier module."""
 
 LOAD_MODEL = "load-calls"
 """The model of a Telegraft run with ``load``. It accepts every history, so only the harness can load it."""
@@ -88,7 +112,8 @@ def names() -> list[str]:
 def stable_name(model: str) -> str:
     """Return the name of one of our models that is given as ``MODULE:CLASS``. Any other model stays as it is.
 
-    Only the class counts, because the module may have moved since a run has stored it.
+    Only the class counts, because the module may have moved since a run has stored it. One of
+    ``UNNAMED_CLASSES`` gets its present module instead of a name.
     """
     module, _, kind = model.rpartition(":")
     if module.removeprefix("telegraft.").startswith("harness.") and kind == "LoadCalls":
@@ -98,6 +123,9 @@ def stable_name(model: str) -> str:
         for name, reference in (BUILT_IN.data | OTHER_GUARANTEES.data).items():
             if str(reference).endswith(f":{kind}"):
                 return name
+        for reference in UNNAMED_CLASSES:
+            if reference.endswith(f":{kind}"):
+                return f"linearizability.{reference}"
     return model
 
 
@@ -148,7 +176,7 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
 
 
 def _sequential(name: str, replies: ReplyMeaning | Literal[""]) -> Model[Any]:
-    from linearizability.models.sequential_registers import SequentialRegisters
+    from linearizability.models.transactions.sequential_registers import SequentialRegisters
 
     if name not in WITH_SEQUENTIAL:
         advice = "For transactions, give --level strong-session-serializable" if name in WITH_LEVELS else "Omit it"

@@ -14,8 +14,8 @@ from collections.abc import Iterator, Sequence
 from itertools import count
 from typing import NamedTuple
 
-from linearizability.report.formatting import escaped, shortened, visible
-from linearizability.report.html_document import asset
+from linearizability.shared_output.formatting import escaped, shortened, visible
+from linearizability.shared_output.html_document import asset
 
 CAPTION_COLUMNS = 33
 """Width of a caption in the wide layout."""

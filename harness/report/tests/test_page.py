@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import quickjs
 
-from linearizability.report.html_document import asset
 from linearizability.report.sections import QUANTILE_LINES, quantile, script
 from linearizability.report.tests.fixtures import HOSTILE, Document, checked, data_of
+from linearizability.shared_output.html_document import asset
 from telegraft.harness.report import ReportError, write_report
 from telegraft.harness.report.recorded_run import read_run
 from telegraft.harness.report.tests.fixtures import ALICE, GENERAL, MS, History, everything
@@ -228,7 +228,8 @@ def test_names_stand_for_ids_in_the_reason(tmp_path: Path) -> None:
 
 
 def test_the_script_draws_the_quantile_lines_of_the_key() -> None:
-    drawn = re.findall(r"\{ fraction: ([\d.]+), width: ([\d.]+), dash: \[([\d, ]*)\] \}", asset("plots.js"))
+    script = asset("plots.js", "linearizability.report")
+    drawn = re.findall(r"\{ fraction: ([\d.]+), width: ([\d.]+), dash: \[([\d, ]*)\] \}", script)
     assert [(float(width), dash.replace(",", "") or "none") for _, width, dash in drawn] == [
         (width, dashes) for _, width, dashes in QUANTILE_LINES
     ]

@@ -1,1 +1,0 @@
-"""Finds the writes that are the likely cause of a violation."""

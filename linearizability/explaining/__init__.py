@@ -1,1 +1,0 @@
-"""Turns a search's outcome into a few operations and a sentence."""
