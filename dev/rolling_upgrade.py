@@ -50,8 +50,8 @@ from telegraft.harness.bench.load.workloads import new_run_id
 from telegraft.harness.chat.cluster import Cluster, Node
 from telegraft.harness.chat.workloads.client_calls import PASSWORD, ServiceCaller
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import open_http
 from telegraft.impl.client.errors import RequestRejected
+from telegraft.impl.client.http.connections import open_http
 from telegraft.impl.client.operator import NodeApi, OperatorError
 from telegraft.impl.node.service import NodeStatus
 from telegraft.impl.runtime.version import version

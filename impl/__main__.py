@@ -26,7 +26,7 @@ def main() -> None:
         if sys.argv[1:2] == ["check"] and (code := _run_check(sys.argv[2:])) is not None:
             sys.exit(code)
 
-        from telegraft.impl.cli.startup import run_node, run_state_machine, without_garbage_collection
+        from telegraft.impl.cli.node.startup import run_node, run_state_machine, without_garbage_collection
 
         match sys.argv[1:]:
             case ["node", "--config", config] if sys.platform != "win32":

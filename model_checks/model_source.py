@@ -9,12 +9,12 @@ from typing import Any
 
 from linearizability.python_file import place_of, run_file
 from telegraft.impl.cli.portable_paths import portable
-from telegraft.model_checks.counterexamples.notation import NotationError, Vocabulary
 from telegraft.model_checks.counterexamples.path_file import MODEL_FILE, default_constants
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.explorer.callbacks import FUNCTIONS, check_functions
 from telegraft.model_checks.explorer.derived_functions import with_derived_functions
-from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.notation import NotationError, Vocabulary
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 
 MISSPELLED = {"false": "False", "none": "None", "null": "None"}
 """The constants of other languages that Python would take for their opposite."""

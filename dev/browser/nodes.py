@@ -15,7 +15,7 @@ from telegraft.harness.chat.demo.web_access import FaultFeed
 from telegraft.harness.chat.system import prepare
 from telegraft.harness.cluster.network.proxy import BOTH
 from telegraft.harness.cluster.network.wire import Distance, Wire
-from telegraft.impl.cli.dev_cluster import node_command
+from telegraft.impl.cli.cluster.dev_cluster import node_command
 from telegraft.impl.ui.web.scripts import ENTRY_POINT, bundle
 from telegraft.impl.ui.web.static_files import modules, served, with_version
 

@@ -25,7 +25,7 @@ from telegraft.dev.mutation.mutants import Mutant
 from telegraft.dev.mutation.runner import BaselineFailed, Trial, all_mutants, draw, run_mutants
 from telegraft.dev.mutation.simulation import simulate_mutants
 from telegraft.impl.runtime.output import crash_guard
-from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
 
 FOLDERS = ("impl/raft", "impl/node", "impl/storage", "impl/http", "impl/api", "linearizability")
 MAX_SIMULATION_S = 3600

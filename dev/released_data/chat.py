@@ -16,7 +16,7 @@ from telegraft.impl.chat.commands import CHUNK_BYTES
 from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
 from telegraft.impl.http.header_formats import SNAPSHOT_INDEX_HEADER
 from telegraft.impl.storage.initialization import STATE_FILE
-from telegraft.impl.storage.safety_copies import COPIES_FOLDER, KEEP_FILE
+from telegraft.impl.storage.repair.safety_copies import COPIES_FOLDER, KEEP_FILE
 
 PASSWORD = "only for recorded data"
 REGULARS = ("ann", "bob", "cid")

@@ -26,7 +26,7 @@ from telegraft.harness.bench.framework import BenchmarkError, Figure, InputError
 from telegraft.impl.cli.help import Application, PlainGroup
 from telegraft.impl.cli.options import JsonOption
 from telegraft.impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_error, print_warning
-from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
     from telegraft.harness.bench.distance.measurements import Plan

@@ -25,8 +25,8 @@ from telegraft.harness.bench.framework import BenchmarkError, Figure, Log
 from telegraft.harness.chat.cluster import Cluster, prepare_direct
 from telegraft.impl.chat.commands import Send
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import open_http, status_of
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown
+from telegraft.impl.client.http.connections import open_http, status_of
 from telegraft.impl.runtime.config import NodeConfig
 
 NODES = 3

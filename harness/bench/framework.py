@@ -25,7 +25,7 @@ import rich.table
 from rich.console import Console
 from rich.text import Text
 
-from telegraft.impl.runtime.shutdown import parent_death_hook
+from telegraft.impl.runtime.processes.shutdown import parent_death_hook
 
 Case = TypeVar("Case", bound=Hashable)
 Sample = TypeVar("Sample")

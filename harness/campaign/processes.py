@@ -29,7 +29,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from telegraft.impl.runtime.shutdown import end_with_parent
+from telegraft.impl.runtime.processes.shutdown import end_with_parent
 
 P = TypeVar("P")  # a plan: what to run
 R = TypeVar("R")  # the result of a plan

@@ -23,9 +23,9 @@ from telegraft.harness.cluster.network.links import Links
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.cluster.network.proxy import Address
 from telegraft.harness.cluster.node import HOST, SupervisedCluster, SupervisedNode, node_environment
-from telegraft.impl.cli.init import format_node
+from telegraft.impl.cli.node.init import format_node
 from telegraft.impl.runtime.config import load_config
-from telegraft.impl.runtime.supervisor import Process, children_of
+from telegraft.impl.runtime.processes.supervisor import Process, children_of
 from telegraft.impl.storage.identity import IDENTITY_FILE
 from telegraft.impl.storage.initialization import STATE_FILE
 

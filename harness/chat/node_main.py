@@ -16,8 +16,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from telegraft.impl.cli.startup import fast_imports
-from telegraft.impl.runtime.shutdown import end_with_parent
+from telegraft.impl.cli.node.startup import fast_imports
+from telegraft.impl.runtime.processes.shutdown import end_with_parent
 
 with fast_imports():
     import msgspec
@@ -25,7 +25,7 @@ with fast_imports():
     from telegraft.harness.chat.faulty_disk import Faults, FaultyConnection, FaultyDisk
     from telegraft.impl.chat.node.node import ChatNode
     from telegraft.impl.chat.rules.accounts import USE_STEP_MS
-    from telegraft.impl.cli import node_process
+    from telegraft.impl.cli.node import node_process
     from telegraft.impl.node.environment import Environment, monotonic_ms
     from telegraft.impl.raft.messages import Entry
     from telegraft.impl.runtime.config import NodeConfig

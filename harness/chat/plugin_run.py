@@ -35,8 +35,8 @@ from telegraft.harness.workloads.recorded_calls import PINNED_WRITERS, Completio
 from telegraft.harness.workloads.recorder import Value
 from telegraft.impl.cli.doctor.plugin_determinism import Comparison, ask, compare, difference
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import open_http
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.http.connections import open_http
 from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 

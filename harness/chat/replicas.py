@@ -18,9 +18,9 @@ import trio
 
 from telegraft.harness.chat.cluster import Cluster, Node
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import open_http, status_of
+from telegraft.impl.client.http.connections import open_http, status_of
 from telegraft.impl.node.alarms import DISPUTED, DIVERGED, LOG_DIVERGED
-from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.runtime.processes.supervisor import TimeLimit
 from telegraft.impl.storage.initialization import STATE_FILE
 
 REPAIR_TIMEOUT_S = 30.0

@@ -54,8 +54,8 @@ from telegraft.impl.chat.secrets import CLAIM_REQUEST_FILE
 from telegraft.impl.chat.store.logical_state import UnusableEntry
 from telegraft.impl.cli.connection_hints import cluster_view_instructions, connection_instructions
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import Transport, open_http, status_of
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown
+from telegraft.impl.client.http.connections import Transport, open_http, status_of
 from telegraft.impl.node.service import NodeStatus
 from telegraft.impl.runtime.config import NodeConfig
 

@@ -28,8 +28,8 @@ from telegraft.harness.systems.system import HOST, Capabilities, NotDone, Site, 
 from telegraft.impl.chat.out_of_process.server import address_of
 from telegraft.impl.client import errors
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import decode_status
-from telegraft.impl.client.exchange import AsyncHttp, HttpRequest, HttpResponse
+from telegraft.impl.client.http.connections import decode_status
+from telegraft.impl.client.http.exchange import AsyncHttp, HttpRequest, HttpResponse
 from telegraft.impl.http.header_formats import ID_MAX
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 from telegraft.impl.node.service import Consistency, NodeStatus

@@ -39,7 +39,7 @@ from telegraft.harness.cluster.stop_signal import StopSignal
 from telegraft.harness.cluster.tracer.system_calls.refused_calls import ADVICE, describe_refusal
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.message import Message, as_message, joined, with_log
-from telegraft.impl.runtime.supervisor import (
+from telegraft.impl.runtime.processes.supervisor import (
     POLL_S,
     REAP_TIMEOUT_S,
     Process,

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from telegraft.harness.cluster.reaper import HOLD, STANDARD_OUTPUT, fork_below_reaper, reset_signals
-from telegraft.impl.runtime.supervisor import Process, children_of
+from telegraft.impl.runtime.processes.supervisor import Process, children_of
 
 STANDARD_INPUT = 0
 

@@ -18,7 +18,7 @@ from telegraft.harness.saved_runs.wrappers import Wrapper, import_file, import_p
 from telegraft.harness.simulation.service.definition import Service
 from telegraft.harness.verdict.counts import restart_counts
 from telegraft.impl.runtime.output import ERROR_PREFIX, EXIT_USAGE
-from telegraft.impl.runtime.shutdown import parent_death_hook
+from telegraft.impl.runtime.processes.shutdown import parent_death_hook
 
 
 def _arguments(keyword: str, value: object) -> list[str]:

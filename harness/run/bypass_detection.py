@@ -23,7 +23,7 @@ from telegraft.harness.cluster.network import socket_owners
 from telegraft.harness.cluster.network.proxy import Address
 from telegraft.harness.systems import adapter_connections
 from telegraft.harness.systems.system import Site
-from telegraft.impl.runtime.supervisor import with_descendants
+from telegraft.impl.runtime.processes.supervisor import with_descendants
 
 UNKNOWN = 0
 """Node id for a process that is unknown or belongs to no node."""

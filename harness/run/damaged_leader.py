@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from telegraft.harness.faults.family import Target
-from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.runtime.processes.supervisor import TimeLimit
 
 MAX_ELECTIONS = 4
 """With three nodes and fair elections, the damaged one wins one of them in 15 of 16 runs."""

@@ -40,7 +40,7 @@ from telegraft.harness.cluster.tracer.messages import LostFile
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.run.disk_findings import describe_files, lost_files
 from telegraft.harness.verdict.violations import FailedRestart
-from telegraft.impl.runtime.supervisor import describe_exit
+from telegraft.impl.runtime.processes.supervisor import describe_exit
 
 E = TypeVar("E")
 Step: TypeAlias = Callable[[], Awaitable[E | None]]

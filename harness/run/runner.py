@@ -77,7 +77,7 @@ from telegraft.harness.workloads.recorder import Recorder
 from telegraft.harness.workloads.words import ADAPTER, INSTEAD_OF_RUN, Words
 from telegraft.impl.runtime import event_loop
 from telegraft.impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
-from telegraft.impl.runtime.shutdown import termination_signals
+from telegraft.impl.runtime.processes.shutdown import termination_signals
 
 START_ATTEMPTS = 2
 """Another program may take a free port before a node binds it, so the start is retried once."""

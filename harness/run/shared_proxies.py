@@ -36,7 +36,7 @@ from telegraft.harness.cluster.network.proxy import LISTEN_BACKLOG, Address, clo
 from telegraft.harness.run.bypass_detection import UNKNOWN, Bypass, BypassDetector, udp_socket
 from telegraft.harness.systems import adapter_connections
 from telegraft.harness.systems.system import Site
-from telegraft.impl.runtime.supervisor import with_descendants
+from telegraft.impl.runtime.processes.supervisor import with_descendants
 
 ACCEPT_RETRY_S = 0.1
 

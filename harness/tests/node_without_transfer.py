@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 from telegraft.impl.chat.node.node import ChatNode
-from telegraft.impl.cli import node_process
-from telegraft.impl.runtime.shutdown import end_with_parent
+from telegraft.impl.cli.node import node_process
+from telegraft.impl.runtime.processes.shutdown import end_with_parent
 
 
 class NodeWithoutTransfer(ChatNode):

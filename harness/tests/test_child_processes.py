@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from telegraft.impl.cli.dev_cluster import node_command
+from telegraft.impl.cli.cluster.dev_cluster import node_command
 
 pytestmark = pytest.mark.long
 

@@ -17,7 +17,7 @@ These tests do not cover what only some commands need:
 - A list in the request or response: its most expensive request in ``impl/api/tests/test_bounded_work.py``. A paged list
   also needs an ``iter_`` method, and two items in ``impl/client/tests/test_results.py``.
 - Another command that must come first: ``harness/chat/workloads/scenarios.py`` and ``test_bounded_work.py``.
-- A branch that only some history reaches: ``model_checks/conformance/chat_rules/sequences.py``.
+- A branch that only some history reaches: ``model_checks/conformance/chat_rules/scenarios/sequences.py``.
 """
 
 import ast
@@ -39,7 +39,8 @@ from telegraft.impl.client.client import Client
 from telegraft.impl.client.sync import SyncClient
 from telegraft.impl.ui.terminal import controller
 from telegraft.model_checks.conformance.chat_lockstep import MISMATCHES, SPECIFIED_ELSEWHERE
-from telegraft.spec.chat import account_types, accounts, chats, directory, file_types, files, user_views
+from telegraft.spec.chat import account_types, chats, directory, file_types, files, user_views
+from telegraft.spec.chat.account_rules import accounts
 
 ROOT = Path(__file__).resolve().parents[2]
 DECLARING = "impl/chat/commands/declarations"

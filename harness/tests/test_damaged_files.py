@@ -13,8 +13,8 @@ import trio
 from telegraft.harness.simulation.cluster.machines import CLUSTER_NAME, DATA_DIR, SIMULATED_LIMITS, SimulatedCluster
 from telegraft.harness.simulation.disk import SimulatedDisk
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock
+from telegraft.impl.cli.backups.recover import NOTHING_LOST, recover
 from telegraft.impl.cli.doctor.inspection import examine
-from telegraft.impl.cli.recover import NOTHING_LOST, recover
 from telegraft.impl.node.tests.chatting import Chat, chatting
 from telegraft.impl.node.tests.log_damage import alarms, assert_repaired, files_of, flip_text
 from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster

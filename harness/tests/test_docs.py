@@ -16,7 +16,7 @@ import trio
 from telegraft.harness.tests.command_lines import commands_in, flags_of, mistake_in, telegraft
 from telegraft.impl.api.metrics import metrics_of
 from telegraft.impl.cli.options import TOKEN_VARIABLE, URL_VARIABLE
-from telegraft.impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
+from telegraft.impl.client.http.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
 from telegraft.impl.http.counters import HttpCounters
 from telegraft.impl.node import alarms
 from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster

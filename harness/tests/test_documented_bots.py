@@ -12,7 +12,7 @@ import trio
 from telegraft import Client
 from telegraft.harness.bench.failover import LeaderWatch
 from telegraft.harness.chat.cluster import SEGMENT_BYTES, prepare_direct
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.http.connections import open_http
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs/chat/subscriptions.md").read_text(encoding="utf-8")
 ASYNC_BOT, BLOCKING_BOT = (code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "pong" in code)

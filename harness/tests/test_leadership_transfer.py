@@ -19,8 +19,8 @@ from telegraft.harness.bench.failover import WRITE_PAUSE_S, LeaderWatch
 from telegraft.harness.chat.cluster import Cluster, prepare_direct
 from telegraft.harness.run.machine_load import LoadMonitor
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import open_http
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown
+from telegraft.impl.client.http.connections import open_http
 
 ELECTION_TICKS = 150
 TICK_MS = 10

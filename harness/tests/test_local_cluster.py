@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pytest
 
 from telegraft.harness.tests.local_cluster import PATIENCE_S, Cluster
-from telegraft.impl.cli.dev_cluster import node_command
+from telegraft.impl.cli.cluster.dev_cluster import node_command
 from telegraft.impl.raft.messages import NodeId
 
 pytestmark = pytest.mark.long

@@ -33,7 +33,7 @@ def test_new_commands_agree_with_the_specification_in_every_branch_and_declare_t
     result = check(parts_of(SIZES["ci"]))
     remedy = "impl/chat/rules and the traits in impl/chat/commands/declarations must agree with spec/chat"
     if result.verdict == "unknown" and result.branches:
-        remedy = "model_checks/conformance/chat_rules/sequences.py: add a scenario"
+        remedy = "model_checks/conformance/chat_rules/scenarios/sequences.py: add a scenario"
     assert result.verdict == "valid", f"{remedy}: {result.reason}\n{result.details}"
 
     for command, reasons in rejections.items():

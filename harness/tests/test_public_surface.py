@@ -41,7 +41,7 @@ CHECK = "linearizability.command.summary linearizability.command.one_history lin
 RUN = "telegraft.harness.verdict.result_keys"
 SIMULATE = "telegraft.harness.campaign.seeds telegraft.harness.simulation.campaign.campaign:Summary"
 WRITERS = {
-    "docs/chat/python_client.md": "telegraft.impl.cli.send",
+    "docs/chat/python_client.md": "telegraft.impl.cli.messaging.send",
     "docs/conformance/models.md": "telegraft.model_checks.cli.check:to_json",
     "docs/conformance/program_logs.md": "telegraft.model_checks.conformance.program_logs.report",
     "docs/conformance/trace_validation.md": "telegraft.model_checks.conformance.traces.validation:Result",
@@ -163,7 +163,7 @@ def test_python_names_and_json_keys_in_the_user_docs_exist():
     ],
 )
 def test_a_name_that_the_code_lacks_is_found(text, name):
-    assert missing(text, "telegraft.impl.cli.send") == {name}
+    assert missing(text, "telegraft.impl.cli.messaging.send") == {name}
 
 
 def test_python_names_are_in_the_wheel_unless_their_paragraph_asks_for_a_checkout():

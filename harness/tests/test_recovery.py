@@ -14,10 +14,10 @@ from telegraft.impl.chat.commands import CreateChat, CreateUser, DeleteChat, Log
 from telegraft.impl.chat.snowflake import decode
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.store.database import DATABASE_VERSION, FORMAT_4_USER_VERSION, Origin, read_pragma
-from telegraft.impl.cli.backup import save
-from telegraft.impl.cli.init import format_node
-from telegraft.impl.cli.recover import recover
-from telegraft.impl.cli.restore import restore
+from telegraft.impl.cli.backups.backup import save
+from telegraft.impl.cli.backups.recover import recover
+from telegraft.impl.cli.backups.restore import restore
+from telegraft.impl.cli.node.init import format_node
 from telegraft.impl.node.tests.chatting import LAST_RELEASE
 from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, ask
 from telegraft.impl.storage.disk import RealDisk

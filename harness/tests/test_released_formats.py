@@ -45,12 +45,12 @@ from telegraft.impl.chat.commands import (
 )
 from telegraft.impl.chat.node.node import ChatNode
 from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.chat.store import derived
 from telegraft.impl.chat.store.database import FORMAT_3_USER_VERSION, FORMAT_4_USER_VERSION, Origin, open_read_only
+from telegraft.impl.chat.store.derived_tables import derived
 from telegraft.impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES
 from telegraft.impl.chat.store.migration import ADDITIONS, FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, REPLACEMENTS
 from telegraft.impl.chat.store.tests.files import copy_of
-from telegraft.impl.cli.restore import restore
+from telegraft.impl.cli.backups.restore import restore
 from telegraft.impl.client.credentials import session_of
 from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from telegraft.impl.runtime.config import load_config

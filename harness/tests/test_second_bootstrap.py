@@ -24,7 +24,7 @@ import pytest
 
 from telegraft.harness.tests.command_process import telegraft
 from telegraft.harness.tests.local_cluster import PATIENCE_S, Cluster
-from telegraft.impl.cli.dev_cluster import node_command
+from telegraft.impl.cli.cluster.dev_cluster import node_command
 
 NO_LEADER_FOR_S = 4.0
 """Many election timeouts (0.3 to 0.6 s): who could elect somebody would have."""

@@ -12,7 +12,7 @@ from telegraft.harness.simulation.service.diagnosis import ServiceUnusable
 from telegraft.harness.simulation.service.loading import load_service
 from telegraft.harness.systems import registry
 from telegraft.harness.systems.service.workload_file import WorkloadUnusable, load_workload
-from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 from telegraft.model_checks.model_source import load_model
 
 LOADERS = {

@@ -24,7 +24,7 @@ from linearizability.display.output import displayed
 from linearizability.history import HistoryError
 from linearizability.verdict import AnomalyExample, Case, Dependency, reason_of
 from telegraft.harness.message import Message, as_message
-from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.runtime.processes.supervisor import TimeLimit
 
 if TYPE_CHECKING:
     from linearizability import History, Model, Operation

@@ -31,8 +31,8 @@ from linearizability.report.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
 from telegraft.harness.saved_runs.run_folder import make_unique
 from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
-from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
-from telegraft.impl.runtime.supervisor import describe_exit
+from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.processes.supervisor import describe_exit
 
 Record = dict[str, Any]
 """The object that a command prints with ``--json``."""

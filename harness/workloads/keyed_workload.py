@@ -36,7 +36,7 @@ from telegraft.harness.workloads.recorded_calls import (
 )
 from telegraft.harness.workloads.recorder import Recorder
 from telegraft.harness.workloads.workload import FINAL_READ, Client, Request, Workload
-from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.runtime.processes.supervisor import TimeLimit
 
 OPERATIONS_PER_KEY_SET = 40
 """Operations per client before all clients move to new keys."""

@@ -30,7 +30,7 @@ from telegraft.impl.http.counters import HttpCounters
 from telegraft.impl.node.disk.group_commit import SYNC_BUCKETS_S
 from telegraft.impl.node.service import ComparisonResult, NodeStatus
 from telegraft.impl.runtime.output import ERROR
-from telegraft.impl.storage.safety_copies import ALL_CAUSES
+from telegraft.impl.storage.repair.safety_copies import ALL_CAUSES
 from telegraft.impl.transport.tcp import NetworkStatistics
 
 Family = type[CounterMetricFamily | GaugeMetricFamily]

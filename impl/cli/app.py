@@ -15,9 +15,9 @@ import typer
 
 from telegraft.impl.cli import operator_commands as commands
 from telegraft.impl.cli.help import Application, PlainGroup
+from telegraft.impl.cli.node.startup import run_node, run_state_machine
 from telegraft.impl.cli.options import ConfigOption
 from telegraft.impl.cli.pipes import drain
-from telegraft.impl.cli.startup import run_node, run_state_machine
 from telegraft.impl.runtime.output import EXIT_INTERRUPTED, crash_guard, leaf_exceptions, print_error
 
 COMMANDS_GROUP = "telegraft.commands"
@@ -105,7 +105,7 @@ def validate(
     Examples:
         telegraft validate --config node.toml
     """
-    from telegraft.impl.cli import validate as command
+    from telegraft.impl.cli.node import validate as command
 
     raise typer.Exit(command.main(config, join=join))
 

@@ -18,7 +18,7 @@ from telegraft.impl.cli.options import TOKEN_VARIABLE, ClusterOption, operate, p
 from telegraft.impl.http.header_formats import JOIN_FRAGMENT, USER_HEADER
 from telegraft.impl.http.limits import JOIN_LINK_DEFAULT_S
 from telegraft.impl.runtime.output import EXIT_FAILED, print_error
-from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
     from telegraft.impl.client.operator import NodeApi
@@ -166,7 +166,7 @@ def revoke_join_link(
 
 
 async def _warn_of_open_registration(api: NodeApi) -> None:
-    from telegraft.impl.cli.health import access_warnings
+    from telegraft.impl.cli.cluster.health import access_warnings
 
     for warning in await access_warnings(api):
         _confirm(warning)

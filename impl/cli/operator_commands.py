@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from telegraft.impl.cli import auth, files
+from telegraft.impl.cli import auth
 from telegraft.impl.cli.help import Application, TextCommand
+from telegraft.impl.cli.messaging import files
 from telegraft.impl.cli.options import (
     DEFAULT_CLUSTER,
     URL_VARIABLE,
@@ -26,10 +27,10 @@ from telegraft.impl.cli.options import (
 from telegraft.impl.runtime.extras import missing_for_push
 from telegraft.impl.runtime.node_ids import MAX_NODE_ID
 from telegraft.impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result, print_warning
-from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
-    from telegraft.impl.cli.members import ClusterAdmin
+    from telegraft.impl.cli.cluster.members import ClusterAdmin
 
 T = TypeVar("T")
 
@@ -64,7 +65,7 @@ def init(
         telegraft init --config node.toml
         telegraft init --config node-4.toml --join
     """
-    from telegraft.impl.cli import init as command
+    from telegraft.impl.cli.node import init as command
 
     raise typer.Exit(command.main(config, join=join))
 
@@ -169,7 +170,7 @@ def up(
     """
     if push:
         _require_push()
-    from telegraft.impl.cli import dev_cluster
+    from telegraft.impl.cli.cluster import dev_cluster
 
     plugin = state_machine and state_machine.resolve()
     raise typer.Exit(
@@ -206,7 +207,7 @@ def check_health(
     Examples:
         telegraft cluster health --cluster https://10.0.0.1:8101 --wait 60
     """
-    from telegraft.impl.cli import health
+    from telegraft.impl.cli.cluster import health
 
     if not math.isfinite(timeout_s + wait_s):
         raise typer.BadParameter("expected a finite number of seconds", param_hint="--deadline or --wait")
@@ -233,7 +234,7 @@ def compare_states(
     Examples:
         telegraft cluster compare --json
     """
-    from telegraft.impl.cli import compare
+    from telegraft.impl.cli.cluster import compare
 
     result = operate(cluster, lambda api: compare.request(api, timeout_s))
     raise typer.Exit(print_result(compare.report(result, as_json=as_json), compare.EXIT_CODES[result["verdict"]]))
@@ -254,7 +255,7 @@ def chat(
         telegraft chat ann
         telegraft chat bob --join 'http://127.0.0.1:8101/#1234567'
     """
-    from telegraft.impl.cli import chat as command
+    from telegraft.impl.cli.messaging import chat as command
 
     url, chat_id, _ = (DEFAULT_CLUSTER, None, 0) if link is None else parse_chat_link(link, "--join")
     raise typer.Exit(command.main(node_urls(cluster, url), username, chat_id))
@@ -327,7 +328,7 @@ def send(
         telegraft send 1234567 --user ann < notes.txt
         telegraft send 1234567 'It failed' --file build.log --file screen.png
     """
-    from telegraft.impl.cli import send as command
+    from telegraft.impl.cli.messaging import send as command
 
     link = parse_chat_link(chat_id, "CHAT")
     urls = node_urls(cluster, link.url)
@@ -366,7 +367,7 @@ def download(
         telegraft download 1234567
         telegraft download 1234567 42 --dir logs
     """
-    from telegraft.impl.cli import download as command
+    from telegraft.impl.cli.messaging import download as command
 
     link = parse_chat_link(chat_id, "CHAT")
     urls = node_urls(cluster, link.url)
@@ -377,7 +378,7 @@ def download(
 
 def _operate(cluster: list[str] | None, work: Callable[[ClusterAdmin], Awaitable[T]], *, force: bool = False) -> T:
     """Run a membership operation against a running cluster."""
-    from telegraft.impl.cli.members import ClusterAdmin
+    from telegraft.impl.cli.cluster.members import ClusterAdmin
 
     return operate(cluster, lambda api: work(ClusterAdmin(api, ERROR.write_line, force=force)))
 
@@ -389,7 +390,7 @@ def list_members(cluster: ClusterOption = None, as_json: JsonOption = False) -> 
     Examples:
         telegraft member list --cluster https://10.0.0.1:8101
     """
-    from telegraft.impl.cli import health
+    from telegraft.impl.cli.cluster import health
 
     group = _operate(cluster, health.list_members)
     raise typer.Exit(print_result(health.report(group, as_json=as_json), 0 if group["leader_id"] else EXIT_FAILED))
@@ -481,7 +482,7 @@ def backup(
         telegraft backup chat.backup --cluster https://10.0.0.1:8101
         telegraft backup chat.backup --config node.toml
     """
-    from telegraft.impl.cli import backup as command
+    from telegraft.impl.cli.backups import backup as command
 
     raise typer.Exit(command.main(file, ",".join(node_urls(cluster)), config, fresh=fresh, offline=offline))
 
@@ -506,7 +507,7 @@ def restore(
     Examples:
         telegraft restore chat.backup --config node.toml
     """
-    from telegraft.impl.cli import restore as command
+    from telegraft.impl.cli.backups import restore as command
 
     raise typer.Exit(command.main(config, backup, same_name=same_name, keep_tokens=keep_tokens))
 
@@ -536,7 +537,7 @@ def recover(
         telegraft recover chat.backup --config node.toml --copy data-of-node-2
         telegraft recover chat.backup --config node-1.toml --config node-2.toml
     """
-    from telegraft.impl.cli import recover as command
+    from telegraft.impl.cli.backups import recover as command
 
     raise typer.Exit(command.main(file, config or (), copy or ()))
 

@@ -104,7 +104,7 @@ def operate(
 
     import trio
 
-    from telegraft.impl.client.connections import open_http
+    from telegraft.impl.client.http.connections import open_http
     from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, InvalidUrl, NodeApi, OperatorError
     from telegraft.impl.transport.tls.certificates import CertificateUnusable
 

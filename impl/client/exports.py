@@ -8,9 +8,9 @@ from typing import BinaryIO
 import httpx2
 
 from telegraft.impl.chat.commands import Rejected
-from telegraft.impl.client import outcomes
+from telegraft.impl.client.attempts import outcomes
 from telegraft.impl.client.errors import NotDone, RequestRejected
-from telegraft.impl.client.exchange import HttpResponse
+from telegraft.impl.client.http.exchange import HttpResponse
 
 
 async def write_export(file: BinaryIO, response: HttpResponse) -> int:

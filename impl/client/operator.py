@@ -17,7 +17,9 @@ import httpx2
 import msgspec
 import trio
 
-from telegraft.impl.client.connections import (
+from telegraft.impl.client.attempts.queueing import Queues
+from telegraft.impl.client.credentials import redacted
+from telegraft.impl.client.http.connections import (
     MAX_SLOW_CALLS,
     USE_CLIENT_PORT,
     USE_HTTPS,
@@ -26,8 +28,6 @@ from telegraft.impl.client.connections import (
     describe_tls_failure,
     needs_https,
 )
-from telegraft.impl.client.credentials import redacted
-from telegraft.impl.client.queueing import Queues
 from telegraft.impl.client.scheduling import AsyncScheduler
 from telegraft.impl.http.header_formats import NOT_DONE
 from telegraft.impl.node.service import NodeStatus

@@ -20,7 +20,7 @@ import msgspec
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import Command
 from telegraft.impl.client.errors import Unsendable
-from telegraft.impl.client.exchange import HttpResponse
+from telegraft.impl.client.http.exchange import HttpResponse
 from telegraft.impl.http import header_formats
 from telegraft.impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from telegraft.impl.node.service import Consistency

@@ -27,7 +27,7 @@ own requests have overloaded the node.
 
 *Batches.* The response to ``send_many`` holds an outcome for each message. Messages that failed or have an unknown
 outcome are retried together, in order and with their original transaction ids. Concurrent single sends
-share requests too; see ``telegraft.impl.client.coalescing``.
+share requests too; see ``telegraft.impl.client.attempts.coalescing``.
 
 Clients derived from each other share their connections and the cached leader. Many tasks may use a client concurrently.
 All waiting goes through ``telegraft.impl.client.scheduling``, so that ``SyncClient`` runs this code too.
@@ -63,11 +63,13 @@ from telegraft.impl.chat.commands import (
     Send,
 )
 from telegraft.impl.chat.commands.replies import hides_outcome, masks_stored_response
-from telegraft.impl.client import outcomes
-from telegraft.impl.client.coalescing import QUEUE_TIMEOUT, Departure, Result, SendCoalescer, alone
-from telegraft.impl.client.connections import MAX_CALLS, MAX_REQUESTS, MAX_SLOW_CALLS, MAX_TRANSFERS
+from telegraft.impl.client.attempts import outcomes
+from telegraft.impl.client.attempts.coalescing import QUEUE_TIMEOUT, Departure, Result, SendCoalescer, alone
+from telegraft.impl.client.attempts.failures import Failures
+from telegraft.impl.client.attempts.node_selection import NodeSelector, ReaderSelector
+from telegraft.impl.client.attempts.outcomes import Attempt, AttemptOutcome
+from telegraft.impl.client.attempts.queueing import Queue, Queues, Ticket, Window
 from telegraft.impl.client.credentials import Credentials, trimmed, user_header
-from telegraft.impl.client.downloads import chunk_request
 from telegraft.impl.client.errors import (
     ClientClosed,
     NotDone,
@@ -76,7 +78,10 @@ from telegraft.impl.client.errors import (
     RequestRejected,
     Unsendable,
 )
-from telegraft.impl.client.exchange import (
+from telegraft.impl.client.files.downloads import chunk_request
+from telegraft.impl.client.forks import ProcessLocal
+from telegraft.impl.client.http.connections import MAX_CALLS, MAX_REQUESTS, MAX_SLOW_CALLS, MAX_TRANSFERS
+from telegraft.impl.client.http.exchange import (
     STREAM_READ_TIMEOUT_S,
     AsyncHttp,
     DeadlinePassed,
@@ -85,11 +90,6 @@ from telegraft.impl.client.exchange import (
     HttpResponse,
     header_number,
 )
-from telegraft.impl.client.failures import Failures
-from telegraft.impl.client.forks import ProcessLocal
-from telegraft.impl.client.node_selection import NodeSelector, ReaderSelector
-from telegraft.impl.client.outcomes import Attempt, AttemptOutcome
-from telegraft.impl.client.queueing import Queue, Queues, Ticket, Window
 from telegraft.impl.client.requests import Request, request_of, requests_of_many
 from telegraft.impl.client.scheduling import AsyncScheduler, Scheduler
 from telegraft.impl.client.timeouts import AttemptTimer, CallTimer, Timeouts

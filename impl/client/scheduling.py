@@ -1,7 +1,7 @@
 """Defines how a client waits: in an event loop, or by blocking its thread.
 
 Retries, coalescing, subscriptions and paging are written once, as coroutines that wait only through a ``Scheduler`` and
-an ``telegraft.impl.client.exchange.Http``. With their blocking variants, such a coroutine never suspends, so
+an ``telegraft.impl.client.http.exchange.Http``. With their blocking variants, such a coroutine never suspends, so
 ``run_blocking`` can run it on the caller's stack like an ordinary function.
 """
 

@@ -24,13 +24,13 @@ import trio
 
 from telegraft.impl.chat.commands import Event, Missed, Rejected
 from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
-from telegraft.impl.client import outcomes
+from telegraft.impl.client.attempts import outcomes
+from telegraft.impl.client.attempts.failures import Failures
+from telegraft.impl.client.attempts.outcomes import AttemptOutcome
 from telegraft.impl.client.callbacks import notify
 from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejected, TelegraftError
-from telegraft.impl.client.exchange import HttpResponse, StreamedBody, header_number
-from telegraft.impl.client.failures import Failures
 from telegraft.impl.client.forks import current_process
-from telegraft.impl.client.outcomes import AttemptOutcome
+from telegraft.impl.client.http.exchange import HttpResponse, StreamedBody, header_number
 from telegraft.impl.client.requests import Request, event_of
 from telegraft.impl.client.timeouts import CallTimer
 

@@ -19,16 +19,16 @@ import httpx2
 
 from telegraft.impl.chat.commands import Event
 from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
-from telegraft.impl.client.blocking_exchange import BlockingHttp
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import ClientClosed
-from telegraft.impl.client.exchange import Http
 from telegraft.impl.client.forks import ProcessLocal
+from telegraft.impl.client.http.blocking_exchange import BlockingHttp
+from telegraft.impl.client.http.exchange import Http
+from telegraft.impl.client.http.transport_thread import TransportThread
 from telegraft.impl.client.options import ClientOptions
 from telegraft.impl.client.retry_loop import ClientStatistics
 from telegraft.impl.client.scheduling import BlockingScheduler, run_blocking
 from telegraft.impl.client.subscriptions import Events, Link
-from telegraft.impl.client.transport_thread import TransportThread
 
 P = ParamSpec("P")
 T = TypeVar("T")

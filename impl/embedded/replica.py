@@ -52,7 +52,7 @@ from telegraft.impl.node.state_machine import SnapshotAbandoned, StateDigest
 from telegraft.impl.raft.messages import NORMAL, Base, Entry
 from telegraft.impl.storage.disk import Disk
 from telegraft.impl.storage.errors import DiskFull
-from telegraft.impl.storage.safety_copies import set_state_aside
+from telegraft.impl.storage.repair.safety_copies import set_state_aside
 from telegraft.state_machine import Refused
 
 MISMATCH_ADVICE = (

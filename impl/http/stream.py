@@ -17,7 +17,7 @@ import structlog
 import trio
 
 from telegraft.impl.http.limits import extended_deadline
-from telegraft.impl.runtime.socket_progress import carried
+from telegraft.impl.runtime.sockets.socket_progress import carried
 from telegraft.impl.transport.stream import DirectStream, PlaintextRefusal
 from telegraft.impl.transport.tls.session import Session
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 
-from telegraft.impl.runtime.socket_progress import PathStatistics
+from telegraft.impl.runtime.sockets.socket_progress import PathStatistics
 
 DELAY_ROUND_TRIPS = 3
 """A packet is seldom lost more than twice, and noticing each loss takes a little more than a round trip."""

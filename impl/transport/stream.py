@@ -21,9 +21,9 @@ from contextlib import suppress
 
 import trio
 
-from telegraft.impl.runtime.direct_socket import direct_socket
 from telegraft.impl.runtime.event_loop import give_way
-from telegraft.impl.runtime.socket_progress import PathStatistics, path_statistics
+from telegraft.impl.runtime.sockets.direct_socket import direct_socket
+from telegraft.impl.runtime.sockets.socket_progress import PathStatistics, path_statistics
 from telegraft.impl.transport.tls.certificates import describe_ssl_error
 from telegraft.impl.transport.tls.session import Session
 

@@ -42,12 +42,12 @@ import trio
 
 from telegraft.impl.raft.messages import NodeId
 from telegraft.impl.runtime import log_events
-from telegraft.impl.runtime.accept import accept
 from telegraft.impl.runtime.config import is_loopback_host
 from telegraft.impl.runtime.event_loop import Wakeup
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 from telegraft.impl.runtime.node_ids import MAX_NODE_ID
-from telegraft.impl.runtime.port_conflicts import holder
+from telegraft.impl.runtime.sockets.accept import accept
+from telegraft.impl.runtime.sockets.port_conflicts import holder
 from telegraft.impl.storage.errors import StorageError
 from telegraft.impl.transport.framing import (
     WIRE_VERSION,

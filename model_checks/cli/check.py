@@ -30,7 +30,6 @@ from telegraft.model_checks.cli.common import CiReports, parse_size, print_list,
 from telegraft.model_checks.cli.saved_paths import counterexample_trace, running_model, save_counterexample
 from telegraft.model_checks.conformance.program_logs.saved_runs import save_runs
 from telegraft.model_checks.counterexamples.annotated_trace import Trace
-from telegraft.model_checks.counterexamples.notation import action_text, standard_fields_of, text_of
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.counterexamples.text import (
     _counterexample_lines,
@@ -40,9 +39,10 @@ from telegraft.model_checks.counterexamples.text import (
 )
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.limits import Limits, Progress, ProgressCallback
+from telegraft.model_checks.explorer.notation import action_text, standard_fields_of, text_of
 from telegraft.model_checks.explorer.result import Path, Result, Verdict
-from telegraft.model_checks.explorer.search_plan import Search
-from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.search.search_plan import Search
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 from telegraft.model_checks.profiles import model_file
 from telegraft.spec.language import Liveness, Sometimes, SometimesStep
 

@@ -21,14 +21,14 @@ from telegraft.model_checks import profiles
 from telegraft.model_checks.cli.common import CommandError, write_file
 from telegraft.model_checks.counterexamples.annotated_trace import Trace, build_trace
 from telegraft.model_checks.counterexamples.disabled_actions import explain_action, vocabulary_of
-from telegraft.model_checks.counterexamples.notation import NotationError, action_text, standard_fields_of, text_of
 from telegraft.model_checks.counterexamples.page import render
 from telegraft.model_checks.counterexamples.path_file import MODEL_FILE, PathFileError, dumps, read
 from telegraft.model_checks.counterexamples.property_results import Outcome
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.counterexamples.text import as_text, headlines
+from telegraft.model_checks.explorer.notation import NotationError, action_text, standard_fields_of, text_of
 from telegraft.model_checks.explorer.result import Path, to_behavior
-from telegraft.model_checks.explorer.transition_system import ExplorerError, WorkerLost
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError, WorkerLost
 from telegraft.model_checks.model_source import describe_error, load_model
 
 OUT_OF_MEMORY = (

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from telegraft.model_checks.counterexamples.message_tracking import Flight, Traffic, flights
-from telegraft.model_checks.counterexamples.notation import action_text
 from telegraft.model_checks.counterexamples.property_results import Outcome, Status, evaluate_properties, violations
 from telegraft.model_checks.counterexamples.spec_introspection import Narration
 from telegraft.model_checks.counterexamples.state_diff import Change, difference
 from telegraft.model_checks.explorer.derived_functions import with_derived_functions
+from telegraft.model_checks.explorer.notation import action_text
 from telegraft.model_checks.explorer.result import Behavior, Path, Verdict, to_behavior
 from telegraft.spec.language import Liveness
 

@@ -11,8 +11,8 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from linearizability.named_tuples import same_classes
-from telegraft.model_checks.counterexamples.notation import Vocabulary, action_name, action_text
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance, Narration
+from telegraft.model_checks.explorer.notation import Vocabulary, action_name, action_text
 from telegraft.spec.language import Disabled
 
 EXAMPLE_STATES = 400

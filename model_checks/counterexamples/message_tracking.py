@@ -11,8 +11,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
-from telegraft.model_checks.counterexamples.notation import text_of
 from telegraft.model_checks.counterexamples.spec_introspection import Fate, Narration
+from telegraft.model_checks.explorer.notation import text_of
 from telegraft.model_checks.explorer.result import Behavior
 
 

@@ -15,13 +15,13 @@ from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, document, sentence
 from linearizability.verdict import Verdict
 from telegraft.model_checks.counterexamples.annotated_trace import Arrow, Step, Trace
-from telegraft.model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
 from telegraft.model_checks.counterexamples.path_file import MODEL_FILE
 from telegraft.model_checks.counterexamples.property_results import Outcome, Status
 from telegraft.model_checks.counterexamples.sequence_diagram import draw
 from telegraft.model_checks.counterexamples.spec_introspection import Narration
 from telegraft.model_checks.counterexamples.state_diff import Change, ChangeKind
 from telegraft.model_checks.counterexamples.text import as_text, ending, opening, status_when
+from telegraft.model_checks.explorer.notation import brief_text, fields_of, non_default_fields, text_of
 from telegraft.spec.language import Eventually
 
 ABOUT_ROWS = "How to read the diagram: each step has a row, and time runs downward."

@@ -22,7 +22,9 @@ import msgspec
 
 from linearizability.named_tuples import exact
 from telegraft.model_checks.counterexamples.disabled_actions import Enablement, explain_action, vocabulary_of
-from telegraft.model_checks.counterexamples.notation import (
+from telegraft.model_checks.counterexamples.property_results import evaluate_properties, violations
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.explorer.notation import (
     NotationError,
     Vocabulary,
     action_name,
@@ -34,8 +36,6 @@ from telegraft.model_checks.counterexamples.notation import (
     text_of,
     written_fields,
 )
-from telegraft.model_checks.counterexamples.property_results import evaluate_properties, violations
-from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.explorer.result import Path, to_behavior
 
 FORMAT = "telegraft-path-1"

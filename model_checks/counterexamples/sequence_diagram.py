@@ -15,8 +15,8 @@ from typing import Any
 from linearizability.report.formatting import escaped, shortened, visible
 from telegraft.model_checks.counterexamples.annotated_trace import Step, Trace
 from telegraft.model_checks.counterexamples.message_tracking import Flight
-from telegraft.model_checks.counterexamples.notation import action_name, brief_text, fields_of
 from telegraft.model_checks.counterexamples.spec_introspection import Log
+from telegraft.model_checks.explorer.notation import action_name, brief_text, fields_of
 
 LABEL_COLUMNS = 33
 """Width of a step's label, left of the lanes."""

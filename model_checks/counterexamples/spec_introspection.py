@@ -20,7 +20,7 @@ from enum import StrEnum
 from types import ModuleType
 from typing import Any, NamedTuple, Protocol
 
-from telegraft.model_checks.counterexamples.notation import (
+from telegraft.model_checks.explorer.notation import (
     action_name,
     action_parameters,
     action_text,

@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from linearizability.named_tuples import exact
-from telegraft.model_checks.counterexamples.notation import brief_text, fields_of, object_fields, text_of
+from telegraft.model_checks.explorer.notation import brief_text, fields_of, object_fields, text_of
 
 
 class ChangeKind(StrEnum):

@@ -12,8 +12,8 @@ from typing import Any
 
 from linearizability.report.formatting import plural, visible
 from telegraft.model_checks.counterexamples.annotated_trace import Step, Trace
-from telegraft.model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
 from telegraft.model_checks.counterexamples.property_results import Outcome, Status
+from telegraft.model_checks.explorer.notation import brief_text, fields_of, non_default_fields, text_of
 from telegraft.spec.language import Eventually, EventuallyAlways, Terminal
 
 INDENT = " " * 6

@@ -13,7 +13,7 @@ from dataclasses import fields, is_dataclass
 from functools import wraps
 from typing import Any
 
-from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 from telegraft.spec.language import Eventually, Liveness, Property
 
 FUNCTIONS = ("initial", "actions", "step", "properties", "within")

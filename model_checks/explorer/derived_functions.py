@@ -11,11 +11,11 @@ from types import ModuleType
 from typing import Any
 
 from linearizability.named_tuples import exact
-from telegraft.model_checks.counterexamples.notation import action_text
-from telegraft.model_checks.counterexamples.snapshot import snapshot
-from telegraft.model_checks.explorer.compiled_steps import checked_group, steps_of_group
+from telegraft.model_checks.explorer.notation import action_text
+from telegraft.model_checks.explorer.snapshot import snapshot
 from telegraft.model_checks.explorer.specification import Action, Grouped, Part, State
-from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.transitions.compiled_steps import checked_group, steps_of_group
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 from telegraft.spec.language import Disabled, Group
 
 GROUP_FUNCTIONS = [name for name in vars(Grouped) if not name.startswith("_")]

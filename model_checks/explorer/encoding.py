@@ -15,7 +15,7 @@ from hashlib import blake2b
 from typing import Any
 from uuid import UUID
 
-from telegraft.model_checks.counterexamples.notation import fields_of, text_of
+from telegraft.model_checks.explorer.notation import fields_of, text_of
 
 FINGERPRINT_BYTES = 8
 FINGERPRINT_MASK = (1 << 8 * FINGERPRINT_BYTES) - 1

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from types import ModuleType
 from typing import Any, Literal
 
-from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 from telegraft.model_checks.profiles import two_phase
 from telegraft.model_checks.profiles.directed import DIRECTED
 from telegraft.spec import raft, raft_tla
@@ -88,7 +88,7 @@ BOUNDS = (
 def raft_profile(
     name: str, about: str, ci: Constants, deep: Constants, deep_takes: str, *, reaches: tuple[str, ...] = ()
 ) -> Profile:
-    """Return a profile of ``spec/raft`` that must reach these situations, and refine ``spec/atomic_log.py``."""
+    """Return a profile of ``spec/raft`` that must reach these situations, and refine ``spec/raft/atomic_log.py``."""
     ci = ci._replace(refinement=True, reaches=ci.reaches + reaches)
     deep = deep._replace(refinement=True, reaches=deep.reaches + reaches)
     return Profile(name, about, raft, ci=ci, deep=deep, deep_takes=deep_takes, adjustable=BOUNDS)

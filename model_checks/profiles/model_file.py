@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from telegraft.model_checks.counterexamples.notation import standard_fields_of
+from telegraft.model_checks.explorer.notation import standard_fields_of
 from telegraft.model_checks.model_source import load_model
 from telegraft.model_checks.profiles import BOUNDS, Profile
 

@@ -15,7 +15,7 @@ from typing import cast
 
 from linearizability.verdict import Verdict
 from telegraft.model_checks.explorer.explore import compile_specification
-from telegraft.model_checks.explorer.transition_system import Key
+from telegraft.model_checks.explorer.transitions.transition_system import Key
 from telegraft.model_checks.proof.refinement import LeavesProtocol, Refinement, ServerStep
 from telegraft.spec import raft
 from telegraft.spec.raft.constants import Constants

@@ -1,4 +1,4 @@
-"""State, commands, queries and responses for accounts. ``telegraft.spec.chat.accounts`` defines their meaning."""
+"""State, commands, queries and responses for accounts. ``telegraft.spec.chat.account_rules.accounts`` defines their meaning."""
 
 from __future__ import annotations
 
@@ -296,7 +296,7 @@ class MayBackUp(NamedTuple):
     actor: int
 
 
-# --- push subscriptions: see ``telegraft.spec.chat.push``
+# --- push subscriptions: see ``telegraft.spec.chat.account_rules.push``
 # ----------------------------------------------------------------
 
 
@@ -339,7 +339,7 @@ class ListPushSubscriptions(NamedTuple):
     page: chat.Page  # by session id
 
 
-# --- join links: see ``telegraft.spec.chat.join_links``
+# --- join links: see ``telegraft.spec.chat.account_rules.join_links``
 # ------------------------------------------------------------------
 
 

@@ -32,8 +32,9 @@ from __future__ import annotations
 from typing import assert_never
 
 from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.account_rules.erasure import split_step, without_files
+from telegraft.spec.chat.account_rules.sessions import may_administer
 from telegraft.spec.chat.account_types import Done, DoneInPart, Reply, State
-from telegraft.spec.chat.erasure import split_step, without_files
 from telegraft.spec.chat.file_types import (
     BeginUpload,
     CancelUpload,
@@ -54,7 +55,6 @@ from telegraft.spec.chat.file_types import (
     StoredFiles,
     UploadBegun,
 )
-from telegraft.spec.chat.sessions import may_administer
 from telegraft.spec.chat.types import Rejected
 from telegraft.spec.chat.user_views import Granted
 

@@ -7,8 +7,8 @@ A user outside a chat is notified only of a pending invitation, and never of a t
 from __future__ import annotations
 
 from telegraft.spec.chat.chats import BROADCAST_NAMES, content_of, is_deleted, is_direct, is_own
-from telegraft.spec.chat.mentions import names_in
 from telegraft.spec.chat.subscriptions import visible
+from telegraft.spec.chat.texts.mentions import names_in
 from telegraft.spec.chat.timeline import TEXTS, Activity, target_of
 from telegraft.spec.chat.types import Chat, Message, User
 from telegraft.spec.chat.unread import unread_messages

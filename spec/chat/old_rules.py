@@ -30,8 +30,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from telegraft.spec.chat import accounts, administrators, erasure, service, sessions
 from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat import service
+from telegraft.spec.chat.account_rules import accounts, administrators, erasure, sessions
 from telegraft.spec.chat.account_types import (
     UNKNOWN_ISSUER,
     AccountWrite,

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from telegraft.spec.chat import chats as chat
-from telegraft.spec.chat.unicode_14 import WORD_CHARACTERS
+from telegraft.spec.chat.texts.unicode_14 import WORD_CHARACTERS
 
 MAX_CHARACTERS = 32
 """Maximum length of a spelling."""

@@ -6,9 +6,20 @@ frozensets, so they are hashable, comparable and suitable for symbolic execution
 
 from __future__ import annotations
 
-from telegraft.spec.chat import accounts, bots, directory, files, join_links, push
+from telegraft.spec.chat import bots, directory, files
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat import user_views as personal
+from telegraft.spec.chat.account_rules import accounts, join_links, push
+from telegraft.spec.chat.account_rules.erasure import (
+    excess_edits,
+    excess_invitees,
+    without_texts,
+)
+from telegraft.spec.chat.account_rules.sessions import (
+    open_session,
+    record_use,
+    scope_allows,
+)
 from telegraft.spec.chat.account_types import (
     OPEN_TO_ALL,
     AccountQuery,
@@ -24,17 +35,7 @@ from telegraft.spec.chat.account_types import (
     Write,
 )
 from telegraft.spec.chat.directory import DirectoryQuery, OpenChats
-from telegraft.spec.chat.erasure import (
-    excess_edits,
-    excess_invitees,
-    without_texts,
-)
 from telegraft.spec.chat.file_types import FileOnChat, FileQuery, FileReply, FileWrite
-from telegraft.spec.chat.sessions import (
-    open_session,
-    record_use,
-    scope_allows,
-)
 from telegraft.spec.chat.types import Rejected
 from telegraft.spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
 

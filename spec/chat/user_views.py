@@ -26,9 +26,9 @@ from typing import NamedTuple, TypeAlias, assert_never
 
 from telegraft.spec.chat import chats as chat
 from telegraft.spec.chat import timeline
-from telegraft.spec.chat.mentions import MAX_MENTIONS as MAX_MENTIONS
-from telegraft.spec.chat.mentions import names_in
 from telegraft.spec.chat.notifications import notifying, notifying_invitation
+from telegraft.spec.chat.texts.mentions import MAX_MENTIONS as MAX_MENTIONS
+from telegraft.spec.chat.texts.mentions import names_in
 from telegraft.spec.chat.types import Message, Page, Rejected
 from telegraft.spec.chat.unread import unread_messages
 
@@ -175,7 +175,7 @@ PersonalWrite: TypeAlias = MoveMarker | SetMuted | SetNotificationLevel | SetPro
 
 
 class MaySearch(NamedTuple):
-    """Query whether the actor may search its chats. ``telegraft.spec.chat.search`` defines the search results."""
+    """Query whether the actor may search its chats. ``telegraft.spec.chat.texts.search`` defines the search results."""
 
     actor: int
 

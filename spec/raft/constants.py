@@ -43,7 +43,7 @@ class Constants(NamedTuple):
     groups: tuple[tuple[Id, ...], ...] = ()  # membership: the sets of voters that a change may ask for
     standing: tuple[Id, ...] = ()  # the servers that stand for election; (): all of them
     in_turn: bool = False  # each term has one server of ``standing`` that may stand, in their order
-    refinement: bool = False  # check every step against the atomic log (``telegraft.spec.atomic_log``)
+    refinement: bool = False  # check every step against the atomic log (``telegraft.spec.raft.atomic_log``)
     liveness: bool = False  # check liveness; the model must have no permanent fault
     clients: int = 1  # sessions: each asks for commands 1, 2, ... and may repeat them
     initial_term: int = 1

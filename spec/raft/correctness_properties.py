@@ -6,7 +6,7 @@ never decrease. Properties of one or two servers are declared as such, so that a
 Each is written as a search for violations, so that a counterexample can describe one: "server 2 leads term 5 without
 entry 1". ``telegraft.spec.raft.situations`` names what a model must reach, so that they do not hold vacuously.
 
-*Refinement.* The cluster behaves like a single log that grows one entry at a time (``telegraft.spec.atomic_log``).
+*Refinement.* The cluster behaves like a single log that grows one entry at a time (``telegraft.spec.raft.atomic_log``).
 ``atomic_log`` is the refinement mapping, and the explorer checks each step against that specification.
 
 *Liveness* assumes weak fairness: messages are eventually received, entries sent and writes synced. Timeouts must occur
@@ -21,7 +21,6 @@ import itertools
 from collections.abc import Callable, Hashable, Iterator
 from typing import TypeAlias
 
-from telegraft.spec.atomic_log import refined_by
 from telegraft.spec.language import (
     Always,
     EachPair,
@@ -32,6 +31,7 @@ from telegraft.spec.language import (
     Property,
     no_violations,
 )
+from telegraft.spec.raft.atomic_log import refined_by
 from telegraft.spec.raft.constants import Constants
 from telegraft.spec.raft.forbidden_actions import forbidden_actions_disabled
 from telegraft.spec.raft.rules import (
@@ -414,7 +414,7 @@ def exactly_once(constants: Constants, i: Id, server: Server) -> Problems:
 
 
 def atomic_log(state: State) -> Log:
-    """Return the cluster's committed entries as one log, the abstraction that ``spec/atomic_log.py`` specifies."""
+    """Return the cluster's committed entries as one log, the abstraction that ``spec/raft/atomic_log.py`` specifies."""
     return tuple(one.entry for one in state.history.committed)
 
 

@@ -63,7 +63,7 @@ if TYPE_CHECKING:
         TelegraftError,
         Unsendable,
     )
-    from telegraft.impl.client.file_sources import FileSource
+    from telegraft.impl.client.files.file_sources import FileSource
     from telegraft.impl.client.join_links import JoinLink, JoinOffer, NewJoinLink
     from telegraft.impl.client.options import ClientOptions, NotificationLevel, Role, Scope
     from telegraft.impl.client.requests import FileUsage
@@ -158,7 +158,7 @@ _NAMES_BY_MODULE = {
         "TelegraftError",
         "Unsendable",
     ),
-    "telegraft.impl.client.file_sources": ("FileSource",),
+    "telegraft.impl.client.files.file_sources": ("FileSource",),
     "telegraft.impl.client.join_links": ("JoinLink", "JoinOffer", "NewJoinLink"),
     "telegraft.impl.client.options": ("ClientOptions", "NotificationLevel", "Role", "Scope"),
     "telegraft.impl.client.requests": ("FileUsage",),

@@ -33,7 +33,7 @@ from telegraft.impl.node.service import BackupView, ClusterView, MemberView, Not
 from telegraft.impl.runtime.config import ConfigError
 from telegraft.impl.runtime.log_config import queue_default_log
 from telegraft.impl.storage.errors import StorageError
-from telegraft.impl.storage.safety_copies import SET_ASIDE_FILE
+from telegraft.impl.storage.repair.safety_copies import SET_ASIDE_FILE
 from telegraft.state_machine import Refused
 
 __all__ = [

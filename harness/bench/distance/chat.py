@@ -26,9 +26,9 @@ from telegraft.harness.bench.load.workloads import PAGE, TEXT, RequestTemplates,
 from telegraft.harness.chat.cluster import Node, format_address, prepare_node, url
 from telegraft.harness.cluster.node import HOST
 from telegraft.harness.systems.system import Site
-from telegraft.impl.client.connections import decode_status
 from telegraft.impl.client.credentials import user_header
 from telegraft.impl.client.errors import TelegraftError
+from telegraft.impl.client.http.connections import decode_status
 from telegraft.impl.client.sync import SyncClient
 
 SHORT_LOG = {"keep_entries": 5}

@@ -25,8 +25,8 @@ from telegraft.harness.chat.cluster import Cluster, Node, prepare_direct
 from telegraft.harness.chat.registration import open_registration
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.node import SupervisedNode
-from telegraft.impl.cli.dev_cluster import node_command
-from telegraft.impl.client.connections import CA_VARIABLE, client_tls_context, open_http
+from telegraft.impl.cli.cluster.dev_cluster import node_command
+from telegraft.impl.client.http.connections import CA_VARIABLE, client_tls_context, open_http
 from telegraft.impl.client.operator import NodeApi
 from telegraft.impl.node.service import NodeStatus
 

@@ -50,11 +50,11 @@ from telegraft.harness.http1 import message_body
 from telegraft.harness.verdict.checker_process import HistoryCheck, check_in_subprocess
 from telegraft.harness.workloads.recorded_calls import Completion, RecordedCaller
 from telegraft.harness.workloads.recorder import EndType, Recorder
+from telegraft.impl.client.attempts.outcomes import Attempt, AttemptOutcome, of_response
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.outcomes import Attempt, AttemptOutcome, of_response
 from telegraft.impl.client.requests import request_of
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
-from telegraft.impl.runtime.file_limit import RESERVED_FILES, open_file_limit
+from telegraft.impl.runtime.processes.file_limit import RESERVED_FILES, open_file_limit
 
 Progress: TypeAlias = Callable[[str, Load, Stats], None]
 """Called during a run, with the system, the load, and the measurements so far."""

@@ -34,7 +34,7 @@ from telegraft.harness.bench.load.browser import REACTION, BrowserWorkload, Tab
 from telegraft.harness.bench.load.cluster import RESPONSE_TIMEOUT_S, Endpoints
 from telegraft.harness.bench.load.codecs import EventStreamCodec
 from telegraft.harness.bench.load.generator import RawRequest
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.http.connections import open_http
 
 PEOPLE = 24
 """Each registers and logs in, and a node allows a burst of 50 of those requests per address."""

@@ -10,7 +10,7 @@ import socket
 import ssl
 from typing import Any
 
-from telegraft.impl.client.connections import client_tls_context
+from telegraft.impl.client.http.connections import client_tls_context
 
 HANDSHAKE_S = 5.0
 """Timeout for connecting, and for each step of the TLS handshake."""

@@ -38,7 +38,7 @@ from telegraft.harness.saved_runs.run_folder import (
 from telegraft.harness.saved_runs.user_code import CodeFinder
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.runtime.output import ERROR, print_error
-from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
 
 
 def execute_campaign(

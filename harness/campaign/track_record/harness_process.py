@@ -9,7 +9,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from telegraft.impl.runtime.shutdown import parent_death_hook
+from telegraft.impl.runtime.processes.shutdown import parent_death_hook
 
 NO_VERDICT = "no verdict"
 

@@ -22,7 +22,7 @@ from telegraft.harness.chat.day.bulk_writer import BulkWriter
 from telegraft.harness.chat.day.params import DayParams
 from telegraft.harness.cluster.disk_control import DiskState
 from telegraft.harness.cluster.log_reading import contains
-from telegraft.impl.cli.members import ClusterAdmin, member_of
+from telegraft.impl.cli.cluster.members import ClusterAdmin, member_of
 from telegraft.impl.client.operator import NodeApi, OperatorError
 from telegraft.impl.runtime import log_events
 from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER

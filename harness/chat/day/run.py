@@ -37,7 +37,7 @@ from telegraft.harness.verdict.result_keys import BulkData, PhaseOutcome, Scenar
 from telegraft.harness.verdict.violations import OtherViolation
 from telegraft.harness.workloads.recorded_calls import RecordedCaller
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.http.connections import open_http
 from telegraft.impl.client.operator import REQUEST_TIMEOUT_S
 from telegraft.impl.runtime.output import leaf_exceptions
 

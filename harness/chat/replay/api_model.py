@@ -24,10 +24,11 @@ from telegraft.impl.chat.text import MAX_FILE_NAME_BYTES
 from telegraft.impl.http.header_formats import BINARY_MEDIA_TYPE, PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
 from telegraft.impl.http.limits import JOIN_LINK_DEFAULT_S, PAGE_DEFAULT_ITEMS
 from telegraft.spec import chat
-from telegraft.spec.chat import Page, directory, file_types, files, search, service, timeline
+from telegraft.spec.chat import Page, directory, file_types, files, service, timeline
 from telegraft.spec.chat import account_types as account
 from telegraft.spec.chat import user_views as views
 from telegraft.spec.chat.account_types import State
+from telegraft.spec.chat.texts import search
 
 Json: TypeAlias = dict[str, Any]
 

@@ -22,8 +22,8 @@ from telegraft.impl.chat.secrets import digest_of
 from telegraft.impl.http import header_formats, problems
 from telegraft.spec import chat
 from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat.account_rules.sessions import password_of
 from telegraft.spec.chat.file_types import ExpireUploads
-from telegraft.spec.chat.sessions import password_of
 
 Outcome: TypeAlias = Literal["done", "refused", "not done", "unknown"]
 

@@ -48,8 +48,8 @@ from telegraft.harness.chat.replay.specified_log import CommittedWrite, Specifie
 from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
 from telegraft.spec import chat
 from telegraft.spec.chat import account_types as account
+from telegraft.spec.chat.account_rules.sessions import USE_STEP_MS
 from telegraft.spec.chat.file_types import ExpireUploads, PutChunk
-from telegraft.spec.chat.sessions import USE_STEP_MS
 
 FIRST_LINE = 2
 """The line of the first request in its file."""

@@ -10,7 +10,7 @@ import msgspec
 
 from telegraft.harness.chat.replay.api_model import Json, decode_body, find_operation, is_specified
 from telegraft.harness.chat.replay.run_files import PUSH_SECRETS, concealed, packed, unpacked
-from telegraft.impl.client.outcomes import NOTHING_SENT
+from telegraft.impl.client.attempts.outcomes import NOTHING_SENT
 from telegraft.impl.http.header_formats import TXN_HEADER, USER_HEADER, read_token, token_of
 
 USER_AGENT = "telegraft-harness"

@@ -12,7 +12,7 @@ from telegraft.harness.run.runner import run
 from telegraft.impl.chat.rules.plugin import DIGESTS_KEPT
 from telegraft.impl.chat.tests.custom import KV
 from telegraft.impl.cli.doctor.plugin_determinism import Comparison, difference
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.http.connections import open_http
 from telegraft.impl.client.operator import NodeApi
 
 NODES = (1, 2, 3)

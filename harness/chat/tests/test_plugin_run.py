@@ -34,7 +34,7 @@ from telegraft.impl.chat.tests.custom import KV
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.client.client import Client
 from telegraft.impl.plugin.process import PluginProcess
-from telegraft.impl.runtime.supervisor import children_of
+from telegraft.impl.runtime.processes.supervisor import children_of
 from telegraft.model_checks.raft_cores.seed_search import seeds_from
 
 PARAMS = PluginParams(seed=1, nodes=2, clients=4, state_machine=str(KV))

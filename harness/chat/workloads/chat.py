@@ -49,7 +49,7 @@ from telegraft.harness.workloads.recorded_calls import (
     repeat_at_rate,
 )
 from telegraft.harness.workloads.recorder import Recorder, Value
-from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.runtime.processes.supervisor import TimeLimit
 
 KINDS = tuple(BY_NAME)
 """All operation kinds in the workload; a run in which one never succeeded proves little."""

@@ -26,9 +26,9 @@ from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import ChatCommand
 from telegraft.impl.chat.commands.replies import masks_stored_response
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import open_http
 from telegraft.impl.client.credentials import Credentials, user_header
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.http.connections import open_http
 from telegraft.impl.client.messages import as_logged
 from telegraft.impl.client.retry_loop import ATTEMPT_MIN_S, Answer, SendOutcome
 from telegraft.impl.client.timeouts import CALL_TIMEOUT_S

@@ -34,7 +34,7 @@ from telegraft.harness.randomness import substream
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.credentials import session_of
 from telegraft.impl.client.errors import OutcomeUnknown, RequestInvalid, RequestRejected
-from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.runtime.processes.supervisor import TimeLimit
 
 ENDED_ONE_IN: Final = 2
 """The session is revoked in one of this many connections. A login costs as much as 50 messages."""

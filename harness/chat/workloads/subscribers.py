@@ -34,7 +34,7 @@ from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejecte
 from telegraft.impl.client.messages import as_logged
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 from telegraft.impl.http.server import parse_bind
-from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.runtime.processes.supervisor import TimeLimit
 from telegraft.spec.chat import Message as SpecMessage
 from telegraft.spec.chat import affected_members, without_text
 from telegraft.spec.chat.bots import DEFAULT_LABEL

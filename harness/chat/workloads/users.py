@@ -30,7 +30,7 @@ from telegraft.harness.workloads.recorded_calls import FINAL_READ_TIMEOUT_S, Cal
 from telegraft.harness.workloads.recorder import Recorder
 from telegraft.impl.client.credentials import user_header
 from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejected
-from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.runtime.processes.supervisor import TimeLimit
 
 
 class ChatUsers:

@@ -26,7 +26,7 @@ from telegraft.harness.verdict.checker_process import HistoryCheck, run_checker
 from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.result_keys import ProtocolOutcome, ShownStep, SystemKeys
 from telegraft.harness.verdict.violations import IMPOSSIBLE_STEP, ImpossibleStep
-from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.runtime.processes.supervisor import TimeLimit
 
 IN_BLOCKS = f"{FILE} grew in blocks, as with a buffer, which delays and loses lines"
 FLUSH = "Flush each line at once"

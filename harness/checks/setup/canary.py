@@ -16,7 +16,7 @@ from telegraft.harness.systems.system import Site, System
 from telegraft.harness.workloads.checked_workload import CheckedWorkload
 from telegraft.harness.workloads.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S, Completion
 from telegraft.harness.workloads.workload import Client, Request
-from telegraft.impl.runtime.supervisor import TimeLimit
+from telegraft.impl.runtime.processes.supervisor import TimeLimit
 
 CANARY_KEYS = 2**31
 

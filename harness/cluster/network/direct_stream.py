@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import trio
 
-from telegraft.impl.runtime.direct_socket import direct_socket
+from telegraft.impl.runtime.sockets.direct_socket import direct_socket
 
 CHUNK_BYTES = 64 * 1024
 """The default size of a read."""

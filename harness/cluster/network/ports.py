@@ -15,7 +15,7 @@ import socket
 import sys
 from collections import deque
 
-from telegraft.impl.runtime.port_conflicts import DEFAULT_OUTGOING, ephemeral_ports, port_conflict
+from telegraft.impl.runtime.sockets.port_conflicts import DEFAULT_OUTGOING, ephemeral_ports, port_conflict
 
 LOWEST_PORT = 10240
 """Skips the well-known ports and most registered ones."""

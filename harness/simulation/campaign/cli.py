@@ -31,7 +31,7 @@ from telegraft.harness.simulation.cluster.outcome import Outcome
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.service.diagnosis import ServiceUnusable
 from telegraft.impl.runtime.output import ERROR, print_error
-from telegraft.impl.runtime.shutdown import sigterm_as_interrupt
+from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
 
 DEFAULT_SEEDS = range(1, 61)
 """The default campaign runs these until every required event has occurred."""

@@ -38,12 +38,12 @@ from telegraft.harness.simulation.cluster.outcome import Event, Journal
 from telegraft.harness.simulation.runtime.network import Socket
 from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from telegraft.impl.api.routing import Operation
-from telegraft.impl.client import outcomes
+from telegraft.impl.client.attempts import outcomes
 from telegraft.impl.http import header_formats, problems
 from telegraft.impl.raft import Core
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 from telegraft.spec.chat import account_types as account
-from telegraft.spec.chat.sessions import open_session
+from telegraft.spec.chat.account_rules.sessions import open_session
 
 COVERAGE = (
     *(f"attempt: {outcome}" for outcome in ("done", "refused", "not done", "unknown")),

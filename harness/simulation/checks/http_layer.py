@@ -27,13 +27,13 @@ from telegraft.impl.api.auth.passwords import MAX_WAITING
 from telegraft.impl.api.quotas import LONG_WAIT_S
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.search_index import SearchQuery
-from telegraft.impl.cli.node_process import NodeServer
+from telegraft.impl.cli.node.node_process import NodeServer
 from telegraft.impl.http import problems
 from telegraft.impl.http.header_formats import REQUEST_ID_HEADER, USER_HEADER
 from telegraft.impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT
 from telegraft.impl.node import reasons
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
-from telegraft.spec.chat.sessions import USE_STEP_MS
+from telegraft.spec.chat.account_rules.sessions import USE_STEP_MS
 
 COVERAGE = ("quota: read was refused", "quota: write was refused")
 

@@ -16,7 +16,7 @@ from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.impl.raft.messages import NORMAL, Entry
 from telegraft.impl.storage.codec import decode_segment_header
 from telegraft.impl.storage.disk import Disk, RealDisk
-from telegraft.impl.storage.safety_copies import COPIES_FOLDER, KEEP_FILE
+from telegraft.impl.storage.repair.safety_copies import COPIES_FOLDER, KEEP_FILE
 
 IDLE_TIMEOUT_S = 15.0
 """The time in which an idle cluster must release everything: longer than any request that was abandoned can last."""

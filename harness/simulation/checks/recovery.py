@@ -34,7 +34,7 @@ from telegraft.impl.storage.codec import first_sequence_of
 from telegraft.impl.storage.errors import LogDamaged, SnapshotDamaged, SnapshotNeeded
 from telegraft.impl.storage.identity import IDENTITY_FILE, Identity
 from telegraft.impl.storage.peer_pins import PINS_FILE
-from telegraft.impl.storage.quarantine import set_aside
+from telegraft.impl.storage.repair.quarantine import set_aside
 
 TRIAL_RATE = 1 / 25
 """The share of the log's syncs and of the rare disk operations at which a copy is recovered."""

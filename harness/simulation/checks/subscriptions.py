@@ -47,9 +47,9 @@ from telegraft.model_checks.conformance.chat_lockstep import to_spec
 from telegraft.spec.chat import State as ChatState
 from telegraft.spec.chat import affected_members, chat_of, id_ahead_ms, is_deleted, user_exists
 from telegraft.spec.chat import subscriptions as spec
+from telegraft.spec.chat.account_rules.sessions import open_session
 from telegraft.spec.chat.account_types import State
 from telegraft.spec.chat.bots import DEFAULT_LABEL
-from telegraft.spec.chat.sessions import open_session
 
 TICK_S: Final = 0.04
 """The interval at which the timeliness of open subscriptions is checked, unless the nodes tick more slowly."""

@@ -25,7 +25,7 @@ from telegraft.harness.simulation.cluster.operators import (
 )
 from telegraft.harness.simulation.faults.injection import Injection
 from telegraft.harness.simulation.runtime.scheduler import wait_out
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.http.connections import open_http
 from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, Json, OperatorError
 
 CHANGES = "/v1/cluster/changes"

@@ -15,7 +15,7 @@ from telegraft.harness.simulation.runtime.network import Socket
 from telegraft.harness.simulation.runtime.scheduler import BlockingCall, Process
 from telegraft.impl.node.threads.thread_start import run_once_started
 from telegraft.impl.node.threads.worker_thread import Worker
-from telegraft.impl.runtime.direct_socket import DirectSocket, direct_socket
+from telegraft.impl.runtime.sockets.direct_socket import DirectSocket, direct_socket
 
 T = TypeVar("T")
 

@@ -31,7 +31,7 @@ from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.runtime.scheduler import Process
 from telegraft.impl.api.openapi import template
 from telegraft.impl.api.routing import Operation
-from telegraft.impl.client.connections import MAX_IDLE_S, SOCKET_EXTENSION, Transport
+from telegraft.impl.client.http.connections import MAX_IDLE_S, SOCKET_EXTENSION, Transport
 from telegraft.impl.http.header_formats import USER_HEADER
 from telegraft.impl.http.parser import Body, ChunkedBody, Malformed
 

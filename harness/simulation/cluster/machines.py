@@ -37,7 +37,7 @@ from telegraft.harness.simulation.runtime.scheduler import Process, VirtualClock
 from telegraft.impl.chat.node.data_directory import DATABASE
 from telegraft.impl.chat.node.node import ChatNode
 from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.cli.node_process import NodeServer
+from telegraft.impl.cli.node.node_process import NodeServer
 from telegraft.impl.node.environment import Environment
 from telegraft.impl.raft.configuration import initial_configuration
 from telegraft.impl.raft.messages import Base
@@ -45,7 +45,7 @@ from telegraft.impl.runtime.config import NodeConfig, is_loopback
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 from telegraft.impl.storage.identity import FIRST_INCARNATION, Identity
 from telegraft.impl.storage.initialization import format_directory
-from telegraft.impl.storage.log_replacement import segment_names
+from telegraft.impl.storage.repair.log_replacement import segment_names
 
 CLUSTER_NAME = "simulated"
 DATA_DIR = Path("/data")

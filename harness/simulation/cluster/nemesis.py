@@ -27,7 +27,7 @@ from telegraft.harness.simulation.faults.injection import Injection
 from telegraft.harness.simulation.faults.state_damage import StateDamage
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.http.connections import open_http
 from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, OperatorError
 from telegraft.impl.http.limits import CHANGE_TIMEOUT_S
 from telegraft.impl.raft import Core

@@ -22,8 +22,8 @@ from telegraft.harness.simulation.cluster.supervisor import Supervisor
 from telegraft.harness.simulation.faults.damaged_node import damaged_node
 from telegraft.harness.simulation.faults.injection import Injection
 from telegraft.harness.simulation.faults.snapshots import SPOILED
-from telegraft.impl.cli.backup import BackupDamaged, download
-from telegraft.impl.cli.members import ClusterAdmin, member_of, members_except, voters_of
+from telegraft.impl.cli.backups.backup import BackupDamaged, download
+from telegraft.impl.cli.cluster.members import ClusterAdmin, member_of, members_except, voters_of
 from telegraft.impl.client.operator import NodeApi, OperatorError
 from telegraft.impl.storage.incarnation_file import is_same_directory
 

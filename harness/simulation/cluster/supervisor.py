@@ -14,7 +14,7 @@ import trio
 from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.runtime.scheduler import wait_out
-from telegraft.impl.cli.node_process import hand_over_timeout_s
+from telegraft.impl.cli.node.node_process import hand_over_timeout_s
 from telegraft.impl.runtime.output import leaf_exceptions
 from telegraft.impl.storage.errors import DiskFull, StorageFailed, is_out_of_space
 from telegraft.impl.storage.sync_marker import SYNC_MARKER_FILE

@@ -19,7 +19,7 @@ from telegraft.harness.simulation.service.instance import Instance, Result, Step
 from telegraft.harness.simulation.service.loading import load_service
 from telegraft.harness.simulation.service.reference import Reference
 from telegraft.harness.simulation.service.twins import DIFFERS, Twins, listed
-from telegraft.impl.runtime.shutdown import end_with_parent
+from telegraft.impl.runtime.processes.shutdown import end_with_parent
 
 _Script = list[tuple[Step, Result]]
 

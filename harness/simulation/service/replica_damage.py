@@ -23,7 +23,7 @@ from telegraft.impl.embedded.records import decode_state
 from telegraft.impl.embedded.replica import MISMATCH_ADVICE, STATE_MISMATCH_ADVICE
 from telegraft.impl.node.alarms import DIVERGED
 from telegraft.impl.node.service import NotDone
-from telegraft.impl.storage.safety_copies import SET_ASIDE_FILE
+from telegraft.impl.storage.repair.safety_copies import SET_ASIDE_FILE
 from telegraft.impl.storage.snapshot_file import payload
 
 RETRY_S = 0.5

@@ -13,7 +13,7 @@ from telegraft.harness.simulation.themes.distance import LARGE_SEGMENTS, SUBJECT
 from telegraft.harness.simulation.workloads.distance.catch_up import FROM_LOG, FROM_SNAPSHOT
 from telegraft.impl.chat.commands import ListMembers
 from telegraft.impl.chat.node.node import ChatNode
-from telegraft.impl.client import uploads
+from telegraft.impl.client.files import uploads
 from telegraft.impl.node.membership.pings import Pings
 from telegraft.impl.node.requests.read_probe import ReadProbe
 from telegraft.impl.node.service import NotDone

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from telegraft.harness.randomness import deck
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.cluster.small_limits import limits_of
-from telegraft.impl.cli.node_process import HAND_OVER_ELECTION_TIMEOUTS
+from telegraft.impl.cli.node.node_process import HAND_OVER_ELECTION_TIMEOUTS
 from telegraft.impl.http import limits as http_limits
 from telegraft.impl.node.comparison import rounds
 from telegraft.impl.node.disk import disk_watchdog

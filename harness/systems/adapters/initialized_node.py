@@ -13,7 +13,7 @@ from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.cluster.process_tree import ProcessTree
 from telegraft.harness.systems.system import Site, System
-from telegraft.impl.runtime.supervisor import REAP_TIMEOUT_S, describe_exit, spawn, wait_for_exit
+from telegraft.impl.runtime.processes.supervisor import REAP_TIMEOUT_S, describe_exit, spawn, wait_for_exit
 
 TIMEOUT_S = 120
 

@@ -21,7 +21,7 @@ from telegraft.harness.cluster.log_errors import buried_error, uncaught_error
 from telegraft.harness.cluster.process_tree import ProcessTree
 from telegraft.harness.cluster.reaper import DAEMON_NOTE
 from telegraft.harness.workloads.adapter_error import AdapterError
-from telegraft.impl.runtime.supervisor import Process
+from telegraft.impl.runtime.processes.supervisor import Process
 
 KEPT_BYTES = 16 * 1024
 """Of the beginning and of the end of each stream. The manual states it."""

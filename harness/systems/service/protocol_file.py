@@ -38,7 +38,7 @@ def why_unusable(path: Path) -> str:
 
 @lru_cache(maxsize=1)  # a run reads its TOML file many times
 def _try_model(path: Path, modified_ns: int) -> str:
-    from telegraft.model_checks.explorer.transition_system import ExplorerError
+    from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 
     try:
         with redirect_stdout(sys.stderr):  # the model may print

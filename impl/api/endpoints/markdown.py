@@ -15,7 +15,7 @@ from telegraft.impl.api.parameters import Caller
 from telegraft.impl.api.routing import Operation
 from telegraft.impl.api.schemas import Body
 from telegraft.impl.chat import commands, markdown
-from telegraft.impl.chat.store.mentions import BROADCAST_NAMES
+from telegraft.impl.chat.store.derived_tables.mentions import BROADCAST_NAMES
 from telegraft.impl.chat.text import names_in
 from telegraft.impl.http import limits
 from telegraft.impl.node import reasons

@@ -9,7 +9,7 @@ from pydantic import BaseModel, Field
 from telegraft.impl.api.schemas.fields import AsOf, Body, Id, Line, NextId, NotificationLevel, Paragraph, Seq
 from telegraft.impl.chat.commands import MessageKind
 from telegraft.impl.chat.rules.timeline import MAX_OWN_SPELLINGS, MAX_REACTIONS, QUOTE_CHARACTERS
-from telegraft.impl.chat.store.reactions import MAX_USERS
+from telegraft.impl.chat.store.derived_tables.reactions import MAX_USERS
 from telegraft.impl.chat.store.unread import UNREAD_WINDOW
 from telegraft.impl.node.service import ComparisonResult
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from telegraft.impl.chat.store.mentions import BROADCAST_NAMES
+from telegraft.impl.chat.store.derived_tables.mentions import BROADCAST_NAMES
 from telegraft.impl.chat.text import MAX_MENTIONS, names_in
 from telegraft.impl.http.limits import TEXT_MAX_CHARACTERS, USERNAME_MAX_CHARACTERS, USERNAME_PATTERN
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from telegraft.impl.chat.store.mentions import BROADCAST_NAMES
+from telegraft.impl.chat.store.derived_tables.mentions import BROADCAST_NAMES
 
 SUPPRESS_NOTIFICATIONS: Final = 1 << 12
 """A bit of Discord's ``flags``."""

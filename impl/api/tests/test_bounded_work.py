@@ -36,8 +36,8 @@ from telegraft.impl.chat.rules import dispatch, erasure, user_views
 from telegraft.impl.chat.secrets import digest_of
 from telegraft.impl.chat.store.unread import MAX_SEGMENTS
 from telegraft.impl.chat.subscriptions import presence
-from telegraft.impl.cli.init import format_node
-from telegraft.impl.cli.node_process import NodeServer
+from telegraft.impl.cli.node.init import format_node
+from telegraft.impl.cli.node.node_process import NodeServer
 from telegraft.impl.http import limits
 from telegraft.impl.http.header_formats import ID_MAX, read_token, token_of
 from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes

@@ -14,7 +14,7 @@ from telegraft.impl.api.slack.field_names import MAX_NAME_CHARACTERS, MAX_NAMES
 from telegraft.impl.api.tests.test_webhook_content import any_members, post
 from telegraft.impl.api.tests.test_webhooks import multipart
 from telegraft.impl.tests.budget import examples
-from telegraft.spec.chat import mentions
+from telegraft.spec.chat.texts import mentions
 
 
 async def listed_for(body):

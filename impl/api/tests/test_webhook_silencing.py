@@ -12,7 +12,7 @@ from telegraft.impl.chat.markdown import parse
 from telegraft.impl.chat.text import escape_mentions, names_in
 from telegraft.impl.http.limits import TEXT_MAX_CHARACTERS
 from telegraft.impl.tests.budget import examples
-from telegraft.spec.chat import mentions
+from telegraft.spec.chat.texts import mentions
 
 OFF = {"link_names": 0}
 ALL_FORMS = "@here @ann <!channel> <@bob>"

@@ -2,7 +2,7 @@
 
 Until there is an administrator, every node that requires logins has its own, so no single disk is needed. Afterward a
 node creates one only if ``CLAIM_REQUEST_FILE`` appears in its data directory. No HTTP request can cause that, and only
-the secret's digest leaves the node. ``telegraft.spec.chat.administrators`` defines what a claim allows.
+the secret's digest leaves the node. ``telegraft.spec.chat.account_rules.administrators`` defines what a claim allows.
 
 A used secret may have become known, so it must never work again. A node therefore offers only secrets that it has just
 drawn. One from its file may have come back with a rolled-back disk, and an earlier attempt may still commit late.

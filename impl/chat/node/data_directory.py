@@ -51,7 +51,7 @@ from telegraft.impl.storage.disk import Disk, RealDisk, full_sync
 from telegraft.impl.storage.errors import DiskFull, SnapshotDamaged, is_out_of_space
 from telegraft.impl.storage.identity import Identity, read_identity_file
 from telegraft.impl.storage.initialization import STATE_FILE
-from telegraft.impl.storage.safety_copies import SET_ASIDE_SUFFIX, copies_of
+from telegraft.impl.storage.repair.safety_copies import SET_ASIDE_SUFFIX, copies_of
 
 if TYPE_CHECKING:
     from telegraft.impl.chat.out_of_process.proxy import AnyMachine, Process

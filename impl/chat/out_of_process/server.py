@@ -32,9 +32,9 @@ from telegraft.impl.chat.search_index import SearchIndex
 from telegraft.impl.chat.state_machine import ChatStateMachine, EntryReply, query_reader
 from telegraft.impl.chat.store.database import StateUnusable
 from telegraft.impl.chat.store.snapshots import StateSnapshot
-from telegraft.impl.runtime.accept import ACCEPT_RETRY_S
 from telegraft.impl.runtime.log_config import configure_logging
 from telegraft.impl.runtime.output import report_errors
+from telegraft.impl.runtime.sockets.accept import ACCEPT_RETRY_S
 from telegraft.impl.storage.initialization import STATE_FILE
 
 SOCKET_SUFFIX: Final = ".socket"
@@ -250,7 +250,7 @@ def listen(database: Path) -> NoReturn:
 
 
 def accept_forever(listener: socket.socket, serve: Callable[[socket.socket], None]) -> NoReturn:
-    """Give each connection a thread. Like ``impl/runtime/accept.py``, retry after errors and log the first."""
+    """Give each connection a thread. Like ``impl/runtime/sockets/accept.py``, retry after errors and log the first."""
     has_failed = False
     while True:
         try:

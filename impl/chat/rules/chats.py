@@ -20,9 +20,9 @@ from telegraft.impl.chat.store import message_details
 from telegraft.impl.chat.store.catch_up import read_missed
 from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
 from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.derived_tables.mentions import BROADCAST_NAMES
 from telegraft.impl.chat.store.epochs import is_in_history
 from telegraft.impl.chat.store.logical_state import Progress, bounds_of, storable
-from telegraft.impl.chat.store.mentions import BROADCAST_NAMES
 from telegraft.impl.chat.store.migration import HAS_TEXT
 
 EDITS_OF: Final = f"""

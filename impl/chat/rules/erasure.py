@@ -17,8 +17,9 @@ from telegraft.impl.chat.rules.context import Handlers, State, membership_of, us
 from telegraft.impl.chat.rules.idempotency import horizon_ms, scope_of
 from telegraft.impl.chat.secrets import digest_of
 from telegraft.impl.chat.snowflake import ID_MAX
-from telegraft.impl.chat.store import bots, derived
+from telegraft.impl.chat.store import bots
 from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.derived_tables import derived
 from telegraft.impl.chat.store.logical_state import Progress, storable
 from telegraft.impl.chat.store.migration import HAS_TEXT, IS_REACTION, IS_REGISTRATION, PERIOD_SHIFT
 

@@ -17,10 +17,11 @@ from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import Quote, Reaction, Rejected, Timeline, TimelineItem
 from telegraft.impl.chat.rules.context import Handlers, Membership, State
 from telegraft.impl.chat.snowflake import ID_MAX
-from telegraft.impl.chat.store import change_runs, files
+from telegraft.impl.chat.store import files
 from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
+from telegraft.impl.chat.store.derived_tables import change_runs
+from telegraft.impl.chat.store.derived_tables.reactions import displayed_spelling, same_reaction
 from telegraft.impl.chat.store.logical_state import bounds_of, storable
-from telegraft.impl.chat.store.reactions import displayed_spelling, same_reaction
 
 MAX_REACTIONS: Final = 20
 """The most reactions in one item."""

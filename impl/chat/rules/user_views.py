@@ -17,10 +17,11 @@ from telegraft.impl.chat.rules.chats import OTHER_USER, TOPIC
 from telegraft.impl.chat.rules.context import Handlers, Membership, OnChat, State, user_exists
 from telegraft.impl.chat.rules.timeline import LAST_EDIT
 from telegraft.impl.chat.snowflake import ID_MAX
-from telegraft.impl.chat.store import mentions, message_details, notifications
-from telegraft.impl.chat.store.change_runs import NEWEST_ITEM
+from telegraft.impl.chat.store import message_details, notifications
 from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
 from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.derived_tables import mentions
+from telegraft.impl.chat.store.derived_tables.change_runs import NEWEST_ITEM
 from telegraft.impl.chat.store.logical_state import Progress, bounds_of
 from telegraft.impl.chat.store.migration import HAS_TEXT, IS_REACTION
 from telegraft.impl.chat.store.unread import COUNT_UNREAD, UNREAD_WINDOW

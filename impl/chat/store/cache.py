@@ -25,9 +25,10 @@ from typing import Final, NamedTuple
 import msgspec
 
 from telegraft.impl.chat.commands import File, Message, Session, TimelineItem, User
-from telegraft.impl.chat.store import bots, derived, mentions
+from telegraft.impl.chat.store import bots
 from telegraft.impl.chat.store.change_log import ChangeLog, MessageRow
 from telegraft.impl.chat.store.database import update_user_version
+from telegraft.impl.chat.store.derived_tables import derived, mentions
 from telegraft.impl.chat.store.files import listed_bytes
 from telegraft.impl.chat.store.logical_state import storable
 from telegraft.impl.chat.store.statements import Insert, MultiRow

@@ -41,7 +41,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 from sqlite_utils import Database
 
-from telegraft.impl.chat.store import abridged, derived, epochs, files, mentions
+from telegraft.impl.chat.store import abridged, epochs, files
+from telegraft.impl.chat.store.derived_tables import derived, mentions
 from telegraft.impl.chat.store.logical_state import CHUNKS
 from telegraft.impl.chat.store.migration import ADDITIONS, migrate
 from telegraft.impl.runtime import formats

@@ -14,7 +14,8 @@ from typing import Final
 
 import structlog
 
-from telegraft.impl.chat.store import bots, change_runs, corrections, files, reactions
+from telegraft.impl.chat.store import bots, corrections, files
+from telegraft.impl.chat.store.derived_tables import change_runs, reactions
 from telegraft.impl.chat.store.sorting import sort_in
 from telegraft.impl.chat.store.unread import TEXTS_BY_SEGMENT
 
@@ -132,7 +133,7 @@ FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     # The digests of the nodes' claim secrets, besides that in ``claims``.
     "offered_claims": ("CREATE TABLE offered_claims (claim TEXT NOT NULL PRIMARY KEY) STRICT, WITHOUT ROWID",),
     "clock_corrections": (corrections.SCHEMA,),
-    # ``telegraft.impl.chat.store.derived`` fills these two.
+    # ``telegraft.impl.chat.store.derived_tables.derived`` fills these two.
     "change_runs": (change_runs.SCHEMA,),
     "reaction_entries": reactions.SCHEMA,
     # Overrides the scope in ``programs``. Earlier releases would let a token with any scope in that table read.

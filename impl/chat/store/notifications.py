@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from telegraft.impl.chat.store import mentions, unread
+from telegraft.impl.chat.store import unread
 from telegraft.impl.chat.store.bots import is_from_bot
 from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
+from telegraft.impl.chat.store.derived_tables import mentions
 from telegraft.impl.chat.store.unread import UNREAD_WINDOW
 
 MAX_BROADCASTS: Final = 200

@@ -43,7 +43,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from telegraft.impl.chat.store import abridged, derived, files
+from telegraft.impl.chat.store import abridged, files
 from telegraft.impl.chat.store.database import (
     AUXILIARY_SUFFIXES,
     FORMAT_BY_TABLE,
@@ -56,6 +56,7 @@ from telegraft.impl.chat.store.database import (
     make_private,
     update_user_version,
 )
+from telegraft.impl.chat.store.derived_tables import derived
 from telegraft.impl.chat.store.logical_state import (
     BEFORE_CHUNKS,
     CHUNKS,
@@ -79,7 +80,7 @@ from telegraft.impl.runtime import formats
 from telegraft.impl.runtime.checksum import crc32c, extend_crc32c
 from telegraft.impl.storage.disk import Disk, DiskFile, RealDisk
 from telegraft.impl.storage.errors import DiskFull, StorageFailed, disk_operation
-from telegraft.impl.storage.safety_copies import has_enough_copies, keep_for_operator, new_copy
+from telegraft.impl.storage.repair.safety_copies import has_enough_copies, keep_for_operator, new_copy
 
 # --- format -----------------------------------------------------------------------------------------------------
 

@@ -3,7 +3,7 @@
 The index holds only texts and replies that are not deleted, so the query never visits edits, reactions or other events.
 A chat's log is divided into *segments*, within which the index is ordered by author. Two range scans per segment thus
 skip the member's own messages, and one lookup skips any number of segments without texts. They also skip
-the messages of the member's webhooks, which ``telegraft.impl.chat.store.mentions`` lists.
+the messages of the member's webhooks, which ``telegraft.impl.chat.store.derived_tables.mentions`` lists.
 
 The outer query provides ``:user``, and the row ``mine`` with the columns ``chat_id``, ``read`` and ``as_of``.
 """
@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from telegraft.impl.chat.store import mentions
 from telegraft.impl.chat.store.bots import is_from_bot
+from telegraft.impl.chat.store.derived_tables import mentions
 
 UNREAD_WINDOW: Final = 100
 """The most unread messages, mentions or notifications that are counted in one chat."""

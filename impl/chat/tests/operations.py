@@ -27,7 +27,7 @@ from telegraft.impl.chat.tests.replica import Interrupted, Stopped
 from telegraft.impl.node.state_machine import SnapshotAbandoned
 from telegraft.model_checks.conformance.chat_lockstep import check_dates, to_impl, to_spec
 from telegraft.spec import chat
-from telegraft.spec.chat import search
+from telegraft.spec.chat.texts import search
 
 TINY_BUDGET = 8
 AMPLE_BUDGET = 10**6

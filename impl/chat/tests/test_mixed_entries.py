@@ -12,9 +12,9 @@ from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import MoveMarker, Send, SendAbout, WriteInSession
 from telegraft.impl.chat.commands.batch_entry import BatchEntry, encode_batch
 from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.chat.store import derived
 from telegraft.impl.chat.store.cache import TableCache
 from telegraft.impl.chat.store.database import IN_MEMORY, open_database
+from telegraft.impl.chat.store.derived_tables import derived
 from telegraft.impl.chat.store.logical_state import ADDED_TABLES, LOG_TIME_STEP_MS, RETENTION_MS
 from telegraft.impl.chat.tests.logs import entries_of, stamp
 from telegraft.impl.raft.messages import Entry

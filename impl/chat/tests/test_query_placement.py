@@ -6,7 +6,7 @@ from telegraft.impl.chat.rules.dispatch import WithinBudget, is_short
 from telegraft.impl.runtime.limits import Limits
 from telegraft.model_checks.conformance.chat_lockstep import to_impl
 from telegraft.model_checks.conformance.chat_rules.arguments import choices_for
-from telegraft.model_checks.conformance.chat_rules.walks import QUERIES
+from telegraft.model_checks.conformance.chat_rules.scenarios.walks import QUERIES
 from telegraft.spec import chat
 from telegraft.spec.chat import account_types, timeline, user_views
 

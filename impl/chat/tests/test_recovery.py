@@ -10,7 +10,6 @@ import pytest
 
 from telegraft.impl.chat.recovery import LogExtent, applied_in, open_or_rebuild, rebuild, verify
 from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.chat.store import derived
 from telegraft.impl.chat.store.database import (
     DATABASE_VERSION,
     LATEST_VERSION,
@@ -19,6 +18,7 @@ from telegraft.impl.chat.store.database import (
     StateUnusable,
     open_read_only,
 )
+from telegraft.impl.chat.store.derived_tables import derived
 from telegraft.impl.chat.store.migration import ADDITIONS
 from telegraft.impl.chat.tests import operations
 from telegraft.impl.chat.tests.crash_points import crash_points

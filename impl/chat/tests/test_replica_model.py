@@ -25,8 +25,8 @@ from telegraft.impl.runtime.limits import Limits
 from telegraft.impl.tests.budget import examples
 from telegraft.model_checks.conformance.chat_lockstep import to_spec
 from telegraft.model_checks.conformance.chat_rules.arguments import choices_for
+from telegraft.model_checks.conformance.chat_rules.scenarios.walks import QUERIES, TEXTS, WRITES
 from telegraft.model_checks.conformance.chat_rules.steps import SHARING
-from telegraft.model_checks.conformance.chat_rules.walks import QUERIES, TEXTS, WRITES
 from telegraft.spec import chat
 from telegraft.spec.chat import subscriptions, timeline
 

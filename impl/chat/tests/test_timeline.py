@@ -10,8 +10,9 @@ from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import Reaction, SendAbout
 from telegraft.impl.chat.snowflake import ID_MAX
 from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.chat.store import derived, reactions, timeline_cache
+from telegraft.impl.chat.store import timeline_cache
 from telegraft.impl.chat.store.database import derived_data_problems
+from telegraft.impl.chat.store.derived_tables import derived, reactions
 from telegraft.impl.raft.messages import Entry
 
 ANN, TEA = 1, 2

@@ -47,11 +47,11 @@ from telegraft.impl.storage.errors import (
 from telegraft.impl.storage.identity import IDENTITY_FORMAT, Identity, lock_directory, read_identity_file
 from telegraft.impl.storage.incarnation_file import INCARNATION_FILE, IncarnationFile
 from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted, last_quarantine_number
-from telegraft.impl.storage.integrity_file import INTEGRITY_FILE, IntegrityFile
 from telegraft.impl.storage.peer_pins import Pins
-from telegraft.impl.storage.quarantine import NODE_FILE_PREFIXES, read_owner
 from telegraft.impl.storage.recovery import Recovery
-from telegraft.impl.storage.safety_copies import list_copies
+from telegraft.impl.storage.repair.integrity_file import INTEGRITY_FILE, IntegrityFile
+from telegraft.impl.storage.repair.quarantine import NODE_FILE_PREFIXES, read_owner
+from telegraft.impl.storage.repair.safety_copies import list_copies
 from telegraft.impl.storage.snapshot_file import intact_bytes, read_header, verify_snapshot
 from telegraft.impl.storage.snapshots import PART_SUFFIX
 from telegraft.impl.storage.spare_copy import needs_repair

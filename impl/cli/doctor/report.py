@@ -21,7 +21,7 @@ from telegraft.impl.runtime.entry_time import describe_entry
 from telegraft.impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_confirmation, print_error, print_result
 from telegraft.impl.storage.disk import RealDisk
 from telegraft.impl.storage.errors import DiskFull, StorageError
-from telegraft.impl.storage.quarantine import set_aside
+from telegraft.impl.storage.repair.quarantine import set_aside
 from telegraft.impl.transport.tls.expiry import HOW_TO_RENEW, WARNING_DAYS, Expiry
 
 EXIT_STATUS: dict[Verdict, int] = {

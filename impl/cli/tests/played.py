@@ -6,8 +6,8 @@ import httpx2
 import msgspec
 
 from telegraft.impl.api.tests.fake_service import STATUS
-from telegraft.impl.cli.members import ClusterAdmin
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.cli.cluster.members import ClusterAdmin
+from telegraft.impl.client.http.connections import open_http
 from telegraft.impl.client.operator import NodeApi
 from telegraft.impl.http.header_formats import NOT_DONE
 

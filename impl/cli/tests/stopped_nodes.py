@@ -4,7 +4,7 @@ from contextlib import closing
 
 from telegraft.impl.chat.commands import CreateUser, encode_command
 from telegraft.impl.chat.node.data_directory import DATABASE, open_chat_directory
-from telegraft.impl.cli.restore import restore
+from telegraft.impl.cli.backups.restore import restore
 from telegraft.impl.raft.configuration import initial_configuration
 from telegraft.impl.raft.messages import Base, Entry, HardState
 from telegraft.impl.runtime.config import NodeConfig

@@ -13,7 +13,7 @@ from telegraft.impl.api.auth import passwords
 from telegraft.impl.api.tests.in_memory_service import InMemoryService
 from telegraft.impl.chat.commands import CreateUser
 from telegraft.impl.cli.operator_commands import app
-from telegraft.impl.client import connections
+from telegraft.impl.client.http import connections
 
 OLD, NEW = "correct horse\n", "battery staple\n"
 

@@ -14,9 +14,9 @@ from typer.testing import CliRunner
 from telegraft.impl import __main__ as entry
 from telegraft.impl.chat.out_of_process import server
 from telegraft.impl.cli import app as cli
-from telegraft.impl.cli import members
 from telegraft.impl.cli.app import app
-from telegraft.impl.runtime import shutdown
+from telegraft.impl.cli.cluster import members
+from telegraft.impl.runtime.processes import shutdown
 
 
 def test_the_version_is_that_of_the_installed_package():
@@ -128,7 +128,7 @@ def test_the_list_of_commands_shows_the_first_sentence_about_each_in_full():
 @pytest.mark.long
 def test_node_start_imports_no_module_of_other_commands(tmp_path):
     modules = imported("node", "--config", str(tmp_path / "absent.toml"))
-    assert "telegraft.impl.cli.node_process" in modules
+    assert "telegraft.impl.cli.node.node_process" in modules
     heavy = {
         "typer",
         "httpx2",
@@ -162,7 +162,7 @@ def test_a_node_is_the_same_however_its_options_are_read(monkeypatch, main, word
         runs.append((config, {"end_with_parent": end_with_parent, "parent_id": parent_id}))
         return 5
 
-    monkeypatch.setattr("telegraft.impl.cli.startup.run_node", run_node)
+    monkeypatch.setattr("telegraft.impl.cli.node.startup.run_node", run_node)
     monkeypatch.setattr(cli, "run_node", run_node)
     monkeypatch.setattr(sys, "argv", ["telegraft", "node", "--config", "node.toml", *words])
     with pytest.raises(SystemExit) as ended:

@@ -7,7 +7,9 @@ import sys
 import pytest
 
 from telegraft.impl import __main__ as entry
-from telegraft.impl.cli import app, members, node_process
+from telegraft.impl.cli import app
+from telegraft.impl.cli.cluster import members
+from telegraft.impl.cli.node import node_process
 
 
 class Panic(BaseException):
@@ -45,7 +47,7 @@ def test_a_crash_of_a_command_is_unknown(monkeypatch, capsys, error, message):
 
 def test_a_crash_of_a_node_is_unknown(monkeypatch):
     monkeypatch.setattr(
-        "telegraft.impl.cli.startup.run_node", lambda config: node_process.report_errors(KeyError(), (), ())
+        "telegraft.impl.cli.node.startup.run_node", lambda config: node_process.report_errors(KeyError(), (), ())
     )
     assert exit_code(monkeypatch, entry.main, "node", "--config", "node.toml") == 3
 

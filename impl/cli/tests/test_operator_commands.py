@@ -5,11 +5,11 @@ import pytest
 from typer.testing import CliRunner
 
 from telegraft.impl.cli.app import app
-from telegraft.impl.cli.dev_cluster import DEFAULT_HTTP_PORT
-from telegraft.impl.cli.dev_cluster_layout import HOST
+from telegraft.impl.cli.cluster.dev_cluster import DEFAULT_HTTP_PORT
+from telegraft.impl.cli.cluster.dev_cluster_layout import HOST
 from telegraft.impl.cli.options import URL_VARIABLE
 from telegraft.impl.cli.tests.played import PlayedGroup
-from telegraft.impl.client.connections import Transport
+from telegraft.impl.client.http.connections import Transport
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,9 @@ import tomli_w
 
 from telegraft.impl.chat.push.keys import ServerKey, new_key
 from telegraft.impl.chat.push.settings import load_push_settings
-from telegraft.impl.cli import push_key, validate
-from telegraft.impl.cli.dev_cluster_layout import ClusterError, enable_push, node_config, node_folder
+from telegraft.impl.cli import push_key
+from telegraft.impl.cli.cluster.dev_cluster_layout import ClusterError, enable_push, node_config, node_folder
+from telegraft.impl.cli.node import validate
 from telegraft.impl.runtime.config import ConfigError, load_config
 
 CONTACT = "mailto:ops@example.org"

@@ -2,7 +2,7 @@
 
 import multiprocessing
 
-from telegraft.impl.client import blocking_sockets
+from telegraft.impl.client.http import blocking_sockets
 from telegraft.impl.client.tests.threaded import PATIENCE_S
 
 FORK_WARNING = "ignore:.*use of fork.*may lead to deadlocks:DeprecationWarning"

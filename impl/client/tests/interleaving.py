@@ -17,11 +17,11 @@ from telegraft.impl.api.tests.subscription_server import subscription_server
 from telegraft.impl.chat import commands
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown
-from telegraft.impl.client.exchange import STREAM_READ_TIMEOUT_S
+from telegraft.impl.client.files.uploads import CLEANUP_TIMEOUT_S
+from telegraft.impl.client.http.exchange import STREAM_READ_TIMEOUT_S
 from telegraft.impl.client.tests.clients import IDS
 from telegraft.impl.client.tests.scripted import problem
 from telegraft.impl.client.timeouts import ATTEMPT_TIMEOUT_S, CALL_TIMEOUT_S, CONNECT_TIMEOUT_S
-from telegraft.impl.client.uploads import CLEANUP_TIMEOUT_S
 from telegraft.impl.node import service as node
 from telegraft.impl.runtime.limits import Limits
 from telegraft.impl.tests.cleanup import AFTER_TEST

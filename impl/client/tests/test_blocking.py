@@ -15,8 +15,8 @@ import anyio
 import pytest
 
 from telegraft import Client, ClientClosed, NotDone, OutcomeUnknown, RequestRejected, SyncClient
-from telegraft.impl.client import coalescing
-from telegraft.impl.client.connections import Transport
+from telegraft.impl.client.attempts import coalescing
+from telegraft.impl.client.http.connections import Transport
 from telegraft.impl.client.tests.forking import FORK_WARNING, in_child, open_streams
 from telegraft.impl.client.tests.threaded import PATIENCE_S, PATIENT, raw_server
 

@@ -5,9 +5,9 @@ from random import Random
 import pytest
 import trio
 
+from telegraft.impl.client.attempts.node_selection import READER_RETURN_S
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone
-from telegraft.impl.client.node_selection import READER_RETURN_S
 from telegraft.impl.client.tests.scripted import REFUSED, ScriptedTransport, answers, posted
 
 VOTERS = ["http://a:1", "http://b:1"]

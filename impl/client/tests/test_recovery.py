@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from telegraft.impl.chat import commands
-from telegraft.impl.client import downloads
 from telegraft.impl.client.errors import NotDone, TelegraftError
+from telegraft.impl.client.files import downloads
 from telegraft.impl.client.tests.interleaving import FAULTS, FAULTS_OF_REQUESTS, Schedule, play
 
 pytestmark = pytest.mark.long

@@ -6,7 +6,7 @@ from contextlib import contextmanager, suppress
 
 from anyio.from_thread import start_blocking_portal
 
-from telegraft.impl.client.exchange import STREAM_READ_TIMEOUT_S
+from telegraft.impl.client.http.exchange import STREAM_READ_TIMEOUT_S
 from telegraft.impl.client.tests.nodes import serving
 
 PATIENCE_S = 30

@@ -21,8 +21,8 @@ from telegraft.impl.http.connection_limiter import IDLE_MIN_S, POLL_S
 from telegraft.impl.http.counters import HttpCounters
 from telegraft.impl.http.server import serve_on, within_open_files
 from telegraft.impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
-from telegraft.impl.runtime.file_limit import RESERVED_FILES
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.runtime.processes.file_limit import RESERVED_FILES
 
 LIMITS = Limits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
 

@@ -22,7 +22,7 @@ from telegraft.impl.http.tests.memory_net import PlainClient, request_bytes
 from telegraft.impl.http.tests.real_sockets import connect, flood, serve
 from telegraft.impl.node.replication.futures import Futures, Tokens
 from telegraft.impl.runtime.limits import Limits
-from telegraft.impl.runtime.socket_progress import Carried
+from telegraft.impl.runtime.sockets.socket_progress import Carried
 
 pytestmark = pytest.mark.long
 

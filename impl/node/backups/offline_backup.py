@@ -33,7 +33,7 @@ from telegraft.impl.storage.disk import Disk
 from telegraft.impl.storage.errors import NotFormatted, StorageError
 from telegraft.impl.storage.identity import Identity, lock_directory
 from telegraft.impl.storage.incarnation_file import is_same_directory
-from telegraft.impl.storage.quarantine import read_owner
+from telegraft.impl.storage.repair.quarantine import read_owner
 from telegraft.impl.storage.spans import Position
 
 CHOOSE_HISTORY = (

@@ -24,7 +24,7 @@ from telegraft.impl.runtime.limits import Limits
 from telegraft.impl.storage.disk import Disk
 from telegraft.impl.storage.errors import StorageError
 from telegraft.impl.storage.identity import Identity
-from telegraft.impl.storage.safety_copies import RESCUE_FOLDER
+from telegraft.impl.storage.repair.safety_copies import RESCUE_FOLDER
 from telegraft.impl.storage.snapshots import SnapshotStore
 
 RETRY_S = 10.0

@@ -35,7 +35,7 @@ from telegraft.impl.storage.identity import (
     new_incarnation,
 )
 from telegraft.impl.storage.initialization import format_directory
-from telegraft.impl.storage.quarantine import move_aside
+from telegraft.impl.storage.repair.quarantine import move_aside
 from telegraft.impl.storage.snapshot_file import BLOCK_BYTES, Header, read_header, verify_snapshot
 from telegraft.impl.storage.wal import Wal
 from telegraft.impl.transport.peer_tls import check_cluster_name, peer_security

@@ -24,11 +24,11 @@ from telegraft.impl.storage.errors import LogDamaged, OrphanedNodeFiles, Snapsho
 from telegraft.impl.storage.identity import Identity, read_identity_file
 from telegraft.impl.storage.incarnation_file import IncarnationFile
 from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
-from telegraft.impl.storage.integrity_file import IntegrityFile
-from telegraft.impl.storage.log_replacement import damaged_log_folders, segment_names
 from telegraft.impl.storage.peer_pins import Pin, Pins
 from telegraft.impl.storage.recovery import Recovery, read_extent
-from telegraft.impl.storage.salvage import Salvage
+from telegraft.impl.storage.repair.integrity_file import IntegrityFile
+from telegraft.impl.storage.repair.log_replacement import damaged_log_folders, segment_names
+from telegraft.impl.storage.repair.salvage import Salvage
 from telegraft.impl.storage.snapshot_file import payload, read_header, verify_snapshot
 from telegraft.impl.storage.snapshots import SNAPSHOT_NAME
 from telegraft.impl.storage.spans import Position, Span, longest_log

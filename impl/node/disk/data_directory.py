@@ -48,8 +48,8 @@ from telegraft.impl.storage.errors import (
 from telegraft.impl.storage.identity import IDENTITY_FILE, Identity, ensure_directory_id, lock_directory, read_identity
 from telegraft.impl.storage.incarnation_file import INCARNATION_FILE, IncarnationFile
 from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
-from telegraft.impl.storage.integrity_file import IntegrityFile
 from telegraft.impl.storage.peer_pins import PINS_FILE, Pins
+from telegraft.impl.storage.repair.integrity_file import IntegrityFile
 from telegraft.impl.storage.snapshots import Snapshot, SnapshotStore
 from telegraft.impl.storage.spare_copy import needs_repair, repair
 from telegraft.impl.storage.wal import Wal

@@ -40,8 +40,8 @@ from telegraft.impl.storage.errors import (
     is_out_of_space,
 )
 from telegraft.impl.storage.identity import IDENTITY_FILE, LOCK_FILE
-from telegraft.impl.storage.integrity_file import INTEGRITY_FILE
 from telegraft.impl.storage.peer_pins import PINS_FILE
+from telegraft.impl.storage.repair.integrity_file import INTEGRITY_FILE
 from telegraft.impl.storage.snapshots import Snapshot
 from telegraft.impl.storage.wal import Wal
 

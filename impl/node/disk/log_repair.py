@@ -30,11 +30,11 @@ from telegraft.impl.storage.errors import EntriesLost, LogDamaged, SnapshotNeede
 from telegraft.impl.storage.identity import FIRST_INCARNATION, Identity, read_identity_file
 from telegraft.impl.storage.incarnation_file import IncarnationFile
 from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
-from telegraft.impl.storage.integrity_file import IntegrityFile
-from telegraft.impl.storage.log_replacement import folder_for_segments, replace_log, segment_names
 from telegraft.impl.storage.peer_pins import Pins
-from telegraft.impl.storage.safety_copies import keep_for_operator
-from telegraft.impl.storage.salvage import Salvage
+from telegraft.impl.storage.repair.integrity_file import IntegrityFile
+from telegraft.impl.storage.repair.log_replacement import folder_for_segments, replace_log, segment_names
+from telegraft.impl.storage.repair.safety_copies import keep_for_operator
+from telegraft.impl.storage.repair.salvage import Salvage
 from telegraft.impl.storage.snapshots import SnapshotStore
 from telegraft.impl.storage.spans import Position
 

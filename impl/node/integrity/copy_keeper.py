@@ -1,4 +1,4 @@
-"""Reports a running node's safety copies (``telegraft.impl.storage.safety_copies``), and decides when each is erased.
+"""Reports a running node's safety copies (``telegraft.impl.storage.repair.safety_copies``), and decides when each is erased.
 
 A copy is erased once it has the erasure age and its replacement is verified.
 
@@ -37,7 +37,7 @@ from telegraft.impl.raft.messages import NOBODY
 from telegraft.impl.runtime.event_loop import current_time
 from telegraft.impl.storage.disk import Disk, RealDisk
 from telegraft.impl.storage.errors import DiskFull, StorageFailed
-from telegraft.impl.storage.safety_copies import StoredCopy, erase_copy, list_copies, set_date
+from telegraft.impl.storage.repair.safety_copies import StoredCopy, erase_copy, list_copies, set_date
 
 CHECK_PERIOD_S = 1.0
 """How often a node asks whether it has made a repair. That takes no disk call."""

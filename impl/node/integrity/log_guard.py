@@ -36,7 +36,7 @@ from telegraft.impl.raft.quorum import has_quorum
 from telegraft.impl.runtime.event_loop import Wakeup, current_time
 from telegraft.impl.storage.errors import DiskFull, StorageFailed
 from telegraft.impl.storage.incarnation_file import IncarnationFile, is_same_directory
-from telegraft.impl.storage.integrity_file import Integrity, IntegrityFile, Mark
+from telegraft.impl.storage.repair.integrity_file import Integrity, IntegrityFile, Mark
 from telegraft.impl.transport.framing import Hello
 
 MARK_KIND = 113

@@ -28,7 +28,7 @@ from telegraft.harness.simulation.cluster.machines import (
 )
 from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS, VirtualClock, wait_out
 from telegraft.impl.chat.node.node import ChatNode
-from telegraft.impl.cli.node_process import NodeServer
+from telegraft.impl.cli.node.node_process import NodeServer
 from telegraft.impl.node.environment import Environment
 from telegraft.impl.node.membership.cluster_clock import CHECK_INTERVAL_MS
 from telegraft.impl.node.service import NotDone, OutcomeUnknown

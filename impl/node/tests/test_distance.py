@@ -15,7 +15,7 @@ from telegraft.impl.node.tests.scripted_cluster import direct, until
 from telegraft.impl.node.tests.snapshotting import files
 from telegraft.impl.raft.messages import AppendEntries, ReadIndex
 from telegraft.impl.raft.window import Window
-from telegraft.impl.runtime.socket_progress import PathStatistics
+from telegraft.impl.runtime.sockets.socket_progress import PathStatistics
 from telegraft.impl.transport.framing import Ping
 from telegraft.impl.transport.stream import DirectStream
 

@@ -3,8 +3,8 @@
 import google_crc32c
 from structlog.testing import capture_logs
 
-from telegraft.impl.cli import node_process
 from telegraft.impl.cli.doctor import report
+from telegraft.impl.cli.node import node_process
 from telegraft.impl.runtime.checksum import crc32c, extend_crc32c, slow_checksum_warning
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from telegraft.impl.cli.dev_cluster_layout import node_config
-from telegraft.impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
+from telegraft.impl.cli.cluster.dev_cluster_layout import node_config
+from telegraft.impl.client.http.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
 from telegraft.impl.runtime.config import (
     MAX_FILE_BYTES,
     ConfigError,

@@ -68,7 +68,7 @@ asyncio.run(main())
 
 CLIENT = """
 import httpx2
-from telegraft.impl.client.transport_thread import TransportThread
+from telegraft.impl.client.http.transport_thread import TransportThread
 
 async def inject():
     TheIOManager.get_events = fail

@@ -23,9 +23,9 @@ from telegraft.impl.runtime.limits import Limits
 from telegraft.impl.storage import errors
 from telegraft.impl.storage.identity import Identity, note_accounts, read_identity, read_identity_file
 from telegraft.impl.storage.initialization import check_formatted, format_directory
-from telegraft.impl.storage.integrity_file import Integrity, Mark
 from telegraft.impl.storage.peer_pins import MAX_PINS_PER_NODE, PeerVersion, Pin
-from telegraft.impl.storage.quarantine import set_aside
+from telegraft.impl.storage.repair.integrity_file import Integrity, Mark
+from telegraft.impl.storage.repair.quarantine import set_aside
 from telegraft.impl.storage.tests.damaged_files import FILE_DAMAGE, damaged_file, places
 from telegraft.impl.storage.tests.faulty_host import (
     DIRECTORY,

@@ -10,7 +10,7 @@ from telegraft.impl.raft.messages import Base
 from telegraft.impl.storage.errors import DiskFull, SnapshotDamaged, StorageFailed, is_out_of_space, space_advice
 from telegraft.impl.storage.identity import Identity
 from telegraft.impl.storage.initialization import format_directory
-from telegraft.impl.storage.quarantine import set_aside
+from telegraft.impl.storage.repair.quarantine import set_aside
 from telegraft.impl.storage.snapshot_file import read_header
 from telegraft.impl.storage.snapshots import SnapshotStore
 from telegraft.impl.storage.tests.snapshot_files import encode

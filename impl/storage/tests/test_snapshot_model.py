@@ -20,7 +20,7 @@ from telegraft.impl.runtime.limits import Limits
 from telegraft.impl.storage import snapshot_file, snapshots
 from telegraft.impl.storage.errors import FormatTooNew, SnapshotDamaged, SnapshotMissing, StorageFailed
 from telegraft.impl.storage.identity import Identity
-from telegraft.impl.storage.safety_copies import copies_of
+from telegraft.impl.storage.repair.safety_copies import copies_of
 from telegraft.impl.storage.snapshots import ReceiveProgress, Snapshot, SnapshotStore
 from telegraft.impl.storage.tests.damaged_files import FILE_DAMAGE, damaged_file, places
 from telegraft.impl.storage.tests.faulty_host import (

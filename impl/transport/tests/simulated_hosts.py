@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from telegraft.harness.simulation.runtime.network import LinkConditions, Network, Socket
 from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, VirtualClock, run_deterministically
-from telegraft.impl.runtime.direct_socket import direct_socket
+from telegraft.impl.runtime.sockets.direct_socket import direct_socket
 
 PROMPT_S = 0.08
 """The time for anything that waits for no timer: dozens of round trips."""

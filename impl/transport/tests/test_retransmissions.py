@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from telegraft.impl.runtime.socket_progress import PathStatistics, path_statistics
+from telegraft.impl.runtime.sockets.socket_progress import PathStatistics, path_statistics
 from telegraft.impl.transport.retransmissions import Retransmissions
 
 

@@ -22,7 +22,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from linearizability.report import html_document
 from telegraft.impl.http.server import AddressInUse, serve
-from telegraft.impl.runtime.port_conflicts import holder
+from telegraft.impl.runtime.sockets.port_conflicts import holder
 from telegraft.model_checks.cli.state_browser import page
 from telegraft.model_checks.cli.state_browser.path_replay import InvalidPath, StateBrowser, parse_choices, state_digest
 from telegraft.model_checks.counterexamples import page as trace_page

@@ -16,7 +16,6 @@ from linearizability.report.html_document import document
 from telegraft.model_checks.cli.state_browser.path_replay import NextStep, StateBrowser, format_choices, state_digest
 from telegraft.model_checks.counterexamples.annotated_trace import build_trace
 from telegraft.model_checks.counterexamples.disabled_actions import Enablement, Explanation
-from telegraft.model_checks.counterexamples.notation import action_name, action_text
 from telegraft.model_checks.counterexamples.page import (
     banner,
     constants,
@@ -28,6 +27,7 @@ from telegraft.model_checks.counterexamples.page import (
 from telegraft.model_checks.counterexamples.property_results import Outcome
 from telegraft.model_checks.counterexamples.sequence_diagram import draw
 from telegraft.model_checks.counterexamples.spec_introspection import Narration
+from telegraft.model_checks.explorer.notation import action_name, action_text
 from telegraft.model_checks.explorer.result import Path
 
 MAX_NEXT_STEPS = 400

@@ -21,8 +21,8 @@ from telegraft.model_checks.counterexamples.disabled_actions import (
     explain_action,
     vocabulary_of,
 )
-from telegraft.model_checks.counterexamples.notation import NotationError, action_text, digest_of, text_of
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.explorer.notation import NotationError, action_text, digest_of, text_of
 from telegraft.model_checks.explorer.result import Path
 
 MAX_STEPS = 1000

@@ -15,10 +15,10 @@ from typer.testing import CliRunner, Result
 from telegraft.model_checks import profiles
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.cli.check import free_cores, progress_printer
-from telegraft.model_checks.explorer import bounded_memory
 from telegraft.model_checks.explorer.limits import Progress
+from telegraft.model_checks.explorer.search import bounded_memory
 from telegraft.model_checks.explorer.tests.toys import NO_LEADER
-from telegraft.model_checks.explorer.transition_system import ExplorerError, WorkerLost
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError, WorkerLost
 from telegraft.spec import raft_tla
 from telegraft.spec.language import Always
 

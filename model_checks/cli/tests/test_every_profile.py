@@ -15,9 +15,9 @@ from telegraft.model_checks import profiles
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.cli.saved_paths import find_model
 from telegraft.model_checks.counterexamples import disabled_actions, path_file
-from telegraft.model_checks.counterexamples.notation import Vocabulary, action_text, digest_of, text_of
 from telegraft.model_checks.counterexamples.path_file import read, write
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.explorer.notation import Vocabulary, action_text, digest_of, text_of
 from telegraft.model_checks.explorer.result import Path
 from telegraft.spec import raft
 

@@ -432,7 +432,7 @@ def test_runs_of_the_manual_drive_a_program_and_find_its_bug():
 
 @pytest.fixture
 def short_survey(monkeypatch):
-    monkeypatch.setattr("telegraft.model_checks.explorer.model_audit.SURVEYED_STEPS", 10)
+    monkeypatch.setattr("telegraft.model_checks.explorer.audit.model_audit.SURVEYED_STEPS", 10)
 
 
 DEEP = """

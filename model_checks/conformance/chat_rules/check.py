@@ -16,9 +16,13 @@ from types import ModuleType
 from typing import Literal, NamedTuple
 
 from telegraft.model_checks.conformance.chat_lockstep import MISMATCHES, Divergence
-from telegraft.model_checks.conformance.chat_rules import (
+from telegraft.model_checks.conformance.chat_rules import counterexample
+from telegraft.model_checks.conformance.chat_rules.arguments import REQUESTS
+from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
+from telegraft.model_checks.conformance.chat_rules.counterexample import Counterexample
+from telegraft.model_checks.conformance.chat_rules.driver import Driver, Scenario
+from telegraft.model_checks.conformance.chat_rules.scenarios import (
     boundaries,
-    counterexample,
     files,
     grants,
     interruptions,
@@ -32,10 +36,6 @@ from telegraft.model_checks.conformance.chat_rules import (
     timelines,
     walks,
 )
-from telegraft.model_checks.conformance.chat_rules.arguments import REQUESTS
-from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
-from telegraft.model_checks.conformance.chat_rules.counterexample import Counterexample
-from telegraft.model_checks.conformance.chat_rules.driver import Driver, Scenario
 from telegraft.model_checks.conformance.chat_rules.steps import Event, Step
 from telegraft.spec import chat
 

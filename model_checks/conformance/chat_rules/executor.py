@@ -21,7 +21,8 @@ from telegraft.model_checks.conformance.chat_lockstep import NO_OP, Divergence, 
 from telegraft.model_checks.conformance.chat_rules import plugin, reads, side_effects, steps
 from telegraft.model_checks.conformance.chat_rules.steps import Event, Step
 from telegraft.spec import chat
-from telegraft.spec.chat import account_types, erasure, file_types, notifications
+from telegraft.spec.chat import account_types, file_types, notifications
+from telegraft.spec.chat.account_rules import erasure
 from telegraft.spec.chat.plugin import State as PluginState
 
 SMALL_LIMITS = Limits(

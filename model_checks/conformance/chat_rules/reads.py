@@ -13,7 +13,8 @@ from telegraft.impl.chat.store.epochs import Epoch
 from telegraft.model_checks.conformance.chat_lockstep import Lockstep, attempt, check_derived, expect, to_spec
 from telegraft.model_checks.conformance.chat_rules.steps import CatchUp, Search, Tokenize
 from telegraft.spec import chat
-from telegraft.spec.chat import account_types, mentions, search, service, subscriptions
+from telegraft.spec.chat import account_types, service, subscriptions
+from telegraft.spec.chat.texts import mentions, search
 
 MAX_PAGES = 2000
 """More pages than any read of these small states needs."""

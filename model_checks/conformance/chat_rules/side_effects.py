@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections import Counter
 
 from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.chat.store import derived
 from telegraft.impl.chat.store.change_log import Change
 from telegraft.impl.chat.store.database import FORMAT_2_USER_VERSION, FORMAT_BY_TABLE, VERSION_BY_TABLE, read_pragma
+from telegraft.impl.chat.store.derived_tables import derived
 from telegraft.impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES, Progress
 from telegraft.impl.chat.store.snapshots import decode_header, read_blocks
 from telegraft.impl.runtime.formats import CHAT_VERSIONS

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 from telegraft.model_checks.conformance.lockstep import FEATURES
-from telegraft.model_checks.explorer.compiled_steps import GroupedSystem
+from telegraft.model_checks.explorer.transitions.compiled_steps import GroupedSystem
 from telegraft.spec import raft
 from telegraft.spec.language import Disabled, Group
 from telegraft.spec.raft.cluster_steps import server_step

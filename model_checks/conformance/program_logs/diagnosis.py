@@ -18,7 +18,7 @@ from telegraft.model_checks.conformance.program_logs.values import (
     resolve,
 )
 from telegraft.model_checks.counterexamples.disabled_actions import Enablement, actions_near, explain_action
-from telegraft.model_checks.counterexamples.notation import (
+from telegraft.model_checks.explorer.notation import (
     NotationError,
     action_name,
     action_parameters,

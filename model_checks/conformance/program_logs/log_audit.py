@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from typing import Any
 
-from telegraft.model_checks.counterexamples.notation import action_name
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.explorer.audit.mistake import Mistake
-from telegraft.model_checks.explorer.model_audit import audit_model
+from telegraft.model_checks.explorer.audit.model_audit import audit_model
 from telegraft.model_checks.explorer.named_tuples import watching
+from telegraft.model_checks.explorer.notation import action_name
 from telegraft.spec.language import Property
 
 FIRST_USES = 50

@@ -15,7 +15,7 @@ from telegraft.model_checks.conformance.program_logs.values import (
     names_other_class,
     resolve,
 )
-from telegraft.model_checks.counterexamples.notation import (
+from telegraft.model_checks.explorer.notation import (
     action_name,
     action_parameters,
     defaults_of,

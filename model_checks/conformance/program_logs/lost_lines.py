@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from telegraft.model_checks.conformance.program_logs.values import folded
 from telegraft.model_checks.conformance.program_logs.writers import Writers
-from telegraft.model_checks.counterexamples.notation import action_name
+from telegraft.model_checks.explorer.notation import action_name
 
 BASE_WORK = 200_000
 WORK_PER_LINE = 50

@@ -12,14 +12,18 @@ from telegraft.model_checks.conformance.program_logs.log_audit import LogAudit
 from telegraft.model_checks.conformance.program_logs.unnamed_classes import UnnamedClasses
 from telegraft.model_checks.conformance.program_logs.values import folded
 from telegraft.model_checks.counterexamples.disabled_actions import Survey
-from telegraft.model_checks.counterexamples.notation import Vocabulary, action_name, suggestion
 from telegraft.model_checks.counterexamples.property_results import holds
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.explorer.audit.mistake import Mistake
 from telegraft.model_checks.explorer.audit.model_code import source_of
 from telegraft.model_checks.explorer.callbacks import strict_properties
+from telegraft.model_checks.explorer.notation import Vocabulary, action_name, suggestion
 from telegraft.model_checks.explorer.specification import NamesActions
-from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS, ExplorerError, all_initial_states
+from telegraft.model_checks.explorer.transitions.transition_system import (
+    MODEL_ERRORS,
+    ExplorerError,
+    all_initial_states,
+)
 from telegraft.spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property, Terminal
 
 MAX_TRACE_STATES = 10_000

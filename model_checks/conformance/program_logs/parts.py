@@ -17,7 +17,7 @@ from telegraft.model_checks.conformance.program_logs.logged_step import LoggedSt
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.reader import LogReader
 from telegraft.model_checks.conformance.program_logs.values import ANY, folded, resolve
-from telegraft.model_checks.counterexamples.notation import fields_of
+from telegraft.model_checks.explorer.notation import fields_of
 
 MAX_SUGGESTED_KEYS = 20
 

@@ -12,7 +12,7 @@ from linearizability.formats.files import numbered_lines, open_history
 from linearizability.history import HistoryError
 from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 from telegraft.model_checks.conformance.program_logs.values import ANY, resolve
-from telegraft.model_checks.counterexamples.notation import NotationError, Vocabulary
+from telegraft.model_checks.explorer.notation import NotationError, Vocabulary
 
 FORMAT = 'Write one object per line, such as {"action": "Tell", "args": [2]}'
 CACHED_ACTIONS = 4096

@@ -11,9 +11,9 @@ from telegraft.model_checks.conformance.program_logs.lost_lines import LostLines
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.parts import Parts
 from telegraft.model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates
-from telegraft.model_checks.counterexamples.notation import action_text
-from telegraft.model_checks.counterexamples.snapshot import snapshot
-from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS
+from telegraft.model_checks.explorer.notation import action_text
+from telegraft.model_checks.explorer.snapshot import snapshot
+from telegraft.model_checks.explorer.transitions.transition_system import MODEL_ERRORS
 
 MAX_REMEMBERED_ENDS = 100_000
 """How many pairs of a shared line and a set of states are known to lead to no violation."""

@@ -17,10 +17,10 @@ from telegraft.model_checks.conformance.program_logs.model import SURVEYED_STATE
 from telegraft.model_checks.conformance.program_logs.similar_classes import SimilarClasses
 from telegraft.model_checks.conformance.program_logs.values import as_logged, class_key
 from telegraft.model_checks.counterexamples.disabled_actions import Survey
-from telegraft.model_checks.counterexamples.notation import action_name, fields_of
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.explorer.notation import action_name, fields_of
 from telegraft.model_checks.explorer.result import Path
-from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS, all_initial_states
+from telegraft.model_checks.explorer.transitions.transition_system import MODEL_ERRORS, all_initial_states
 
 FILE_NAME = re.compile(r"run-\d{6,}\.jsonl")
 

@@ -21,7 +21,7 @@ from telegraft.model_checks.conformance.program_logs.lost_lines import Losses, L
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.stray_fields import stray_field
 from telegraft.model_checks.conformance.program_logs.values import Unnamed, matches, resolve
-from telegraft.model_checks.counterexamples.notation import action_name
+from telegraft.model_checks.explorer.notation import action_name
 from telegraft.spec.language import Property
 
 SHOWN_STEPS = 12

@@ -19,7 +19,7 @@ from typing import Any, TypeAlias
 from linearizability.named_tuples import SCALARS
 from telegraft.model_checks.conformance.program_logs.logged_step import logged_arguments
 from telegraft.model_checks.conformance.program_logs.values import Unnamed, class_names, matches, record_fields
-from telegraft.model_checks.counterexamples.notation import action_name, defaults_of, fields_of
+from telegraft.model_checks.explorer.notation import action_name, defaults_of, fields_of
 
 Part: TypeAlias = tuple[Any, Mapping[str, Any] | None]
 """A value, and its fields if it is a record."""

@@ -20,7 +20,7 @@ from telegraft.model_checks.conformance.program_logs.values import (
     resolve,
 )
 from telegraft.model_checks.conformance.program_logs.writers import WRITER_KEY
-from telegraft.model_checks.counterexamples.notation import text_of
+from telegraft.model_checks.explorer.notation import text_of
 
 _MISSING = object()
 

@@ -11,8 +11,8 @@ from telegraft.model_checks.conformance.program_logs.logged_step import json_tex
 from telegraft.model_checks.conformance.program_logs.similar_classes import SimilarClasses
 from telegraft.model_checks.conformance.program_logs.values import ANY, CLASS, Unnamed, class_names
 from telegraft.model_checks.counterexamples.disabled_actions import Survey
-from telegraft.model_checks.counterexamples.notation import field_names
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
+from telegraft.model_checks.explorer.notation import field_names
 
 MAX_SPELLINGS = 10_000
 """How many combinations of a class and its logged fields are kept per log."""

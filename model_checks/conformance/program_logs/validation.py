@@ -24,9 +24,9 @@ from telegraft.model_checks.conformance.program_logs.runs import Ending, PartRun
 from telegraft.model_checks.conformance.program_logs.search import Candidate, Search
 from telegraft.model_checks.conformance.program_logs.values import distinct_text, resolve
 from telegraft.model_checks.conformance.program_logs.writers import Writers
-from telegraft.model_checks.counterexamples.notation import NotationError, action_name, action_text, suggestion
+from telegraft.model_checks.explorer.notation import NotationError, action_name, action_text, suggestion
 from telegraft.model_checks.explorer.result import OUR_BUG
-from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS
+from telegraft.model_checks.explorer.transitions.transition_system import MODEL_ERRORS
 
 MAX_IGNORED_KEYS = 100
 PROGRESS_EVERY_STEPS = 1000

@@ -15,7 +15,7 @@ from math import isfinite
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from telegraft.model_checks.counterexamples.notation import fields_of, object_fields, text_of
+from telegraft.model_checks.explorer.notation import fields_of, object_fields, text_of
 
 ANY = "_"
 """Stands for a value that the program does not know."""

@@ -13,7 +13,7 @@ from typing import Any
 from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.values import ANY, folded, resolve
-from telegraft.model_checks.counterexamples.notation import action_name, action_parameters
+from telegraft.model_checks.explorer.notation import action_name, action_parameters
 
 WRITER_KEY = "node"
 

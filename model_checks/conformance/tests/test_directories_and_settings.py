@@ -11,7 +11,8 @@ from telegraft.impl.runtime.formats import CHAT_VERSIONS
 from telegraft.model_checks.conformance.tests.lockstep_program import ThreeUsers
 from telegraft.spec import chat as spec
 from telegraft.spec.chat import account_types as accounts
-from telegraft.spec.chat import directory, sessions, user_views
+from telegraft.spec.chat import directory, user_views
+from telegraft.spec.chat.account_rules import sessions
 
 pytestmark = pytest.mark.long
 

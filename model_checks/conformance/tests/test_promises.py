@@ -18,7 +18,8 @@ from telegraft.model_checks.conformance.chat_lockstep import request_of, stamped
 from telegraft.model_checks.mutants import Bug, injected, wrap
 from telegraft.spec import chat
 from telegraft.spec.chat import account_types as account
-from telegraft.spec.chat import administrators, join_links, notifications, push, service, user_views
+from telegraft.spec.chat import notifications, service, user_views
+from telegraft.spec.chat.account_rules import administrators, join_links, push
 
 pytestmark = pytest.mark.long
 

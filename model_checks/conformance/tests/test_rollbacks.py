@@ -19,7 +19,7 @@ from telegraft.impl.chat.tests.logs import entries_of, stamp
 from telegraft.impl.plugin.process import PluginProcess
 from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
 from telegraft.model_checks.conformance.chat_rules.driver import Driver
-from telegraft.model_checks.conformance.chat_rules.walks import walk
+from telegraft.model_checks.conformance.chat_rules.scenarios.walks import walk
 
 pytestmark = pytest.mark.long
 

@@ -1,4 +1,4 @@
-"""The search index against ``telegraft.spec.chat.search``, a plain search of everything, over random programs."""
+"""The search index against ``telegraft.spec.chat.texts.search``, a plain search of everything, over random programs."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from telegraft.impl.runtime.limits import Limits
 from telegraft.model_checks.conformance.chat_lockstep import Lockstep
 from telegraft.spec import chat as spec
 from telegraft.spec.chat import account_types
-from telegraft.spec.chat import search as searching
+from telegraft.spec.chat.texts import search as searching
 
 pytestmark = pytest.mark.long
 

@@ -9,7 +9,7 @@ from telegraft.impl.chat import text as rules
 from telegraft.impl.chat import unicode_14
 from telegraft.impl.chat.tests import texts
 from telegraft.impl.chat.tests.texts import every_character
-from telegraft.spec.chat import mentions, search
+from telegraft.spec.chat.texts import mentions, search
 
 
 @pytest.mark.long

@@ -8,11 +8,11 @@ import pytest
 
 from telegraft.impl.chat.rules import timeline as rules
 from telegraft.impl.chat.rules import user_views as view_rules
-from telegraft.impl.chat.store import change_runs, reactions
-from telegraft.model_checks.conformance.chat_rules import timelines
+from telegraft.impl.chat.store.derived_tables import change_runs, reactions
 from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
 from telegraft.model_checks.conformance.chat_rules.check import first_failure
 from telegraft.model_checks.conformance.chat_rules.driver import Driver
+from telegraft.model_checks.conformance.chat_rules.scenarios import timelines
 from telegraft.spec import chat
 from telegraft.spec.chat import subscriptions, timeline, user_views
 from telegraft.spec.chat.reactions import Reaction, spelling_of

@@ -15,10 +15,10 @@ from telegraft.model_checks.counterexamples.disabled_actions import (
     explain_action,
     vocabulary_of,
 )
-from telegraft.model_checks.counterexamples.notation import NotationError, action_text
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.counterexamples.tests import lock, paths
 from telegraft.model_checks.counterexamples.tests.lock import Ask, Constants, Give, Leave, Request, Use
+from telegraft.model_checks.explorer.notation import NotationError, action_text
 from telegraft.spec.language import Disabled
 
 SUBJECT = ModelInstance("lock", lock, paths.BUGGY)

@@ -11,13 +11,13 @@ from itertools import cycle, islice
 from random import Random
 from typing import Any
 
-from telegraft.model_checks.counterexamples.notation import action_text
-from telegraft.model_checks.counterexamples.snapshot import snapshot
 from telegraft.model_checks.explorer.audit.mistake import Mistake
 from telegraft.model_checks.explorer.audit.probe import Answers, Probe
-from telegraft.model_checks.explorer.direct_system import DirectSystem
-from telegraft.model_checks.explorer.state_orbits import StateOrbits
-from telegraft.model_checks.explorer.transition_system import MAX_PERMUTATIONS, Key
+from telegraft.model_checks.explorer.notation import action_text
+from telegraft.model_checks.explorer.snapshot import snapshot
+from telegraft.model_checks.explorer.transitions.direct_system import DirectSystem
+from telegraft.model_checks.explorer.transitions.state_orbits import StateOrbits
+from telegraft.model_checks.explorer.transitions.transition_system import MAX_PERMUTATIONS, Key
 
 ADVICE = "correct `permute` or `permutations`, or run without symmetry"
 

@@ -11,11 +11,10 @@ from dataclasses import replace
 from itertools import filterfalse, islice
 from typing import Any
 
-from telegraft.model_checks.counterexamples.notation import action_text
-from telegraft.model_checks.counterexamples.snapshot import snapshot
 from telegraft.model_checks.explorer.audit.asymmetry import ADVICE, SymmetryCheck
 from telegraft.model_checks.explorer.audit.exception_path import with_path
 from telegraft.model_checks.explorer.audit.mistake import Mistake
+from telegraft.model_checks.explorer.audit.model_audit import IN_PLACE, SURVEYED_STEPS, Audit, changed_in_place
 from telegraft.model_checks.explorer.audit.probe import Probe
 from telegraft.model_checks.explorer.audit.sampler import ASYMMETRY, IMAGES_PER_ORBIT, Sampler
 from telegraft.model_checks.explorer.audit.wrong_groups import (
@@ -25,12 +24,7 @@ from telegraft.model_checks.explorer.audit.wrong_groups import (
     lost_part,
     wrong_steps_in,
 )
-from telegraft.model_checks.explorer.bounded_memory import require_fingerprints
-from telegraft.model_checks.explorer.breadth_first import BreadthFirst
-from telegraft.model_checks.explorer.compiled_steps import GroupedSystem
 from telegraft.model_checks.explorer.derived_functions import is_derived
-from telegraft.model_checks.explorer.direct_system import DirectSystem, ExactSystem
-from telegraft.model_checks.explorer.model_audit import IN_PLACE, SURVEYED_STEPS, Audit, changed_in_place
 from telegraft.model_checks.explorer.named_tuples import (
     ClassesMerged,
     confusable_classes,
@@ -39,10 +33,16 @@ from telegraft.model_checks.explorer.named_tuples import (
     watching,
     watching_states,
 )
+from telegraft.model_checks.explorer.notation import action_text
 from telegraft.model_checks.explorer.result import Path, to_behavior
-from telegraft.model_checks.explorer.search_base import BaseSearch
-from telegraft.model_checks.explorer.search_plan import SearchPlan
-from telegraft.model_checks.explorer.transition_system import (
+from telegraft.model_checks.explorer.search.bounded_memory import require_fingerprints
+from telegraft.model_checks.explorer.search.breadth_first import BreadthFirst
+from telegraft.model_checks.explorer.search.search_base import BaseSearch
+from telegraft.model_checks.explorer.search.search_plan import SearchPlan
+from telegraft.model_checks.explorer.snapshot import snapshot
+from telegraft.model_checks.explorer.transitions.compiled_steps import GroupedSystem
+from telegraft.model_checks.explorer.transitions.direct_system import DirectSystem, ExactSystem
+from telegraft.model_checks.explorer.transitions.transition_system import (
     MODEL_ERRORS,
     ExplorerError,
     System,

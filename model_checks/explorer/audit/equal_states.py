@@ -6,8 +6,8 @@ from collections.abc import Mapping, Set
 from numbers import Number
 from typing import Any
 
-from telegraft.model_checks.counterexamples.notation import fields_of
-from telegraft.model_checks.counterexamples.snapshot import snapshot
+from telegraft.model_checks.explorer.notation import fields_of
+from telegraft.model_checks.explorer.snapshot import snapshot
 
 
 def hold_same_data(one: Any, other: Any) -> bool:

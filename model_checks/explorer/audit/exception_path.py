@@ -11,14 +11,14 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
-from telegraft.model_checks.counterexamples.notation import action_text
-from telegraft.model_checks.counterexamples.snapshot import snapshot
 from telegraft.model_checks.explorer.audit.probe import Failure, Probe
-from telegraft.model_checks.explorer.direct_system import DirectSystem, ExactSystem
+from telegraft.model_checks.explorer.notation import action_text
 from telegraft.model_checks.explorer.result import Path
-from telegraft.model_checks.explorer.search_base import BaseSearch
-from telegraft.model_checks.explorer.search_plan import SearchPlan
-from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS, WorkerFailed
+from telegraft.model_checks.explorer.search.search_base import BaseSearch
+from telegraft.model_checks.explorer.search.search_plan import SearchPlan
+from telegraft.model_checks.explorer.snapshot import snapshot
+from telegraft.model_checks.explorer.transitions.direct_system import DirectSystem, ExactSystem
+from telegraft.model_checks.explorer.transitions.transition_system import MODEL_ERRORS, WorkerFailed
 from telegraft.spec.language import Always
 
 

@@ -15,9 +15,9 @@ from functools import lru_cache, partial
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
-from telegraft.model_checks.counterexamples.snapshot import snapshot
 from telegraft.model_checks.explorer.audit.mistake import Mistake
 from telegraft.model_checks.explorer.audit.model_code import source_of
+from telegraft.model_checks.explorer.snapshot import snapshot
 from telegraft.spec.language import Property
 
 MAX_WRAPPERS = 4

@@ -9,13 +9,13 @@ from types import BuiltinMethodType, MethodType
 from typing import Any, NamedTuple
 
 from linearizability.named_tuples import exact
-from telegraft.model_checks.counterexamples.notation import action_text
-from telegraft.model_checks.counterexamples.snapshot import TOO_LARGE, snapshot
 from telegraft.model_checks.explorer.audit.model_code import Namespace, model_namespaces
-from telegraft.model_checks.explorer.beyond_bounds import Invariants
 from telegraft.model_checks.explorer.encoding import has_encoding
-from telegraft.model_checks.explorer.property_checker import holds, step_holds
-from telegraft.model_checks.explorer.transition_system import MODEL_ERRORS
+from telegraft.model_checks.explorer.notation import action_text
+from telegraft.model_checks.explorer.search.beyond_bounds import Invariants
+from telegraft.model_checks.explorer.search.property_checker import holds, step_holds
+from telegraft.model_checks.explorer.snapshot import TOO_LARGE, snapshot
+from telegraft.model_checks.explorer.transitions.transition_system import MODEL_ERRORS
 from telegraft.spec.language import (
     Always,
     EachPair,

@@ -11,13 +11,13 @@ import re
 from collections.abc import Collection, Iterable
 from functools import lru_cache
 
-from telegraft.model_checks.counterexamples.notation import action_name
-from telegraft.model_checks.counterexamples.snapshot import snapshot
 from telegraft.model_checks.explorer.audit.asymmetry import SymmetryCheck
-from telegraft.model_checks.explorer.direct_system import DirectSystem, ExactSystem
-from telegraft.model_checks.explorer.model_audit import Audit
-from telegraft.model_checks.explorer.search_base import Observer, Sample
-from telegraft.model_checks.explorer.transition_system import DeadlineCheck, Key, no_deadline
+from telegraft.model_checks.explorer.audit.model_audit import Audit
+from telegraft.model_checks.explorer.notation import action_name
+from telegraft.model_checks.explorer.search.search_base import Observer, Sample
+from telegraft.model_checks.explorer.snapshot import snapshot
+from telegraft.model_checks.explorer.transitions.direct_system import DirectSystem, ExactSystem
+from telegraft.model_checks.explorer.transitions.transition_system import DeadlineCheck, Key, no_deadline
 
 MAX_KINDS_OF_ACTION = 100
 

@@ -14,10 +14,10 @@ from itertools import islice
 from types import CodeType, FunctionType, MemberDescriptorType, MethodType, ModuleType
 from typing import Any
 
-from telegraft.model_checks.counterexamples.notation import standard_fields_of
 from telegraft.model_checks.explorer.audit.loop_variables import outer_variables
 from telegraft.model_checks.explorer.audit.mistake import Mistake
 from telegraft.model_checks.explorer.audit.model_code import Namespace, model_functions
+from telegraft.model_checks.explorer.notation import standard_fields_of
 from telegraft.spec.language import Property
 
 MAX_VISITED_VALUES = 5000

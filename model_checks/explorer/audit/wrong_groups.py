@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from telegraft.model_checks.counterexamples.notation import action_text
-from telegraft.model_checks.counterexamples.snapshot import snapshot
 from telegraft.model_checks.explorer.audit.mistake import Mistake
-from telegraft.model_checks.explorer.compiled_steps import GroupedSystem
 from telegraft.model_checks.explorer.derived_functions import is_derived
-from telegraft.model_checks.explorer.search_base import Observer, Sample
+from telegraft.model_checks.explorer.notation import action_text
+from telegraft.model_checks.explorer.search.search_base import Observer, Sample
+from telegraft.model_checks.explorer.snapshot import snapshot
 from telegraft.model_checks.explorer.specification import Action, State
-from telegraft.model_checks.explorer.transition_system import (
+from telegraft.model_checks.explorer.transitions.compiled_steps import GroupedSystem
+from telegraft.model_checks.explorer.transitions.transition_system import (
     MODEL_ERRORS,
     DeadlineCheck,
     all_initial_states,

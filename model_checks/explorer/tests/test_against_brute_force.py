@@ -14,7 +14,7 @@ from telegraft.model_checks.counterexamples.property_results import Outcome, eva
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.limits import Limits
 from telegraft.model_checks.explorer.result import Verdict, to_behavior
-from telegraft.model_checks.explorer.search_plan import Search
+from telegraft.model_checks.explorer.search.search_plan import Search
 from telegraft.model_checks.explorer.tests.toys import Walk, replays
 from telegraft.spec.language import Always, Eventually
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from telegraft.model_checks.explorer import search_plan
+from telegraft.model_checks.explorer.audit.tests.test_model_audit import SEARCHES
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.limits import Limits
-from telegraft.model_checks.explorer.property_checker import PropertyChecker
-from telegraft.model_checks.explorer.tests.test_model_audit import SEARCHES
+from telegraft.model_checks.explorer.search import search_plan
+from telegraft.model_checks.explorer.search.property_checker import PropertyChecker
 from telegraft.model_checks.explorer.tests.toys import Walk, at_two
 from telegraft.spec.language import Always, EachStep
 

@@ -11,12 +11,12 @@ from typer.testing import CliRunner
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.cli.state_browser.path_replay import StateBrowser
 from telegraft.model_checks.counterexamples.annotated_trace import build_trace
+from telegraft.model_checks.explorer.audit.tests.test_model_audit import BASE, SEARCHES, check
 from telegraft.model_checks.explorer.audit.wrong_groups import GroupComparison
 from telegraft.model_checks.explorer.derived_functions import GROUP_FUNCTIONS
 from telegraft.model_checks.explorer.explore import compile_specification, explore
-from telegraft.model_checks.explorer.tests.test_model_audit import BASE, SEARCHES, check
 from telegraft.model_checks.explorer.tests.toys import Counting
-from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 from telegraft.model_checks.model_source import load_model
 from telegraft.spec.language import Always
 

@@ -17,7 +17,7 @@ from telegraft.model_checks.explorer.limits import Limits
 from telegraft.model_checks.explorer.result import Path
 from telegraft.model_checks.explorer.tests.single_threaded import single_threaded
 from telegraft.model_checks.explorer.tests.toys import SMALL, Counting, Edge, Walk, at_two
-from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 from telegraft.spec import raft_tla
 from telegraft.spec.language import Always, Disabled, Eventually, Sometimes
 

@@ -17,16 +17,16 @@ from typer.testing import CliRunner
 
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.counterexamples import path_file
-from telegraft.model_checks.counterexamples.notation import action_name, action_text
 from telegraft.model_checks.counterexamples.property_results import evaluate_properties
 from telegraft.model_checks.explorer import named_tuples
+from telegraft.model_checks.explorer.audit.tests.test_model_audit import BASE, check
 from telegraft.model_checks.explorer.encoding import canonical_bytes
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.limits import Limits
 from telegraft.model_checks.explorer.named_tuples import confusable_classes, watching
+from telegraft.model_checks.explorer.notation import action_name, action_text
 from telegraft.model_checks.explorer.result import Path, to_behavior
-from telegraft.model_checks.explorer.tests.test_model_audit import BASE, check
-from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 from telegraft.spec.language import Eventually
 
 CLASSES = """

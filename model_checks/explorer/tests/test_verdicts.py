@@ -14,7 +14,7 @@ from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.limits import Limits
 from telegraft.model_checks.explorer.result import Path, Verdict
 from telegraft.model_checks.explorer.tests.toys import Counting, Walk, at_two, replays
-from telegraft.model_checks.explorer.transition_system import ExplorerError
+from telegraft.model_checks.explorer.transitions.transition_system import ExplorerError
 from telegraft.spec import raft
 from telegraft.spec.language import (
     Always,

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import pytest
 
-from telegraft.model_checks.counterexamples.notation import action_text
 from telegraft.model_checks.explorer.explore import explore
+from telegraft.model_checks.explorer.notation import action_text
 from telegraft.model_checks.explorer.result import Verdict
 from telegraft.spec.chat import chats as chat
-from telegraft.spec.chat import permissions, sessions
+from telegraft.spec.chat import permissions
+from telegraft.spec.chat.account_rules import sessions
 from telegraft.spec.chat.permissions import Action, Constants
 from telegraft.spec.language import Always, EachStep
 

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from telegraft.spec import chat
-from telegraft.spec.chat import erasure, old_rules, service, without_accounts
+from telegraft.spec.chat import old_rules, service, without_accounts
+from telegraft.spec.chat.account_rules import erasure
 from telegraft.spec.chat.account_types import UNKNOWN_ISSUER, DeleteChat, Done, DoneInPart, IssueResetCode
 
 ANN, BOB, TEA = 1, 2, 3

@@ -17,7 +17,7 @@ from telegraft.harness.bench.load.generator import Generator, RawRequest, Worklo
 from telegraft.harness.bench.load.registry import WORKLOADS
 from telegraft.harness.bench.tests.fake_setup import ENDPOINTS, FakeSetup
 from telegraft.harness.bench.tests.small_server import answer, served
-from telegraft.impl.client.connections import CA_VARIABLE
+from telegraft.impl.client.http.connections import CA_VARIABLE
 from telegraft.impl.http.responses import chunk
 
 OPENING = b"HTTP/1.1 200 OK\r\n\r\n" + chunk(b"event: position\nid: 1\ndata: {}\n\n")

@@ -17,9 +17,9 @@ from telegraft.harness.bench.load.runner import (
 from telegraft.harness.bench.load.systems import telegraft_system
 from telegraft.harness.bench.load.tls import TlsSocket
 from telegraft.harness.chat.cluster import prepare_direct
-from telegraft.impl.cli.dev_cluster import node_command
+from telegraft.impl.cli.cluster.dev_cluster import node_command
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import CA_VARIABLE
+from telegraft.impl.client.http.connections import CA_VARIABLE
 from telegraft.impl.transport.tls.tests.authority import files
 
 PASSWORD = "correct horse battery"

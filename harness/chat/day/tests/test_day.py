@@ -30,7 +30,7 @@ from telegraft.harness.workloads.recorded_calls import Completion, RecordedCalle
 from telegraft.harness.workloads.recorder import EndType, Recorder, Value
 from telegraft.impl.chat import commands
 from telegraft.impl.cli.tests.played import PlayedGroup
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.http.connections import open_http
 
 
 def test_the_longest_gap_counts_from_the_beginning_and_to_the_end() -> None:

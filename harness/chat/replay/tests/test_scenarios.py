@@ -19,7 +19,7 @@ from telegraft.impl.api.slack import messages as slack_messages
 from telegraft.impl.chat.commands import Done, RevokeJoinLink
 from telegraft.impl.chat.rules import accounts, admission, chats, reset_codes
 from telegraft.impl.chat.rules.dispatch import HANDLERS
-from telegraft.impl.chat.store import mentions, reactions
+from telegraft.impl.chat.store.derived_tables import mentions, reactions
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.node import BUGS
 from telegraft.spec.chat import account_types

@@ -27,9 +27,9 @@ from telegraft.impl.chat.node.node import ChatNode
 from telegraft.impl.chat.node.stamps import Stamper
 from telegraft.impl.chat.rules import chats
 from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.client import outcomes
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.attempts import outcomes
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.client.http.connections import open_http
 from telegraft.impl.client.requests import requests_of_many
 from telegraft.impl.client.retry_loop import RetryingClient
 from telegraft.impl.http import problems

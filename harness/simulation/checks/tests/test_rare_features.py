@@ -9,7 +9,7 @@ from telegraft.impl.chat import recovery
 from telegraft.impl.chat.node.claims import Claims
 from telegraft.impl.chat.out_of_process.proxy import StateMachineProxy
 from telegraft.impl.node.replication.tracing import Trace
-from telegraft.impl.storage import quarantine
+from telegraft.impl.storage.repair import quarantine
 from telegraft.model_checks.mutants import Bug, injected, wrap
 
 pytestmark = pytest.mark.long

@@ -9,7 +9,7 @@ from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.runtime.network import LinkConditions, Network
 from telegraft.harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.http.connections import open_http
 
 OK = b"HTTP/1.1 200 OK\r\n"
 PLAIN = OK + b"Content-Length: 2\r\n\r\nhi"

@@ -8,7 +8,7 @@ from telegraft.harness.simulation.cluster.machines import SimulatedCluster
 from telegraft.harness.simulation.runtime.guard import forbid_escapes
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
 from telegraft.impl.chat.commands import CreateUser, Rejected
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.http.connections import open_http
 
 
 def simulate(folder, test, voters=1, **options):

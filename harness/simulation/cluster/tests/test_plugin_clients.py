@@ -12,7 +12,7 @@ from telegraft.harness.simulation.cluster.plugin_clients import COVERAGE, progra
 from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.harness.simulation.cluster.simulation import Simulation
 from telegraft.impl.chat.tests.custom import KV
-from telegraft.impl.runtime.supervisor import children_of
+from telegraft.impl.runtime.processes.supervisor import children_of
 
 pytestmark = pytest.mark.long
 

@@ -23,7 +23,7 @@ from telegraft.harness.simulation.cluster.http_transport import new_transport
 from telegraft.harness.simulation.cluster.machines import Machine
 from telegraft.harness.simulation.workloads.workload import Workload
 from telegraft.impl.client.client import Client
-from telegraft.impl.client.connections import open_http
+from telegraft.impl.client.http.connections import open_http
 from telegraft.impl.client.operator import REQUEST_TIMEOUT_S
 
 NAME = "traveler"

@@ -13,7 +13,7 @@ from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.cluster.machines import namespaces
 from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
 from telegraft.harness.systems.service.tests.local_service import PROGRAM
-from telegraft.impl.runtime.supervisor import with_descendants
+from telegraft.impl.runtime.processes.supervisor import with_descendants
 
 pytestmark = pytest.mark.long
 

@@ -31,8 +31,8 @@ from telegraft.impl.chat.commands import (
 from telegraft.impl.chat.commands.batch_entry import BATCH_SCHEMA, can_batch
 from telegraft.impl.chat.commands.declarations import DECLARATIONS, SCHEMA_VERSION, UNKNOWN, Values
 from telegraft.model_checks.conformance.chat_lockstep import to_impl
-from telegraft.model_checks.conformance.chat_rules import walks
 from telegraft.model_checks.conformance.chat_rules.arguments import choices_for
+from telegraft.model_checks.conformance.chat_rules.scenarios import walks
 from telegraft.spec.chat import account_types
 
 KINDS = {SendAbout: ABOUT, Manage: MANAGE, Describe: DESCRIBE}

@@ -16,7 +16,7 @@ from telegraft.impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
 from telegraft.impl.node.tests.replayed_log import assert_specified
 from telegraft.impl.node.tests.scripted_cluster import until
 from telegraft.impl.node.threads.disk_io import RETRY_S
-from telegraft.impl.storage.safety_copies import COPIES_FOLDER
+from telegraft.impl.storage.repair.safety_copies import COPIES_FOLDER
 from telegraft.model_checks.conformance.chat_lockstep import to_impl
 from telegraft.spec.chat.timeline import ReadTimeline
 

@@ -27,8 +27,8 @@ from telegraft.impl.chat.commands import (
 from telegraft.impl.chat.node.maintenance import PROPOSAL_TIMEOUT_S
 from telegraft.impl.chat.rules.accounts import REVOKED_CLAIM
 from telegraft.impl.chat.secrets import digest_of
-from telegraft.impl.cli.backup import save
-from telegraft.impl.cli.restore import restore_chat
+from telegraft.impl.cli.backups.backup import save
+from telegraft.impl.cli.backups.restore import restore_chat
 from telegraft.impl.node.backups.rescue import RESCUE_FOLDER, RETRY_S
 from telegraft.impl.node.backups.restore import CannotRestore
 from telegraft.impl.node.disk.data_directory import check_owner, open_directory
@@ -39,7 +39,7 @@ from telegraft.impl.node.tests.scripted_cluster import BEHIND_PROXY, QUIET, Scri
 from telegraft.impl.storage.checksummed_file import replace_file
 from telegraft.impl.storage.errors import StorageError
 from telegraft.impl.storage.identity import IDENTITY_FILE
-from telegraft.spec.chat.sessions import without_claims
+from telegraft.spec.chat.account_rules.sessions import without_claims
 
 pytestmark = pytest.mark.long
 

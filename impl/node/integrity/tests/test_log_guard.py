@@ -15,8 +15,8 @@ from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.node.tests.log_damage import alarms, assert_repaired, flip_text
 from telegraft.impl.node.tests.scripted_cluster import QUIET, until
 from telegraft.impl.raft.messages import AppendEntries, Entry
-from telegraft.impl.storage.integrity_file import INTEGRITY_FILE
-from telegraft.impl.storage.log_replacement import damaged_log_folders
+from telegraft.impl.storage.repair.integrity_file import INTEGRITY_FILE
+from telegraft.impl.storage.repair.log_replacement import damaged_log_folders
 
 pytestmark = pytest.mark.long
 

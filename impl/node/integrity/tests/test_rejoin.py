@@ -13,7 +13,7 @@ from telegraft.impl.node.tests.log_damage import alarms, assert_repaired, flip_t
 from telegraft.impl.raft.events import Receive
 from telegraft.impl.raft.messages import TimeoutNow
 from telegraft.impl.storage.incarnation_file import IncarnationFile
-from telegraft.impl.storage.integrity_file import IntegrityFile
+from telegraft.impl.storage.repair.integrity_file import IntegrityFile
 
 pytestmark = pytest.mark.long
 

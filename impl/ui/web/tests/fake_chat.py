@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from telegraft.impl.ui.web.tests.fake_node import OPEN, FakeNode, page_of
 from telegraft.spec import chat
 from telegraft.spec.chat import notifications, timeline, user_views
-from telegraft.spec.chat.mentions import names_in
+from telegraft.spec.chat.texts.mentions import names_in
 from telegraft.spec.chat.types import User
 from telegraft.spec.chat.unread import unread_messages
 

@@ -28,13 +28,16 @@ from telegraft.impl.chat.rules import (
 from telegraft.impl.chat.rules import join_links as link_rules
 from telegraft.impl.chat.rules import push as push_rules
 from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.chat.store import bots, change_runs, mentions, message_details, snapshots
+from telegraft.impl.chat.store import bots, message_details, snapshots
 from telegraft.impl.chat.store.cache import TableCache
+from telegraft.impl.chat.store.derived_tables import change_runs, mentions
 from telegraft.impl.chat.store.timeline_cache import TimelineCache
 from telegraft.model_checks.cli import model_app
-from telegraft.model_checks.conformance.chat_rules import (
+from telegraft.model_checks.conformance.chat_rules import counterexample
+from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
+from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, first_failure, parts_of
+from telegraft.model_checks.conformance.chat_rules.scenarios import (
     boundaries,
-    counterexample,
     files,
     grants,
     interruptions,
@@ -46,8 +49,6 @@ from telegraft.model_checks.conformance.chat_rules import (
     texts,
     walks,
 )
-from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
-from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, first_failure, parts_of
 from telegraft.model_checks.mutants.demo_bug_names import IN_FILES
 from telegraft.spec import chat
 

@@ -29,7 +29,7 @@ from telegraft.model_checks.conformance.program_logs.tests.brute_force import (
 )
 from telegraft.model_checks.conformance.program_logs.validation import validate
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
-from telegraft.model_checks.explorer.model_audit import Audit
+from telegraft.model_checks.explorer.audit.model_audit import Audit
 from telegraft.model_checks.explorer.tests.toys import Edge, Walk
 from telegraft.spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property, Terminal
 

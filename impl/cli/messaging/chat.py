@@ -1,0 +1,65 @@
+"""``telegraft chat``: discovers the cluster's nodes and starts the terminal client."""
+
+from __future__ import annotations
+
+import sys
+from typing import Final
+
+import trio
+
+from telegraft.impl.client.attempts.node_selection import NodeSelector
+from telegraft.impl.client.client import Client
+from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from telegraft.impl.http.origins import is_among
+from telegraft.impl.runtime.output import print_error, print_warning, report_errors
+from telegraft.impl.ui.terminal.login import ChatStartError
+from telegraft.impl.ui.terminal.tty import chat
+
+DISCOVERY_TIMEOUT_S: Final = 120.0
+"""How long to retry discovery, since nodes may be starting or partitioned."""
+
+PAUSE_S: Final = 1.0
+"""The delay between retries."""
+
+
+def main(urls: list[str], username: str, chat_id: int | None) -> int:
+    """Run ``telegraft chat`` and return the exit status."""
+
+    async def run() -> None:
+        timeout_s = DISCOVERY_TIMEOUT_S if sys.stdin.isatty() else 0.0  # fail fast when not interactive
+        await chat(await all_nodes(urls, timeout_s), username, chat_id)
+
+    try:
+        NodeSelector(urls)
+    except ValueError as error:
+        return print_error(error)
+    try:
+        trio.run(run)
+    except BaseException as error:
+        return report_errors(
+            error, (ChatStartError, RequestInvalid, RequestRejected), (NotDone, OutcomeUnknown, OSError)
+        )
+    return 0
+
+
+async def all_nodes(urls: list[str], timeout_s: float) -> list[str]:
+    """Ask the cluster for its nodes' URLs and return them after ``urls``. Retry for ``timeout_s``, then raise.
+
+    If none of ``urls`` is a member's, they may be a proxy's, and the members' internal addresses are left out.
+    """
+    give_up_s = trio.current_time() + timeout_s
+    is_reported = False
+    async with Client(urls) as client:
+        while True:
+            try:
+                others = (await client.status()).peers.values()
+            except (NotDone, OutcomeUnknown) as error:
+                if trio.current_time() >= give_up_s:
+                    raise
+                if not is_reported:
+                    print_warning(f"{error}\ntrying again; --cluster URL names other nodes")
+                is_reported = True
+                await trio.sleep(PAUSE_S)
+            else:
+                is_direct = any(is_among(url, others) for url in urls)
+                return [*urls, *(url for url in others if is_direct and url and url not in urls)]
