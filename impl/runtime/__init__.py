@@ -1,1 +1,1 @@
-"""Process-level support: configuration, output and logging, shutdown, ports and the inner event loop."""
+"""Process-level support: configuration, output and logging, the inner event loop, ``sockets`` and ``processes``."""

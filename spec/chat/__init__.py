@@ -10,17 +10,17 @@ Start at ``service.apply``, which executes any command or query under today's ru
 It checks the session, and passes the request to one of six modules:
 
 - ``chats``: users, chats, members, messages and retries. Its commands are in ``types``.
-- ``accounts``, with ``sessions``, ``administrators``, ``join_links``, ``push`` and ``erasure``. Their commands are in
-  ``account_types``.
-- ``user_views``, with ``timeline``, ``reactions``, ``mentions``, ``unread`` and ``notifications``: what each user sees.
+- ``account_rules.accounts``, with ``sessions``, ``administrators``, ``join_links``, ``push`` and ``erasure`` beside it.
+  Their commands are in ``account_types``.
+- ``user_views``, with ``timeline``, ``reactions``, ``unread`` and ``notifications``: what each user sees.
 - ``bots``: the messages of webhooks.
 - ``files``: uploads, and the files of messages. Its commands are in ``file_types``.
 - ``directory``: the lists of users and open chats.
 
 A new command is a type in its union, and a function with its ``case`` in one of these six.
 
-``logins``, ``search``, ``subscriptions`` and ``plugin`` specify the rest of the service. ``permissions`` states what
-users may rely on, for the model checker.
+``texts`` specifies mentions and search, and ``logins``, ``subscriptions`` and ``plugin`` the rest of the service.
+``permissions`` states what users may rely on, for the model checker.
 
 Two modules are no part of today's rules. ``old_rules`` replays the log entries of earlier releases.
 ``without_accounts`` applies a command to the chats alone, under the rules of any release.

@@ -1,4 +1,4 @@
-"""State, commands, queries and responses for accounts. ``telegraft.spec.chat.account_rules.accounts`` defines their meaning."""
+"""State, commands, queries and responses for accounts. ``account_rules`` defines their meaning."""
 
 from __future__ import annotations
 

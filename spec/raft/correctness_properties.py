@@ -585,7 +585,7 @@ PROPERTIES: tuple[tuple[ModelFilter, Property], ...] = (
     (always, EachServerStep("commit index never goes back", "paper figure 2", commit_monotonic)),
     (always, EachServerStep("match index never goes back", "paper figure 2", match_monotonic)),
     (always, EachServerStep("durable promises stand", "paper figure 2", durable_promises)),
-    (_checks_refinement, EachStep("refines one log that only grows", "spec.atomic_log", refines_atomic_log)),
+    (_checks_refinement, EachStep("refines one log that only grows", "spec.raft.atomic_log", refines_atomic_log)),
     (with_feature("reads", "leases"), Always("linearizable reads", "dissertation 6.4", linearizable_reads)),
     (with_feature("leases"), EachPair("leases exclude other leaders", "dissertation 6.4.1", leases_exclude_leaders)),
     (with_feature("sessions"), Always("machines follow the one log", "the atomic log", machine_follows_atomic_log)),

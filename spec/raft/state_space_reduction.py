@@ -2,8 +2,8 @@
 
 A state splits into *parts*: each server, the network and the history. Actions split into *groups*, one per server and
 one for the network. A group reads and writes only some parts, so a model checker can cache its steps by those parts
-(``telegraft.model_checks.explorer.transitions.compiled_steps``). Renaming servers gives an equivalent state, unless the model
-distinguishes them.
+(``telegraft.model_checks.explorer.transitions.compiled_steps``). Renaming servers gives an equivalent state, unless the
+model distinguishes them.
 """
 
 from __future__ import annotations

@@ -1,0 +1,1 @@
+"""Transfers the files of messages in chunks. Start at ``uploads`` or ``downloads``."""

@@ -1,6 +1,7 @@
-"""Reports a running node's safety copies (``telegraft.impl.storage.repair.safety_copies``), and decides when each is erased.
+"""Reports a running node's safety copies, and decides when each is erased.
 
 A copy is erased once it has the erasure age and its replacement is verified.
+``telegraft.impl.storage.repair.safety_copies`` stores them.
 
 *The age* counts from the first check at which the node has a leader and no alarm. A process measures it on the
 monotonic clock, and stores a date on the cluster's clock for its successor. A date in the future is replaced. A wrong

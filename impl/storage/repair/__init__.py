@@ -1,0 +1,4 @@
+"""Salvages and replaces a damaged log, and keeps what was replaced. Start at ``salvage``.
+
+``telegraft.impl.node.integrity`` decides when to repair.
+"""

@@ -86,9 +86,15 @@ def parts_of(size: Size, seed: int = 0) -> dict[str, Iterable[Scenario]]:
     }
 
 
-def rule_modules() -> list[ModuleType]:
-    names = [module.name for module in pkgutil.iter_modules(chat.__path__) if module.name not in NOT_RULES]
-    return [importlib.import_module(f"{chat.__name__}.{name}") for name in names]
+def rule_modules(package: ModuleType = chat) -> list[ModuleType]:
+    """Return the modules whose branches are measured, including those in subfolders."""
+    modules = []
+    for found in pkgutil.iter_modules(package.__path__):
+        if found.name in NOT_RULES:
+            continue
+        module = importlib.import_module(f"{package.__name__}.{found.name}")
+        modules += rule_modules(module) if found.ispkg else [module]
+    return modules
 
 
 def check(

@@ -1,1 +1,1 @@
-"""The parts of ``model_audit``, which tests what a search assumes about a model."""
+"""Tests what a search assumes about a model. Start at ``model_audit``."""

@@ -1,0 +1,1 @@
+"""The rules for accounts, their sessions, and the rights that they grant. Start at ``accounts``."""

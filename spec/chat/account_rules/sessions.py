@@ -1,4 +1,4 @@
-"""Passwords and sessions: login, expiry, reset codes, and the scopes of tokens. See ``spec/chat/account_rules/accounts.py``."""
+"""Passwords and sessions: login, expiry, reset codes, and the scopes of tokens. See ``accounts``."""
 
 from __future__ import annotations
 

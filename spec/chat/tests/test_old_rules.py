@@ -27,9 +27,11 @@ def test_example_in_the_overview_runs():
 
 
 def test_todays_rules_name_no_version():
-    sources = {file.stem: file.read_text(encoding="utf-8") for file in Path(chat.__file__).parent.glob("*.py")}
+    folder = Path(chat.__file__).parent
+    files = [file.relative_to(folder) for file in folder.rglob("*.py")]
+    sources = {str(file): (folder / file).read_text(encoding="utf-8") for file in files if "tests" not in file.parts}
     versioned = {name for name, source in sources.items() if re.search("rules_version|RULES_V|old_rules", source)}
-    expected = {"__init__", "old_rules", "permissions", "without_accounts"}
+    expected = {"__init__.py", "old_rules.py", "permissions.py", "without_accounts.py"}
     assert versioned == expected, "move the rule to spec/chat/old_rules.py"
 
 

@@ -9,8 +9,8 @@ Until its text is erased, a message has a row for each of these *addressees*, in
 
 No username has a "#". The table is not part of the logical state: nodes may differ in the rows of closed accounts.
 
-Rows are written together with their messages (``telegraft.impl.chat.store.derived_tables.derived``), because every chat list counts
-mentions.
+Rows are written together with their messages (``telegraft.impl.chat.store.derived_tables.derived``), because every chat
+list counts mentions.
 """
 
 from __future__ import annotations

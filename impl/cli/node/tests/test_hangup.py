@@ -13,7 +13,7 @@ HANG_UP = "signal.raise_signal(signal.SIGHUP)"
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("module", "start"), [("cli.node_process", "run_node"), ("chat.out_of_process.server", "run_state_machine")]
+    ("module", "start"), [("cli.node.node_process", "run_node"), ("chat.out_of_process.server", "run_state_machine")]
 )
 def test_process_without_a_handler_survives_a_hangup(module, start):
     program = f"""

@@ -1,0 +1,1 @@
+from telegraft.impl.client.tests.conftest import nodes as nodes
