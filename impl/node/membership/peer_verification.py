@@ -69,7 +69,7 @@ UPGRADE_ADVICE = (
 )
 
 NO_INCARNATION = 0
-"""Presented by a node without a data directory, which asks how to format one (``telegraft.impl.cli.node.bootstrap``)."""
+"""Presented by a node without a data directory, which asks how to format one (``telegraft node --bootstrap``)."""
 
 MAX_REMEMBERED_WARNINGS = 1000
 """Limit on refusals that are logged. Each is logged once, although the peer retries twice a second."""
