@@ -35,7 +35,7 @@ from telegraft.impl.chat.store.timeline_cache import TimelineCache
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.conformance.chat_rules import counterexample
 from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
-from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, first_failure, parts_of
+from telegraft.model_checks.conformance.chat_rules.check import SIZES, check, first_failure, parts_of, rule_modules
 from telegraft.model_checks.conformance.chat_rules.scenarios import (
     boundaries,
     files,
@@ -381,6 +381,11 @@ def test_the_command_finds_an_injected_bug_in_files(bug):
 def test_a_purge_that_never_ends_is_found(monkeypatch):
     monkeypatch.setattr(ChatStateMachine, "purge_files", lambda self: False)
     assert "purge is still needed" in failure_of(files.buffered_messages).divergence.what
+
+
+def test_rules_in_subfolders_of_the_specification_are_measured():
+    measured = {module.__name__.removeprefix("telegraft.spec.chat.") for module in rule_modules()}
+    assert {"chats", "account_rules.sessions", "texts.search"} <= measured
 
 
 def test_an_unknown_bug_is_a_usage_error():
