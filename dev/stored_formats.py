@@ -131,7 +131,8 @@ def current() -> Release:
     """Describe the code as it is."""
     lines = {f"SCHEMA_VERSION = {SCHEMA_VERSION}"}
     _describe_type(Write | WriteInSteps | Reply, lines)  # replies are stored for retries
-    files = [file.relative_to(ROOT) for package in STORING_PACKAGES for file in (ROOT / package).glob("[!_]*.py")]
+    files = [file.relative_to(ROOT) for package in STORING_PACKAGES for file in (ROOT / package).rglob("[!_]*.py")]
+    files = [file for file in files if "tests" not in file.parts]
     for name in (*STORING_MODULES, *(".".join(("telegraft", *file.with_suffix("").parts)) for file in files)):
         _describe_module(importlib.import_module(name), lines)
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]

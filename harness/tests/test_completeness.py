@@ -141,7 +141,8 @@ def test_every_declared_body_fits_its_command_and_its_endpoint():
 
 
 def test_every_command_is_used_by_the_client():
-    source = "".join(file.read_text(encoding="utf-8") for file in (ROOT / "impl/client").glob("*.py"))
+    modules = [file for file in (ROOT / "impl/client").rglob("*.py") if file.parent.name != "tests"]
+    source = "".join(file.read_text(encoding="utf-8") for file in modules)
     missing = {command.__name__ for command in SPECIFIED} - set(re.findall(r"commands\.(\w+)", source))
     require("impl/client/client.py", "add a method, and its line in sync.py, for", missing)
 
