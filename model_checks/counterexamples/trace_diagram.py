@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from telegraft.model_checks.counterexamples.annotated_trace import Trace
-from telegraft.model_checks.counterexamples.notation import action_name, brief_text, fields_of
 from telegraft.model_checks.counterexamples.sequence_diagram import (
     CAPTION_COLUMNS,
     MAX_ENTRIES,
@@ -18,6 +17,7 @@ from telegraft.model_checks.counterexamples.sequence_diagram import (
     Row,
 )
 from telegraft.model_checks.counterexamples.spec_introspection import Log
+from telegraft.model_checks.explorer.notation import action_name, brief_text, fields_of
 
 NO_LOG = Log((), 0)
 """The assumed log before the first state, so that empty logs are not drawn there."""

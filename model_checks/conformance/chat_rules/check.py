@@ -16,9 +16,13 @@ from types import ModuleType
 from typing import Literal, NamedTuple
 
 from telegraft.model_checks.conformance.chat_lockstep import MISMATCHES, Divergence
-from telegraft.model_checks.conformance.chat_rules import (
+from telegraft.model_checks.conformance.chat_rules import counterexample
+from telegraft.model_checks.conformance.chat_rules.arguments import REQUESTS
+from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
+from telegraft.model_checks.conformance.chat_rules.counterexample import Counterexample
+from telegraft.model_checks.conformance.chat_rules.driver import Driver, Scenario
+from telegraft.model_checks.conformance.chat_rules.scenarios import (
     boundaries,
-    counterexample,
     files,
     grants,
     interruptions,
@@ -32,10 +36,6 @@ from telegraft.model_checks.conformance.chat_rules import (
     timelines,
     walks,
 )
-from telegraft.model_checks.conformance.chat_rules.arguments import REQUESTS
-from telegraft.model_checks.conformance.chat_rules.branches import BranchCoverage
-from telegraft.model_checks.conformance.chat_rules.counterexample import Counterexample
-from telegraft.model_checks.conformance.chat_rules.driver import Driver, Scenario
 from telegraft.model_checks.conformance.chat_rules.steps import Event, Step
 from telegraft.spec import chat
 
@@ -86,9 +86,15 @@ def parts_of(size: Size, seed: int = 0) -> dict[str, Iterable[Scenario]]:
     }
 
 
-def rule_modules() -> list[ModuleType]:
-    names = [module.name for module in pkgutil.iter_modules(chat.__path__) if module.name not in NOT_RULES]
-    return [importlib.import_module(f"{chat.__name__}.{name}") for name in names]
+def rule_modules(package: ModuleType = chat) -> list[ModuleType]:
+    """Return the modules whose branches are measured, including those in subfolders."""
+    modules = []
+    for found in pkgutil.iter_modules(package.__path__):
+        if found.name in NOT_RULES:
+            continue
+        module = importlib.import_module(f"{package.__name__}.{found.name}")
+        modules += rule_modules(module) if found.ispkg else [module]
+    return modules
 
 
 def check(
