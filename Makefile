@@ -111,9 +111,9 @@ nightly: $(READY)
 
 # The first two refuse to change anything that is released.
 generate: $(READY)
-	$(BIN)/python -m telegraft.dev.released_commands
-	$(BIN)/python -m telegraft.dev.stored_formats
-	$(BIN)/python -m telegraft.dev.api_reference
+	$(BIN)/python -m telegraft.dev.compatibility.released_commands
+	$(BIN)/python -m telegraft.dev.compatibility.stored_formats
+	$(BIN)/python -m telegraft.dev.reference.generate
 	$(BIN)/python -m telegraft.impl.api.tests.test_recorded_responses
 
 check: style types
@@ -157,7 +157,7 @@ test-nightly: $(READY)
 
 test-smoke: $(READY)
 	$(BIN)/python -m pytest -m smoke -n $(WORKERS) --dist worksteal -o faulthandler_timeout=$(TEST_LIMIT_S) \
-		harness/tests/test_smoke.py
+		harness/tests/commands/test_smoke.py
 
 setup-newest-python:
 ifneq ($(CONDA),)
@@ -181,9 +181,9 @@ test-browser: $(READY)
 	@command -v chromium > /dev/null || { echo "This needs Chromium. On Debian: apt install chromium"; exit 1; }
 	@$(BIN)/python -c "import playwright" 2> /dev/null || $(BIN)/python -m pip install --disable-pip-version-check \
 		--quiet --constraint constraints.txt --editable '.[browser]'
-	$(BIN)/python -m telegraft.dev.browser_check
-	$(BIN)/python -m telegraft.dev.browser_check --files
-	$(BIN)/python -m telegraft.dev.browser_check --seeds $(SEEDS)
+	$(BIN)/python -m telegraft.dev.browser.check
+	$(BIN)/python -m telegraft.dev.browser.check --files
+	$(BIN)/python -m telegraft.dev.browser.check --seeds $(SEEDS)
 
 # One test also builds the container image and its base.
 test-deploy: TEST_LIMIT_S = 1200

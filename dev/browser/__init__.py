@@ -1,1 +1,1 @@
-"""The tests that ``telegraft.dev.browser_check`` runs: scripted walkthroughs, and seeded random sessions."""
+"""The tests that ``telegraft.dev.browser.check`` runs: scripted walkthroughs, and seeded random sessions."""

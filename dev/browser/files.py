@@ -15,8 +15,8 @@ from typing import Any
 import httpx2
 
 from telegraft.dev.browser.nodes import Nodes
+from telegraft.dev.browser.user import User
 from telegraft.dev.browser.walkthrough import Screenshot
-from telegraft.dev.browser_user import User
 from telegraft.impl.chat.commands import CHUNK_BYTES
 
 CHUNKS = "**/chunks/*"

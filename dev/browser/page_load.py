@@ -19,7 +19,7 @@ import trio
 
 from linearizability.verdict import EXIT_CODES, Verdict
 from telegraft.dev.browser.nodes import Nodes, run_with_nodes
-from telegraft.dev.browser_user import OFFLINE_FLAGS, SIZES, WAIT_MS
+from telegraft.dev.browser.user import OFFLINE_FLAGS, SIZES, WAIT_MS
 from telegraft.harness.cluster.network.wire import Distance, Wire
 from telegraft.impl.client.sync import SyncClient
 from telegraft.impl.runtime.extras import missing_extra

@@ -11,7 +11,7 @@ from telegraft.dev.browser.model import Model
 from telegraft.dev.browser.nodes import Nodes
 from telegraft.dev.browser.oracle import Observation
 from telegraft.dev.browser.plan import CHATS, DIRECT, Action, text_of
-from telegraft.dev.browser_user import User
+from telegraft.dev.browser.user import User
 from telegraft.impl.client.sync import SyncClient
 from telegraft.spec.chat.notifications import LEVELS
 

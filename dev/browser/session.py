@@ -33,7 +33,7 @@ from telegraft.dev.browser.plan import (
     Plan,
     draw_plan,
 )
-from telegraft.dev.browser_user import WAIT_MS, User
+from telegraft.dev.browser.user import WAIT_MS, User
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.impl.client.credentials import session_of
 from telegraft.impl.client.errors import TelegraftError

@@ -6,7 +6,7 @@ from typing import Any
 import httpx2
 
 from telegraft.dev.browser.nodes import Nodes
-from telegraft.dev.browser_user import SIZES, WAIT_MS, User
+from telegraft.dev.browser.user import SIZES, WAIT_MS, User
 
 Screenshot = Callable[[Any, str], None]
 

@@ -1,1 +1,1 @@
-"""The generated part of each page in ``docs/reference``; see ``telegraft.dev.api_reference``."""
+"""The generated part of each page in ``docs/reference``; see ``telegraft.dev.reference.generate``."""

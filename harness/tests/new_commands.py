@@ -1,6 +1,6 @@
 """Moves the slow tests that a new chat command can fail into the default tier, until that command is released."""
 
-from telegraft.dev.released_commands import current, released_version
+from telegraft.dev.compatibility.released_commands import current, released_version
 
 HAS_NEW_COMMANDS = max(current().values()) > released_version()
 

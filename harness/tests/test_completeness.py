@@ -28,7 +28,7 @@ from typing import get_args
 
 import pytest
 
-from telegraft.dev.released_commands import current, problems, recorded, released_version
+from telegraft.dev.compatibility.released_commands import current, problems, recorded, released_version
 from telegraft.harness.chat.replay.api_model import is_specified
 from telegraft.harness.chat.workloads.api_calls import CALLS, DRAWN_CALLS
 from telegraft.impl.api.openapi import OPERATIONS

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from telegraft.dev.released_commands import released_version
+from telegraft.dev.compatibility.released_commands import released_version
 from telegraft.harness.tests.new_commands import unless_commands_are_new
 from telegraft.harness.tests.test_completeness import ROUTES, SERVED, require
 from telegraft.impl.api.error_mapping import REJECTIONS, rejection

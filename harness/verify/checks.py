@@ -72,13 +72,13 @@ def model(profile: str, size: str) -> Check:
 
 def lockstep(nodes: int, seed: int) -> Check:
     """Return a check that runs random simulations of the Raft core and matches each step to the specification."""
-    command = f"python -m telegraft.model_checks.raft_cores.command.lockstep {seed} --nodes {nodes} --kind all --runs 3"
+    command = f"python -m telegraft.model_checks.raft_cores.lockstep {seed} --nodes {nodes} --kind all --runs 3"
     return Check(f"lockstep {nodes} nodes", command, _summarize_campaign)
 
 
 def invariants(nodes: int, seed: int) -> Check:
     """Return a check that tests Raft's safety and liveness in random simulations, without the specification."""
-    command = f"python -m telegraft.model_checks.raft_cores.command {seed} --nodes {nodes} --kind all --runs 25"
+    command = f"python -m telegraft.model_checks.raft_cores {seed} --nodes {nodes} --kind all --runs 25"
     return Check(f"invariants {nodes} nodes", command, _summarize_campaign)
 
 

@@ -15,6 +15,7 @@ import httpx2
 import pytest
 import trio
 
+from telegraft.dev.seed_search import seeds_from
 from telegraft.harness.chat.params import PluginParams
 from telegraft.harness.chat.plugin_run import KeyValueCaller
 from telegraft.harness.faults.schedule import draw_schedule
@@ -35,7 +36,6 @@ from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.client.client import Client
 from telegraft.impl.plugin.process import PluginProcess
 from telegraft.impl.runtime.supervisor import children_of
-from telegraft.model_checks.raft_cores.seed_search import seeds_from
 
 PARAMS = PluginParams(seed=1, nodes=2, clients=4, state_machine=str(KV))
 

@@ -5,6 +5,7 @@ import re
 import pytest
 from msgspec.structs import replace
 
+from telegraft.dev.seed_search import first_found, seeds_from
 from telegraft.harness.simulation.cluster.draw import ADDED_SCENARIOS
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.run import run_plan
@@ -16,7 +17,6 @@ from telegraft.impl.chat.rules.dispatch import HANDLERS
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.node import BUGS
 from telegraft.model_checks.mutants.storage import NEVER_SYNCED
-from telegraft.model_checks.raft_cores.seed_search import first_found, seeds_from
 
 pytestmark = pytest.mark.long
 

@@ -18,6 +18,7 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from linearizability.verdict import EXIT_CODES
+from telegraft.dev.seed_search import seeds_from
 from telegraft.harness import cli
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.system import Chat
@@ -50,7 +51,6 @@ from telegraft.impl.chat.commands.replies import ChatCreated, Message, Messages
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.client import errors
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
-from telegraft.model_checks.raft_cores.seed_search import seeds_from
 
 # --- adapters ----------------------------------------------------------------------------------------------------
 

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from telegraft.dev.browser_user import SIZES
+from telegraft.dev.browser.user import SIZES
 
 SCHEMES = ("dark", "light")
 

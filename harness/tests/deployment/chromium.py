@@ -4,7 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from telegraft.dev.browser_user import OFFLINE_FLAGS
+from telegraft.dev.browser.user import OFFLINE_FLAGS
 from telegraft.harness.tests.deployment.programs import program
 
 

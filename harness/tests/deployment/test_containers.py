@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
+from telegraft.dev.compatibility.tests.last_release import LAST_RELEASE, install_or_skip
 from telegraft.harness.tests.deployment import manifests
 from telegraft.harness.tests.deployment.namespaces import TIMEOUT_S, Engine
-from telegraft.harness.tests.last_release import LAST_RELEASE, install_or_skip
 from telegraft.impl.cli.certificates import Authority
 from telegraft.impl.runtime.version import version
 

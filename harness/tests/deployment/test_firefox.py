@@ -5,7 +5,7 @@ from pathlib import Path
 import httpx2
 import pytest
 
-from telegraft.dev.browser_user import WAIT_MS
+from telegraft.dev.browser.user import WAIT_MS
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.tests.deployment.nginx import is_listening, running, wait_until
 from telegraft.harness.tests.deployment.programs import program

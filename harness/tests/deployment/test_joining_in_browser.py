@@ -5,7 +5,7 @@ With ``SCREENSHOTS=FOLDER``, each view is saved at 390 and 1,400 px.
 
 import pytest
 
-from telegraft.dev.browser_user import SIZES, User, inspect_layout
+from telegraft.dev.browser.user import SIZES, User, inspect_layout
 from telegraft.harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import wait_until

@@ -6,7 +6,7 @@ import secrets
 import httpx2
 import pytest
 
-from telegraft.dev.browser_user import SIZES
+from telegraft.dev.browser.user import SIZES
 from telegraft.harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from telegraft.harness.tests.deployment.nginx import Nodes, wait_until
 from telegraft.harness.tests.deployment.programs import program

@@ -5,7 +5,7 @@ import json
 import httpx2
 import pytest
 
-from telegraft.dev.browser_user import RECORD_NOTIFICATIONS
+from telegraft.dev.browser.user import RECORD_NOTIFICATIONS
 from telegraft.harness.tests.deployment.nginx import Nodes
 from telegraft.harness.tests.deployment.programs import program
 

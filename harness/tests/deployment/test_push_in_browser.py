@@ -16,7 +16,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from telegraft.dev.browser_user import OFFLINE_FLAGS, WAIT_MS
+from telegraft.dev.browser.user import OFFLINE_FLAGS, WAIT_MS
 from telegraft.harness.tests.deployment.nginx import wait_until
 from telegraft.harness.tests.deployment.programs import program
 from telegraft.harness.tests.deployment.single_node import single_node

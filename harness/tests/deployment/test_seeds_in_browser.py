@@ -4,8 +4,8 @@ import re
 
 import pytest
 
+from telegraft.dev.browser.check import main
 from telegraft.dev.browser.patches import BUGS
-from telegraft.dev.browser_check import main
 from telegraft.harness.tests.deployment.programs import program
 
 pytestmark = pytest.mark.deploy

@@ -5,7 +5,7 @@ import secrets
 
 import pytest
 
-from telegraft.dev.browser_user import OFFLINE_FLAGS, SIZES, WAIT_MS
+from telegraft.dev.browser.user import OFFLINE_FLAGS, SIZES, WAIT_MS
 from telegraft.harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes

@@ -13,7 +13,7 @@ import httpx2
 import pytest
 
 from telegraft.dev.browser.files import HEIC
-from telegraft.dev.browser_user import WAIT_MS, User, inspect_layout
+from telegraft.dev.browser.user import WAIT_MS, User, inspect_layout
 from telegraft.harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes, wait_until

@@ -13,10 +13,10 @@ import pytest
 import trio
 
 from telegraft.dev.browser.page_load import LAST_TEXT, prepare_chat
-from telegraft.dev.browser_user import WAIT_MS
+from telegraft.dev.browser.user import WAIT_MS
+from telegraft.dev.compatibility.tests.last_release import install_or_skip
 from telegraft.harness.bench.load.cluster import THIS_RELEASE, Deployment, deployed, set_program
 from telegraft.harness.tests.deployment.chromium import chromium
-from telegraft.harness.tests.last_release import install_or_skip
 from telegraft.impl.ui.web.scripts import MODULES
 from telegraft.impl.ui.web.static_files import assets, served
 

@@ -238,5 +238,5 @@ def test_the_whole_command_finds_a_bug_in_the_core(verify, broken_contract):
 async def test_a_failure_names_the_command_for_just_the_seed_that_failed(broken_contract, tmp_path):
     campaign = await run_check(checks.invariants(3, 1), tmp_path)
     assert campaign.reason.startswith("one_vote_per_term: A member never changes or withdraws its vote")
-    assert campaign.command == "python -m telegraft.model_checks.raft_cores.command 1 --nodes 3 --kind faults"
+    assert campaign.command == "python -m telegraft.model_checks.raft_cores 1 --nodes 3 --kind faults"
     assert "Traceback" not in campaign.details

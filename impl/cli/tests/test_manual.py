@@ -1,4 +1,4 @@
-"""``telegraft manual`` in a checkout. ``harness/tests/test_distribution.py`` covers the wheel."""
+"""``telegraft manual`` in a checkout. ``harness/tests/distribution/test_distribution.py`` covers the wheel."""
 
 from pathlib import Path
 

@@ -2,7 +2,7 @@
 
 A failure says how to replay it with every action and state printed::
 
-    .venv/bin/python -m telegraft.model_checks.raft_cores.command SEED --nodes N --kind KIND
+    .venv/bin/python -m telegraft.model_checks.raft_cores SEED --nodes N --kind KIND
 """
 
 from __future__ import annotations
@@ -11,11 +11,12 @@ from collections import Counter
 
 import pytest
 
+from telegraft.dev.seed_search import first_found, seeds_from
 from telegraft.impl.raft.invariants import CheckedCore
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.core import BUGS
-from telegraft.model_checks.raft_cores.command import CAMPAIGNS, Campaign
-from telegraft.model_checks.raft_cores.seed_search import first_found, seeds_from
+from telegraft.model_checks.raft_cores.campaigns.faults import Campaign
+from telegraft.model_checks.raft_cores.campaigns.registry import CAMPAIGNS
 
 pytestmark = pytest.mark.long
 
@@ -156,6 +157,6 @@ def test_failure_names_its_replay() -> None:
 
     with injected(BUGS["leader-counts-before-fsync"]):
         replay, actions = first_found(seeds_from(3), not_durable).__notes__
-    assert replay.startswith("replay: .venv/bin/python -m telegraft.model_checks.raft_cores.command ")
+    assert replay.startswith("replay: .venv/bin/python -m telegraft.model_checks.raft_cores ")
     assert "--nodes 5 --kind faults" in replay
     assert actions.count("\n") >= 2

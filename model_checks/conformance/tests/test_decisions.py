@@ -29,11 +29,10 @@ from telegraft.impl.raft.progress import Progress
 from telegraft.impl.raft.settings import Settings
 from telegraft.model_checks.conformance.lockstep import NotRefined
 from telegraft.model_checks.conformance.tests import conditions
-from telegraft.model_checks.raft_cores import contract
-from telegraft.model_checks.raft_cores.command import lockstep
-from telegraft.model_checks.raft_cores.command.detectors import Probes
-from telegraft.model_checks.raft_cores.command.lockstep import LockstepWorld
+from telegraft.model_checks.raft_cores import contract, lockstep
+from telegraft.model_checks.raft_cores.detectors import Probes
 from telegraft.model_checks.raft_cores.invariants import Violation
+from telegraft.model_checks.raft_cores.lockstep import LockstepWorld
 from telegraft.model_checks.raft_cores.world import World
 from telegraft.spec.raft.obligations import Breach
 

@@ -15,16 +15,16 @@ from typing import Any, ClassVar
 
 import pytest
 
+from telegraft.dev.seed_search import first_found, seeds_from
 from telegraft.impl.raft.core import Core
 from telegraft.impl.raft.observation import hidden_state, observed
 from telegraft.impl.raft.tests.cluster_machine import ClusterMachine
 from telegraft.impl.raft.tests.cluster_machine import run as run_machine
 from telegraft.model_checks.conformance.lockstep import NotRefined
 from telegraft.model_checks.mutants import core, injected
-from telegraft.model_checks.raft_cores.command import CAMPAIGNS
-from telegraft.model_checks.raft_cores.command.lockstep import LOCKSTEP_CAMPAIGNS, LockstepWorld
+from telegraft.model_checks.raft_cores.campaigns.registry import CAMPAIGNS
 from telegraft.model_checks.raft_cores.invariants import Violation
-from telegraft.model_checks.raft_cores.seed_search import first_found, seeds_from
+from telegraft.model_checks.raft_cores.lockstep import LOCKSTEP_CAMPAIGNS, LockstepWorld
 from telegraft.model_checks.raft_cores.world import World
 from telegraft.spec.raft.server_actions import RULES
 from telegraft.spec.raft.state import Configuration
@@ -275,7 +275,7 @@ def objection(name: str, seed: int) -> str | None:
 def test_lockstep_detects_a_bug_before_the_other_checks(name: str) -> None:
     kind, known = SEEN[name]
     replay = first_found(seeds_from(known, MAX_SEEDS), lambda seed: objection(name, seed))
-    command = "replay: .venv/bin/python -m telegraft.model_checks.raft_cores.command.lockstep"
+    command = "replay: .venv/bin/python -m telegraft.model_checks.raft_cores.lockstep"
     assert re.fullmatch(rf"{command} \d+ --nodes 3 --kind {kind}", replay)
 
 

@@ -11,8 +11,8 @@ from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.specification import SPECIFICATION_BUGS
 from telegraft.model_checks.profiles import PROFILES
 from telegraft.model_checks.proof.model_refinement import check_model
-from telegraft.model_checks.raft_cores.command.lockstep import LOCKSTEP_CAMPAIGNS
 from telegraft.model_checks.raft_cores.invariants import Violation
+from telegraft.model_checks.raft_cores.lockstep import LOCKSTEP_CAMPAIGNS
 from telegraft.spec.raft_protocol import actions
 
 BUGS = {bug.name: bug for bug in SPECIFICATION_BUGS}

@@ -8,7 +8,7 @@ number of ticks to elect a leader, converge on one log and answer every request.
 
 A failing run prints the command that replays its seed, with every action and the resulting states::
 
-    .venv/bin/python -m telegraft.model_checks.raft_cores.command SEED --nodes 5 --kind faults
+    .venv/bin/python -m telegraft.model_checks.raft_cores SEED --nodes 5 --kind faults
 
 ``--runs N`` runs N consecutive seeds and prints only counts of the events that they reached.
 """
@@ -147,7 +147,7 @@ class Campaign:
     kind = "faults"
     steps = STEPS
     world_class: type[World] = World
-    module = "telegraft.model_checks.raft_cores.command"  # for the replay command
+    module = "telegraft.model_checks.raft_cores"  # for the replay command
 
     def __init__(self, seed: int, nodes: int, core_class: type[Core] = Core, verbose: bool = False) -> None:
         self.seed = seed

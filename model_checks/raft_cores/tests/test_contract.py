@@ -4,8 +4,8 @@ import pytest
 
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.core import BUGS, OBLIGATION_BUGS, RESPONSE_BUGS
-from telegraft.model_checks.raft_cores.command import CAMPAIGNS
-from telegraft.model_checks.raft_cores.command.__main__ import run_all
+from telegraft.model_checks.raft_cores.campaigns.registry import CAMPAIGNS
+from telegraft.model_checks.raft_cores.cli import run_all
 from telegraft.model_checks.raft_cores.contract import ContractCore
 from telegraft.model_checks.raft_cores.invariants import Violation
 from telegraft.model_checks.raft_cores.world import World

@@ -1,6 +1,6 @@
 """``telegraft demo`` with real nodes: an injected bug, an interruption, and a killed harness.
 
-``harness/tests/test_tutorials.py`` examines the files of a valid run.
+``harness/tests/manual/test_tutorials.py`` examines the files of a valid run.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from typing import Any
 import httpx2
 import pytest
 
+from telegraft.dev.seed_search import first_found, seeds_from
 from telegraft.harness.chat.node_main import main as start_node
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
-from telegraft.model_checks.raft_cores.seed_search import first_found, seeds_from
 
 DEMO = [sys.executable, "-P", "-m", "telegraft.impl.cli.app", "demo", "--json"]
 

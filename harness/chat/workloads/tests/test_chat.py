@@ -12,6 +12,7 @@ import pytest
 import trio
 import trio.testing
 
+from telegraft.dev.seed_search import seeds_from
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.workloads import chat
 from telegraft.harness.chat.workloads.chat import KINDS, MIX, ChatWorkload, SetUpFailed
@@ -21,7 +22,6 @@ from telegraft.harness.workloads.recorded_calls import Completion, RecordedCalle
 from telegraft.harness.workloads.recorder import Recorder, Value
 from telegraft.model_checks.mutants import Bug, injected
 from telegraft.model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
-from telegraft.model_checks.raft_cores.seed_search import seeds_from
 
 PARAMS = ChatParams(seed=5, duration_s=20, clients=4)
 

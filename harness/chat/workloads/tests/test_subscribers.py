@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from telegraft.dev.seed_search import seeds_from
 from telegraft.harness.chat.workloads.revoked_subscribers import SessionSubscriber
 from telegraft.harness.chat.workloads.subscribers import Subscriber, Subscribers, delivery_error, missing_delivery
 from telegraft.impl.api.tests.subscription_server import subscription_server
@@ -42,7 +43,6 @@ from telegraft.impl.node.tests.scripted_cluster import ask
 from telegraft.impl.runtime.limits import Limits
 from telegraft.model_checks.mutants import Bug, Replacement, injected
 from telegraft.model_checks.mutants.node import SUBSCRIPTION_BUGS as BUGS
-from telegraft.model_checks.raft_cores.seed_search import seeds_from
 
 LOG = [
     Message(1, 10, "create", 1, "t", "tea"),

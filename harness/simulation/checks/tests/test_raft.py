@@ -6,6 +6,7 @@ import pytest
 import structlog
 from msgspec.structs import replace
 
+from telegraft.dev.seed_search import seeds_from
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.impl.api import schemas
@@ -20,7 +21,6 @@ from telegraft.impl.storage.identity import FIRST_INCARNATION
 from telegraft.impl.storage.wal import Wal
 from telegraft.impl.transport.tcp import TcpNetwork
 from telegraft.model_checks.mutants import Bug, injected, wrap
-from telegraft.model_checks.raft_cores.seed_search import seeds_from
 
 pytestmark = pytest.mark.long
 

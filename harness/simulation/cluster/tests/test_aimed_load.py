@@ -3,13 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
+from telegraft.dev.seed_search import first_found, seeds_from
 from telegraft.harness.chat.workloads.subscribers import Behavior
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
 from telegraft.model_checks.mutants import Bug, injected, wrap
-from telegraft.model_checks.raft_cores.seed_search import first_found, seeds_from
 
 LEFT_BEHIND = Plan(
     seed=0,

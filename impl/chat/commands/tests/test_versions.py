@@ -9,8 +9,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from telegraft.dev import released_commands
-from telegraft.dev.released_commands import current, problems, recorded
+from telegraft.dev.compatibility import released_commands
+from telegraft.dev.compatibility.released_commands import current, problems, recorded
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import (
     ABOUT,

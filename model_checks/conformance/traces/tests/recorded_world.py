@@ -11,16 +11,17 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
+from telegraft.dev.seed_search import first_found, seeds_from
 from telegraft.impl.raft.core import Core
 from telegraft.impl.raft.events import Effects, Event
 from telegraft.impl.raft.messages import Base, HardState, NodeId
 from telegraft.impl.raft.step_record import TraceEncoder
 from telegraft.model_checks.conformance.traces.validation import Result, validate
-from telegraft.model_checks.raft_cores.command import CAMPAIGNS, Campaign
-from telegraft.model_checks.raft_cores.command.lockstep import watched
+from telegraft.model_checks.raft_cores.campaigns.faults import Campaign
+from telegraft.model_checks.raft_cores.campaigns.registry import CAMPAIGNS
 from telegraft.model_checks.raft_cores.invariants import Violation
+from telegraft.model_checks.raft_cores.lockstep import watched
 from telegraft.model_checks.raft_cores.member import Member
-from telegraft.model_checks.raft_cores.seed_search import first_found, seeds_from
 from telegraft.model_checks.raft_cores.world import World
 
 

@@ -20,8 +20,8 @@ from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
 from telegraft.model_checks.conformance.traces.tests.corruption import judged, loaded
 from telegraft.model_checks.conformance.traces.tests.recorded_world import RecordedWorld
 from telegraft.model_checks.conformance.traces.validation import validate
-from telegraft.model_checks.raft_cores.command.lockstep import LockstepWorld
 from telegraft.model_checks.raft_cores.invariants import Violation
+from telegraft.model_checks.raft_cores.lockstep import LockstepWorld
 
 pytestmark = pytest.mark.long
 

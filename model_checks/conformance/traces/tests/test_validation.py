@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from telegraft.dev.seed_search import first_found, seeds_from
 from telegraft.model_checks.conformance.traces.tests.corruption import (
     Record,
     Recorded,
@@ -22,7 +23,6 @@ from telegraft.model_checks.conformance.traces.tests.recorded_world import Recor
 from telegraft.model_checks.conformance.traces.validation import Result, StopKind, validate
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.core import BUGS, OBLIGATION_BUGS
-from telegraft.model_checks.raft_cores.seed_search import first_found, seeds_from
 
 pytestmark = pytest.mark.long
 

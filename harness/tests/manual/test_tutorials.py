@@ -1,0 +1,167 @@
+"""The commands of the tutorials and guides work as written in a plain installation, and print what the pages show."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+
+import pytest
+
+from telegraft.harness.cluster.machines import private_network
+from telegraft.harness.tests.installation import USER_MODULES, write_files
+from telegraft.harness.tests.local_cluster import contiguous_ports
+from telegraft.harness.tests.manual.tutorial_runner import DOCS, PAGES, follow
+
+FAULTS_TUTORIAL = DOCS / "faults/tutorial.md"
+
+HARNESS_SECTION = "## Break a server, and check its steps"
+"""From here on, the tutorial on protocols takes a minute, and has a test of its own."""
+
+README_EXAMPLE = "## Test other software"
+
+
+def on_free_ports(page):
+    """Move a development cluster off its default ports, where the developer's own may be running."""
+    first = contiguous_ports(6)
+    page = re.sub(r"(?<=:)810([1-3])\b", lambda port: str(first + int(port[1]) - 1), page)
+    return page.replace("$ telegraft cluster up", f"$ telegraft cluster up --http-port {first} --peer-port {first + 3}")
+
+
+@pytest.mark.long
+@pytest.mark.nightly_except("chat/", "histories/", "embedding/", "models", "own_protocol")
+@pytest.mark.parametrize("name", [page.relative_to(DOCS).as_posix() for page in PAGES if page != FAULTS_TUTORIAL])
+def test_commands_print_what_the_page_shows(name, installation, tmp_path):
+    page = (DOCS / name).read_text("utf-8").partition(HARNESS_SECTION)[0]
+    if "curl " in page and shutil.which("curl") is None:
+        pytest.skip("this page needs curl (Debian: apt install curl)")
+    if name == "faults/libraries.md" and (obstacle := private_network.describe_obstacle()):
+        pytest.skip(obstacle)
+    shutil.copytree(DOCS / "examples", tmp_path / "docs/examples")
+    write_files(tmp_path, USER_MODULES)
+    with_extra = f"PYTHONPATH=$PYTHONPATH:{shlex.quote(str(installation.addition('verify')))}"
+    page = page.replace("$ telegraft model contracts", f"$ {with_extra} telegraft model contracts")
+    follow(on_free_ports(page), tmp_path, installation.variables(tmp_path))
+
+
+@pytest.mark.long
+def test_the_example_of_the_readme_finds_its_bug(installation, tmp_path):
+    readme = (DOCS.parent / "README.md").read_text("utf-8")
+    assert f"```toml\n{(DOCS / 'examples/stores/dbm.toml').read_text('utf-8')}```" in readme
+
+    if obstacle := private_network.describe_obstacle():
+        pytest.skip(obstacle)
+    shutil.copytree(DOCS / "examples", tmp_path / "docs/examples")
+    follow(readme[readme.index(README_EXAMPLE) :], tmp_path, installation.variables(tmp_path))
+    record = json.loads((tmp_path / "runs/latest/verdict.json").read_text())
+    assert "search-ended-early" in [hint["code"] for hint in record["coded_hints"]]
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_the_demo_of_the_readme_is_valid_and_finds_its_injected_bug(installation, tmp_path):
+    readme = (DOCS.parent / "README.md").read_text("utf-8")
+    follow(readme[: readme.index(README_EXAMPLE)], tmp_path, installation.variables(tmp_path))
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_harness_finds_the_bug_in_the_tutorial_on_protocols(installation, tmp_path):
+    if obstacle := private_network.describe_obstacle():
+        pytest.skip(obstacle)
+    follow((DOCS / "conformance/own_protocol.md").read_text("utf-8"), tmp_path, installation.variables(tmp_path))
+
+
+@pytest.mark.long
+def test_faults_tutorial_works_without_the_pth_file_next_to_modules_of_a_user(installation, tmp_path):
+    write_files(tmp_path, USER_MODULES)
+    variables = installation.variables_as_target(tmp_path, tmp_path)
+    demo, other_sections = FAULTS_TUTORIAL.read_text("utf-8").split("## Catch a bug")
+
+    def telegraft(line):
+        command = ["python", "-m", "telegraft.impl", *line.split(), "--json"]
+        return json.loads(subprocess.check_output(command, cwd=tmp_path, env=variables))
+
+    follow(demo.replace("$ telegraft demo", "$ telegraft demo --trace"), tmp_path, variables)
+    record = json.loads((tmp_path / "runs/latest/verdict.json").read_text())
+    assert (record["verdict"], record["seed"]) == ("valid", 1)
+    assert_demo_is_recorded(record, tmp_path)
+
+    checked = telegraft("check runs/latest/history.jsonl --model chat")
+    assert (checked["verdict"], checked["coverage"]) == ("valid", record["coverage"])
+    assert telegraft("model trace runs/latest")["committed"] > 50
+
+    follow(other_sections, tmp_path, variables)
+
+
+def assert_demo_is_recorded(record, cwd):
+    assert record["history_verdict"] == "valid"
+    assert record["crashes"] == record["problems"] == []
+    assert sum(record["faults"].values()) >= 2
+    assert sum(counts["ok"] for counts in record["operations"].values()) > 20
+    assert {"leader_changes", "check_s"} <= record.keys()
+    assert all(record["coverage"][name]["checked"] for name in ("Send", "ListBans", "CloseAccount", "UseSession"))
+
+    run_dir = cwd / record["run_dir"]
+    assert (cwd / "runs/latest").resolve() == run_dir.resolve()
+    for name in ("history.jsonl", "schedule.json", "params.json", "replay.txt"):
+        assert (run_dir / name).stat().st_size > 0, name
+    assert {path.name for path in (run_dir / "nodes").glob("*.log")} == {"1.log", "2.log", "3.log"}
+    assert "ListBans" in (run_dir / "report.html").read_text()
+
+
+@pytest.mark.long
+@pytest.mark.skipif(shutil.which("curl") is None, reason="the HTTP guide needs curl (Debian: apt install curl)")
+def test_requests_of_the_http_guide_get_the_shown_responses(installation, tmp_path):
+    # The later pages continue the session of the first.
+    names = ("http_api", "timeline", "subscriptions", "http_protocol", "files", "accounts")
+    guide = "\n".join((DOCS / f"chat/{name}.md").read_text("utf-8") for name in names)
+    follow(on_free_ports(guide), tmp_path, installation.variables() | {"TMPDIR": str(tmp_path)})
+
+
+@pytest.mark.parametrize(
+    ("session", "message"),
+    [
+        ("$ echo invalid\nvalid ...", "printed"),
+        ("$ false", "exited with 1"),
+        ("$ true\n$ echo $?\n1", "printed"),
+        ("$ echo failed &\nready", "printed"),
+        ("true", "no commands"),
+    ],
+)
+def test_page_with_a_wrong_result_fails(session, message, tmp_path):
+    with pytest.raises(AssertionError, match=message):
+        follow(f"```console\n{session}\n```\n", tmp_path)
+
+
+SAMPLE = """Save this as `server.sh`:
+
+```sh
+echo $$ > pid; echo ready; exec sleep 60
+```
+
+```console
+$ sh server.sh &
+ready
+$ DRINK=\\
+tea
+$ cat <<EOF
+green $DRINK.
+and milk
+EOF
+... tea.
+...
+$ echo "4,757 distinct states, 262 in the queue, depth 23"; echo valid
+valid
+$ (exit 3)
+$ echo $?
+3
+```
+"""
+
+
+def test_session_keeps_its_state_between_commands_and_stops_its_jobs(tmp_path):
+    follow(SAMPLE, tmp_path)
+    with pytest.raises(ProcessLookupError):
+        os.kill(int((tmp_path / "pid").read_text()), 0)
