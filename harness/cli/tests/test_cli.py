@@ -11,13 +11,12 @@ import trio
 import typer
 from typer.testing import CliRunner
 
-from telegraft.harness import cli
 from telegraft.harness.chat.day.params import DayParams
 from telegraft.harness.chat.day.run import DayRun
 from telegraft.harness.chat.demo import guest_chat
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.run import ChatRun
-from telegraft.harness.cli import register
+from telegraft.harness.cli import demo, register, replay, run
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.params.base import DEFAULT_FAULTS
 from telegraft.harness.run import run_setup
@@ -97,7 +96,7 @@ def test_a_replay_uses_the_run_kind_of_the_folder(
         asked.append(((given[0], given[2]), run_setup.run_class(given[0])))
         return 0
 
-    monkeypatch.setattr(cli, "execute_run", execute_run)
+    monkeypatch.setattr(replay, "execute_run", execute_run)
     folder = create(tmp_path, params, draw_schedule(params)).path
     assert runner.invoke(app, ["harness", "replay", str(folder), "--out", str(tmp_path)]).exit_code == 0
     assert asked == [((params, tmp_path), kind)]
@@ -118,7 +117,7 @@ def test_ctrl_c_after_the_verdict_is_not_a_failure(tmp_path, monkeypatch):
             await trio.sleep_forever()
 
     monkeypatch.setattr(guest_chat, "restart_for_guests", restart_for_guests)
-    cli._restart_for_guests(tmp_path)
+    demo._restart_for_guests(tmp_path)
 
 
 @pytest.mark.parametrize("mistake", ["--out file", "--system missing.py", "--faults kil", "--duration soon"])
@@ -155,7 +154,7 @@ def test_a_replay_runs_the_recorded_schedule(tmp_path: Path, monkeypatch: pytest
 
 def test_the_options_that_shape_faults_reach_the_run_and_its_replay_command(tmp_path, monkeypatch):
     seen = []
-    monkeypatch.setattr(cli, "execute_run", lambda params, *_, **__: seen.append(params) or 0)
+    monkeypatch.setattr(run, "execute_run", lambda params, *_, **__: seen.append(params) or 0)
     options = "--targets leader,all --fault-duration 0.5..4 --unsynced-loss random --file-system ext4"
     assert runner.invoke(app, ["harness", "run", *options.split()]).exit_code == 0
     assert runner.invoke(app, seen[0].replay_command(tmp_path).split()[1:]).exit_code == 0

@@ -1,0 +1,40 @@
+"""``telegraft harness report``: writes the HTML report of a saved run or campaign again."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+import typer
+
+from telegraft.impl.cli.options import JsonOption
+from telegraft.impl.runtime.output import print_error
+
+RunDir = Annotated[Path, typer.Argument(help="The folder of a run, for example runs/latest.")]
+
+
+def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
+    """Regenerate a run's report.html from its history and verdict.
+
+    Examples:
+        telegraft harness report runs/latest
+    """
+    from telegraft.harness.report import ReportError, write_report
+    from telegraft.harness.saved_runs.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
+
+    try:
+        if is_simulated(run_dir):
+            from telegraft.harness.simulation.campaign import report
+
+            path = report.write_report(run_dir)
+        elif os.path.isfile(run_dir / CAMPAIGN_FILE):
+            from telegraft.harness.campaign.real import report as campaign_report
+
+            path = campaign_report.write_report(run_dir)
+        else:
+            path = write_report(run_dir)
+    except (ReportError, NotARunFolder, OSError) as error:
+        raise typer.Exit(print_error(error)) from None
+    typer.echo(msgspec.json.encode({"report": str(path)}).decode() if json else str(path))
