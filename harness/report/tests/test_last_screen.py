@@ -12,7 +12,7 @@ import pytest
 from rich.console import Console
 
 from linearizability.checker import _valid_reason
-from telegraft.harness.cli import recorded_result
+from telegraft.harness.cli.replay import recorded_result
 from telegraft.harness.report.scope import scope_of
 from telegraft.harness.report.summary import details_text, headline_text, show
 from telegraft.harness.saved_runs.tests.saved_results import saved_result

@@ -10,7 +10,7 @@ import typer
 from typer.core import TyperGroup
 
 from telegraft.dev.reference.commands import contexts
-from telegraft.harness.bench.cli import CheckPart
+from telegraft.harness.bench.cli.check import CheckPart
 from telegraft.harness.bench.load.registry import WORKLOADS
 from telegraft.impl.cli.help import help_page
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from telegraft.harness.bench import processes
-from telegraft.harness.bench.cli import show_loads
+from telegraft.harness.bench.cli.output import show_loads
 from telegraft.harness.bench.framework import BenchmarkError
 from telegraft.harness.bench.load import cluster, runner, system_comparison, systems, targets
 from telegraft.harness.bench.load.cluster import Counters, Endpoints
