@@ -1,6 +1,23 @@
-"""The maintainers' tools: generators of checked-in files, mutation testing, browser checks and the nightly run.
+"""The maintainers' tools. They need a checkout, are not installed, and nothing that is installed may import them.
 
-They need a checkout, and are not installed.
+``nightly``
+    ``make nightly``, which also runs ``mutation`` and ``api_fuzzing``.
+``changed_tests``
+    ``make test-changed``, which selects the tests that a change can reach.
+``mutation``
+    ``make mutation``, which measures how many injected changes the tests detect.
+``browser``
+    ``make test-browser``, which tests the web UI in Chromium.
+``reference``
+    ``make generate``, which writes the pages in ``docs/reference``.
+``compatibility``
+    The records of released formats and data, and the rolling upgrade from the last release.
+``api_fuzzing``
+    Fuzzes the HTTP API against its OpenAPI description.
+``seed_search``, ``typed_usage``
+    A helper for tests that need a seed with a certain event, and uses of the public API for mypy to check.
+
+``tests`` also covers the Makefile, the workflows and the root ``conftest.py``.
 """
 
 # With the checkout on the import path, the folder's own name would load a second copy of every module.

@@ -1,1 +1,4 @@
-"""The tests that ``telegraft.dev.browser.check`` runs: scripted walkthroughs, and seeded random sessions."""
+"""Tests the web UI in Chromium, with scripted walkthroughs and seeded random sessions: ``make test-browser``.
+
+Start with ``check``, the command. ``user`` drives one window, and ``page_load`` is a benchmark with its own command.
+"""

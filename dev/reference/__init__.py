@@ -1,1 +1,1 @@
-"""The generated part of each page in ``docs/reference``; see ``telegraft.dev.reference.generate``."""
+"""Generates the pages in ``docs/reference`` from the code. Start with ``generate``, which lists them."""

@@ -1,4 +1,4 @@
-"""Command line of the random Raft simulations (campaigns): replays one seed step by step, or runs many seeds.
+"""The command line of ``__main__`` and ``lockstep``: replays one seed of a campaign step by step, or runs many seeds.
 
 Exit codes: 0 valid, 1 an invariant is violated, 2 usage error, 3 the run crashed.
 """
@@ -16,8 +16,6 @@ from itertools import product
 from linearizability.verdict import EXIT_CODES
 from telegraft.impl.raft.core import Core
 from telegraft.model_checks.raft_cores.campaigns.faults import Campaign
-from telegraft.model_checks.raft_cores.campaigns.registry import CAMPAIGNS
-from telegraft.model_checks.raft_cores.contract import ContractCore
 from telegraft.model_checks.raft_cores.invariants import Violation
 
 
@@ -58,7 +56,3 @@ def run_all(
             traceback.print_exc()
             return {"verdict": "unknown", "reason": f"the run crashed: {error!r}", "failed_command": command}
     return {"verdict": "valid", "reason": f"all invariants hold; reached: {dict(sorted(reached.items()))}"}
-
-
-if __name__ == "__main__":
-    main(CAMPAIGNS, ContractCore)

@@ -1,6 +1,6 @@
 """Runs the random simulations of the Raft core, and checks that the specification allows each step of the core.
 
-The seeds and fault profiles are those of ``telegraft.model_checks.raft_cores``, in a ``LockstepWorld``.
+The seeds and fault profiles are those of ``campaigns``, in a ``LockstepWorld``.
 
 A failing run prints the command that replays its seed, with every action and the resulting states::
 

@@ -1,0 +1,1 @@
+"""Tests that apply to all commands of ``telegraft``: their help, messages, child processes and smoke runs."""

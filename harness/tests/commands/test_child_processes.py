@@ -14,13 +14,13 @@ from telegraft.impl.cli.dev_cluster import node_command
 pytestmark = pytest.mark.long
 
 ROOT = Path(__file__).resolve().parents[3]
-ROOMS = ("spec", "impl", "linearizability", "model_checks", "harness")
+PACKAGES = ("spec", "impl", "linearizability", "model_checks", "harness", "dev")
 
 
 def test_every_python_that_is_started_leaves_the_current_folder_out_of_its_path() -> None:
     """``-P``, or ``-I``, which includes it: without them, ``-m`` and ``-c`` import from the current folder first."""
     started, unsafe = 0, []
-    for path in sorted(path for room in ROOMS for path in (ROOT / room).rglob("*.py")):
+    for path in sorted(path for package in PACKAGES for path in (ROOT / package).rglob("*.py")):
         for option in re.findall(r"\[\s*sys\.executable,\s*(.*?),", path.read_text(encoding="utf-8")):
             started += 1
             if option not in ('"-P"', '"-I"'):

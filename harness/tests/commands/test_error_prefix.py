@@ -15,7 +15,7 @@ from telegraft.impl.cli.app import build
 from telegraft.impl.runtime.output import ERROR_PREFIX
 
 ROOT = Path(__file__).resolve().parents[3]
-PACKAGES = ("harness", "impl", "linearizability", "model_checks", "spec")
+PACKAGES = ("dev", "harness", "impl", "linearizability", "model_checks", "spec")
 
 OTHER_PREFIX = re.compile(r"""["}](telegraft|Error|ERROR|fatal): """)
 

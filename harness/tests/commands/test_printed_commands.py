@@ -13,7 +13,7 @@ from telegraft.impl.cli.connection_hints import connection_instructions
 from telegraft.impl.storage.errors import QuarantineInterrupted
 
 ROOT = Path(__file__).resolve().parents[3]
-PACKAGES = ("impl", "harness", "linearizability", "model_checks", "spec")
+PACKAGES = ("impl", "harness", "linearizability", "model_checks", "spec", "dev")
 
 COMMAND = re.compile(r"(?:telegraft [a-z]+|python -m|export [A-Z{])[^`;,\n]*")
 """A command in a message, up to the punctuation that ends it."""

@@ -15,8 +15,8 @@ that were made private with more members than one step handles, which gives them
 
 ``format_4`` is the cluster into which commit 334882a4 restored the backup of ``format_3``, and a backup of that.
 
-``telegraft.dev.compatibility.released_data`` has recorded the later formats, each with the commit that released it. They
-add ``retries``, writes with their stored responses, and ``later_writes``, which use stored tokens, codes and
+``telegraft.dev.compatibility.released_data`` has recorded the later formats, each with the commit that released it.
+They add ``retries``, writes with their stored responses, and ``later_writes``, which use stored tokens, codes and
 invitations. From format 10 on, ``safety_copies`` is what each node listed in its status.
 """
 

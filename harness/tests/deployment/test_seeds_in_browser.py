@@ -44,4 +44,4 @@ def test_an_injected_bug_is_reported_with_the_command_that_repeats_it(bug, capsy
     output = capsys.readouterr().out
     assert code == 1, output
     assert re.search(finding, output), output
-    assert f"browser_check --seeds {seed} --bug {bug}" in output
+    assert f"telegraft.dev.browser.check --seeds {seed} --bug {bug}" in output

@@ -1,0 +1,1 @@
+"""Tests of the wheel: its contents, dependencies, version and types."""

@@ -12,7 +12,7 @@ from packaging.utils import canonicalize_name
 from linearizability.tests.test_wheel import NEWER_STANDARD_MODULES
 from telegraft.harness.tests.installation import EXTRAS, REQUIRED, ROOT, distributions_for
 
-FOLDERS = ("spec", "impl", "model_checks", "linearizability", "harness", "src")
+FOLDERS = ("spec", "impl", "model_checks", "linearizability", "harness", "dev", "src")
 
 NOT_LIBRARIES = {*sys.stdlib_module_names, *NEWER_STANDARD_MODULES, "linearizability", "telegraft", "conftest"}
 

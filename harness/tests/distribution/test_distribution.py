@@ -15,13 +15,12 @@ pytestmark = pytest.mark.long
 
 LIBRARY = ROOT / "linearizability"
 
-PACKAGES = ("harness", "impl", "model_checks", "spec")
+PACKAGES = ("dev", "harness", "impl", "model_checks", "spec")
 
 NEEDS_A_LIBRARY = {
     "linearizability.pytest_plugin": "pytest",
     "telegraft.harness.bench.load.pysyncobj_node": "pysyncobj",
     "telegraft.harness.campaign.dask_cluster": "distributed",
-    "telegraft.dev.browser.session": "playwright",
     "telegraft.impl.chat.push.keys": "http_ece",
     "telegraft.impl.cli.push_key": "http_ece",
     "telegraft.model_checks.contracts.crosshair_analysis": "crosshair",
@@ -34,8 +33,13 @@ NEEDS_A_LIBRARY = {
 }
 """The modules that cannot be imported without an extra. A command calls ``missing_extra`` before it imports one."""
 
-TOOLS = {"api_fuzzing 1": "`dev` extra", "browser_check": "`browser` extra", "rolling_upgrade absent": "absent"}
-"""The maintainers' tools that work in an installation, and what each lacks in one without extras."""
+TOOLS = {
+    "api_fuzzing 1": "`dev` extra",
+    "browser.check": "`browser` extra",
+    "browser.page_load": "`browser` extra",
+    "compatibility.rolling_upgrade absent": "absent",
+}
+"""The maintainers' tools that need more than a checkout, and what each lacks in an environment without extras."""
 
 
 @pytest.fixture(scope="module")
@@ -67,6 +71,10 @@ def test_the_wheel_has_two_packages_with_types_and_without_tests(wheel: Path):
     assert [name for name in files if re.search(r"/tests/|/test_\w+\.py$|conftest", name)] == []
 
 
+def test_the_wheel_has_none_of_the_maintainers_tools(wheel: Path):
+    assert [name for name in files_of(wheel) if name.startswith("telegraft/dev/")] == []
+
+
 def test_every_installed_file_equals_the_one_that_the_tests_use(wheel: Path):
     with zipfile.ZipFile(wheel) as archive:
         installed = {name: archive.read(name) for name in files_of(wheel)}
@@ -90,7 +98,7 @@ def test_no_module_refers_to_one_that_the_wheel_leaves_out(sources: dict[str, st
     """This also covers imports inside of functions, and modules that run as child processes."""
     files = (file.relative_to(ROOT).as_posix() for package in PACKAGES for file in (ROOT / package).rglob("*.py"))
     left_out = {module_name(f"telegraft/{file}") for file in files} - set(map(module_name, sources))
-    assert {"telegraft.dev.mutation", "telegraft.dev.nightly"} <= left_out
+    assert {"telegraft.dev", "telegraft.dev.mutation", "telegraft.dev.nightly"} <= left_out
 
     for file, source in sources.items():
         named = set(re.findall(r"telegraft(?:\.\w+)+", source))
@@ -130,11 +138,10 @@ print(json.dumps(missing))
 
 
 @pytest.mark.nightly
-def test_every_tool_in_the_wheel_names_what_it_lacks(run, sources: dict[str, str]):
-    programs = {Path(file).stem for file, source in sources.items() if "/tools/" in file and '"__main__"' in source}
-    assert programs == {line.split()[0] for line in TOOLS}
+def test_the_tools_of_a_checkout_name_what_they_lack(run, installation, tmp_path: Path):
+    variables = installation.variables(tmp_path) | {"PYTHONPATH": str(ROOT / "src")}
     for line, lack in TOOLS.items():
-        assert lack in run("python", "-m", *f"telegraft.dev.{line}".split(), exit_codes=(2, 3))
+        assert lack in run("python", "-m", *f"telegraft.dev.{line}".split(), variables=variables, exit_codes=(2, 3))
 
 
 def test_the_wheel_has_every_page_of_the_manual(wheel: Path):

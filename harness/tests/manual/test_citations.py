@@ -14,7 +14,7 @@ from telegraft.impl.cli.manual import pages
 
 ROOT = Path(__file__).resolve().parents[3]
 PACKAGES = ("spec", "impl", "model_checks", "linearizability", "harness")
-FOR_MAINTAINERS = {"tests", "__pycache__"}
+NOT_INSTALLED = {"tests", "__pycache__"}
 
 PATH_IN_CHECKOUT = re.compile(r"(?<![\w/])docs/[\w/.]*|\w+/\w+\.md\b|\b(?:README|CONTRIBUTING)\.md")
 CITATION = re.compile(r"`telegraft\s+manual\s+([^`\s]+)")
@@ -30,7 +30,7 @@ def strings_in(source):
 def product_files():
     for package in PACKAGES:
         for folder, subfolders, names in os.walk(ROOT / package):
-            subfolders[:] = set(subfolders) - FOR_MAINTAINERS
+            subfolders[:] = set(subfolders) - NOT_INSTALLED
             yield from (Path(folder, name) for name in names if name != "pyproject.toml")
 
 

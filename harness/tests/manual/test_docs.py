@@ -30,7 +30,7 @@ PAGES = sorted((ROOT / "docs").rglob("*.md"))
 DOCUMENTS = (*sorted(ROOT.glob("*.md")), ROOT / "linearizability/README.md", *PAGES)
 TEXTS = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in DOCUMENTS}
 
-PACKAGES = ("spec", "impl", "model_checks", "linearizability", "harness")
+PACKAGES = ("spec", "impl", "model_checks", "linearizability", "harness", "dev")
 
 OTHER_VARIABLES = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIABLE, "TELEGRAFT_CORPORA"}
 """The environment variables that do not set an option of a node."""

@@ -1,0 +1,1 @@
+"""Tests of clusters of real nodes under operator commands, restarts and damage."""
