@@ -8,6 +8,7 @@ from typing import Any, get_args, get_origin
 from telegraft.dev.reference.declarations import attributes, docstring
 from telegraft.dev.reference.json_types import json_type
 from telegraft.dev.reference.markdown import from_docstring, table
+from telegraft.harness.verdict import doubts, hints, warnings  # noqa: F401 (importing them fills KINDS)
 from telegraft.harness.verdict import result_keys as keys
 from telegraft.harness.verdict.remarks import KINDS, Doubt, Hint, Remark, Suspicion
 from telegraft.harness.verdict.result_keys import ResultKeys

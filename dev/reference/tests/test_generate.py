@@ -1,6 +1,8 @@
 """The generated pages in ``docs/reference``."""
 
 import re
+import subprocess
+import sys
 from pkgutil import resolve_name
 from typing import Any, get_args
 
@@ -20,6 +22,13 @@ from telegraft.impl.runtime.config import NodeConfig
 def test_generated_pages_match_the_code():
     stale = [page for page in PAGES if (FOLDER / page).read_text(encoding="utf-8") != current_text(page)]
     assert stale == [], "run: make generate"
+
+
+@pytest.mark.long
+def test_the_verdict_page_does_not_depend_on_what_other_tests_have_imported():
+    program = "from telegraft.dev.reference.generate import current_text; print(current_text('verdict.md'), end='')"
+    generated = subprocess.check_output([sys.executable, "-P", "-c", program], encoding="utf-8")
+    assert generated == (FOLDER / "verdict.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize("path", INTERNAL_MEMBERS)
