@@ -1,4 +1,4 @@
-"""Implements the commands that run and shrink campaigns of real runs. ``harness/cli/__init__.py`` declares their options."""
+"""Implements the commands that run and shrink campaigns of real runs. ``harness/cli`` declares their options."""
 
 from __future__ import annotations
 

@@ -210,7 +210,7 @@ def test_import_path_that_leaves_the_checkout_is_announced(ci, laptop, capfd):
     "imports", ["from shop import Shop as Base", "module = import_file({!r}, 'shop')\nservice = module.service"]
 )
 def test_released_wrapper_imports_from_the_local_checkout(ci, laptop, monkeypatch, imports, is_moved):
-    telegraft = Path(cli.__file__).resolve().parents[1]
+    telegraft = Path(cli.__file__).resolve().parents[2]
     paths = [str(ci), str(ci / "checks"), "/opt/lib/python3.11", str(telegraft)]
     text = f"sys.path += [path for path in {paths} if path not in sys.path]\n{imports.format(str(ci / FILE))}\n"
     file = ci / "runs/adapters" / blake2b(text.encode(), digest_size=6).hexdigest() / "Shop.py"
@@ -267,7 +267,7 @@ def replayed(laptop, monkeypatch, tmp_path):
 
         runs = []
         monkeypatch.chdir(laptop)
-        monkeypatch.setattr(cli, "execute_run", lambda params, *_, **__: runs.append(params) or 0)
+        monkeypatch.setattr(cli.replay, "execute_run", lambda params, *_, **__: runs.append(params) or 0)
         result = CliRunner().invoke(cli.harness_app, ["replay", "run"])
         assert result.exit_code == 0, result.output
         return runs[0]

@@ -56,7 +56,7 @@ def system(tmp_path):
 @pytest.fixture
 def single_run(monkeypatch):
     runs = []
-    monkeypatch.setattr(cli, "execute_run", lambda params, *_, **__: runs.append(params) or 0)
+    monkeypatch.setattr(cli.run, "execute_run", lambda params, *_, **__: runs.append(params) or 0)
 
     def parse(*options):
         result = CliRunner().invoke(cli.harness_app, ["run", *options])

@@ -16,7 +16,7 @@ from telegraft.harness.systems.tests.scripted_system import SMALL
 def parse(tmp_path, monkeypatch):
     """Return a function that gives the parameters of the run, or else the error."""
     runs = []
-    monkeypatch.setattr(cli, "execute_run", lambda params, *rest, **options: runs.append(params) or 0)
+    monkeypatch.setattr(cli.run, "execute_run", lambda params, *rest, **options: runs.append(params) or 0)
     monkeypatch.chdir(tmp_path)
     for family in ("kill", "pause"):
         (tmp_path / f"{family}.json").write_text(json.dumps([{"family": family, "nodes": [3]}]))
@@ -57,7 +57,7 @@ def test_command_that_repeats_a_campaign_keeps_the_number_of_nodes(parse, monkey
         commands.append(campaign_command(context, range(1, 3)))
         raise typer.BadParameter("not run")
 
-    monkeypatch.setattr(cli, "execute_run", execute_run)
+    monkeypatch.setattr(cli.run, "execute_run", execute_run)
     parse(f"--faults crash-images {options}")
     assert ("--nodes 3" in commands[0]) == bool(options)
 

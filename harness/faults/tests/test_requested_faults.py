@@ -38,7 +38,7 @@ QUORUM = ("kill", "pause", "partition")
 def parsed(monkeypatch):
     """The parameters that `harness run` makes of its arguments."""
     seen = []
-    monkeypatch.setattr(cli, "execute_run", lambda params, *_, **__: seen.append(params) or 0)
+    monkeypatch.setattr(cli.run, "execute_run", lambda params, *_, **__: seen.append(params) or 0)
 
     def parse(arguments):
         result = CliRunner().invoke(cli.harness_app, ["run", *arguments])

@@ -104,7 +104,7 @@ def test_unsupported_run_options_are_rejected(system, model, options, faults, ou
     ],
 )
 def test_an_option_that_would_have_no_effect_is_refused(chosen, option, output, monkeypatch):
-    monkeypatch.setattr(cli, "execute_run", lambda *_, **__: 0)
+    monkeypatch.setattr(cli.run, "execute_run", lambda *_, **__: 0)
     result = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"}).invoke(harness_app, ["run", *chosen])
     assert result.exit_code == 2
     assert f"error: invalid value for {option}" in result.output
@@ -126,7 +126,7 @@ def test_an_option_that_would_have_no_effect_is_refused(chosen, option, output, 
     ],
 )
 def test_faults_that_were_asked_for_are_injected_or_rejected(chosen, ends, monkeypatch):
-    monkeypatch.setattr(cli, "execute_run", lambda params, *_, **__: print("ran with", ", ".join(params.faults)))
+    monkeypatch.setattr(cli.run, "execute_run", lambda params, *_, **__: print("ran with", ", ".join(params.faults)))
     runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})
     output = runner.invoke(harness_app, ["run", "--system", str(SMALL), *chosen]).output
     assert f"{ends}\n" in output or f"{ends}; expected any of kill, pause, partition, client-link" in output
