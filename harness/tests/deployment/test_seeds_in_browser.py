@@ -4,8 +4,8 @@ import re
 
 import pytest
 
+from telegraft.dev.browser.check import main
 from telegraft.dev.browser.patches import BUGS
-from telegraft.dev.browser_check import main
 from telegraft.harness.tests.deployment.programs import program
 
 pytestmark = pytest.mark.deploy
@@ -44,4 +44,4 @@ def test_an_injected_bug_is_reported_with_the_command_that_repeats_it(bug, capsy
     output = capsys.readouterr().out
     assert code == 1, output
     assert re.search(finding, output), output
-    assert f"browser_check --seeds {seed} --bug {bug}" in output
+    assert f"telegraft.dev.browser.check --seeds {seed} --bug {bug}" in output
