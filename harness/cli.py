@@ -811,8 +811,8 @@ def execute_run(
     from linearizability.display.output import OutputLost, writing_to
     from telegraft.harness.report.summary import details_text, headline_text, show
     from telegraft.harness.run.display import LiveDisplay, PlainLines
+    from telegraft.harness.run.phases import run
     from telegraft.harness.run.run_setup import enter_network, run_class
-    from telegraft.harness.run.runner import run
     from telegraft.harness.systems.registry import SystemUnusable
     from telegraft.harness.verdict.remarks import Command
 

@@ -42,7 +42,7 @@ from telegraft.harness.message import suffixed
 from telegraft.harness.params.base import Params
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.node_status import NodeView, StatusObserver
-from telegraft.harness.run.runner import Run
+from telegraft.harness.run.phases import Run
 from telegraft.harness.saved_runs.run_folder import RunFolder, saving_evidence
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings, SanityRow, success_row

@@ -22,7 +22,7 @@ import httpx2
 import trio
 
 from telegraft.harness.chat.cluster import SEGMENT_BYTES, Cluster, Node, format_address, node_command, prepare_node
-from telegraft.harness.run.cluster import prepare as prepare_system
+from telegraft.harness.run.system_cluster import prepare as prepare_system
 from telegraft.harness.systems.http_pool import HttpPool
 from telegraft.harness.systems.system import HOST, Capabilities, NotDone, Site, System
 from telegraft.impl.chat.out_of_process.server import address_of
@@ -273,7 +273,7 @@ async def prepare(
     """Create a Telegraft cluster with dedicated proxies, without starting it.
 
     See ``NodeSettings`` for the arguments; ``instruments`` are passed to
-    ``telegraft.harness.run.cluster.prepare``."""
+    ``telegraft.harness.run.system_cluster.prepare``."""
     system = Chat()
     system.settings = NodeSettings(name, bug, options or {}, secured, out_of_process_node, folder_per_node=False)
     cluster = await prepare_system(system, directory, nodes, dedicated_proxies=True, **instruments)

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeAlias, TypeVar, cast
 
-from telegraft.harness.checks.commands.request_copier import RequestCopier
+from telegraft.harness.checks.request_copier import RequestCopier
 from telegraft.harness.cluster.node import SupervisedNode
-from telegraft.harness.run.cluster import SystemCluster
-from telegraft.harness.run.runner import Run
+from telegraft.harness.run.phases import Run
+from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.run.system_params import SystemParams
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.systems.system import System

@@ -28,7 +28,7 @@ from telegraft.harness.crash_images.recovery.cluster_recovery import ClusterReco
 from telegraft.harness.crash_images.recovery.recovery_clients import RecoveryClients
 from telegraft.harness.crash_images.recovery.start_nodes import Recovery
 from telegraft.harness.crash_images.search import Search
-from telegraft.harness.crash_images.starts import Starts
+from telegraft.harness.crash_images.start_fault_search import Starts
 from telegraft.harness.crash_images.trials import Trial, Trials, Undecided
 from telegraft.harness.faults.episodes import is_episode
 from telegraft.harness.faults.families.crash_images import CrashImages as Family
@@ -36,8 +36,8 @@ from telegraft.harness.faults.families.start_errors import StartErrors
 from telegraft.harness.faults.ledger import Entry
 from telegraft.harness.message import as_message, joined
 from telegraft.harness.report.crash_findings import FOLDER, announcement, coverage, progress
-from telegraft.harness.run.cluster import SystemCluster
 from telegraft.harness.run.disk_findings import printable
+from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.verdict import start_faults
 from telegraft.harness.verdict.checker_process import HistoryCheck

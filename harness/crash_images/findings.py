@@ -11,17 +11,17 @@ from pathlib import Path
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.report.formatting import shortened
 from telegraft.harness.checks.check import Context
-from telegraft.harness.checks.history.history_calls import contradiction_lines
 from telegraft.harness.checks.history.lost_writes import COLLECTIONS, lost_writes
+from telegraft.harness.checks.history_calls import contradiction_lines
 from telegraft.harness.cluster.fault_interface import FaultUnsupported
 from telegraft.harness.cluster.log_errors import exception_line
 from telegraft.harness.cluster.topology import list_nodes
 from telegraft.harness.cluster.tracer.messages import LostFile, Restore, Take
 from telegraft.harness.crash_images.cluster_disks import late_members
-from telegraft.harness.crash_images.cluster_launch import ClusterLaunch
 from telegraft.harness.crash_images.faulty_start import FaultyStart
 from telegraft.harness.crash_images.grouping import LOSSES, anomaly_of
-from telegraft.harness.crash_images.start_script import SCRIPT, Launch, launch_of, launch_of_cluster
+from telegraft.harness.crash_images.reproduction.cluster_script import ClusterLaunch
+from telegraft.harness.crash_images.reproduction.start_script import SCRIPT, Launch, launch_of, launch_of_cluster
 from telegraft.harness.crash_images.trials import Trial, Trials
 from telegraft.harness.report.crash_findings import FOLDER
 from telegraft.harness.run.disk_findings import describe_files, name_files, printable

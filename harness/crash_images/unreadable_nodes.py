@@ -21,7 +21,7 @@ import msgspec
 import trio
 
 from telegraft.harness.checks.check import Check, Context
-from telegraft.harness.checks.history.history_calls import recorded_calls, recorded_faults
+from telegraft.harness.checks.history_calls import recorded_calls, recorded_faults
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.crash_images.recovery.start_nodes import Recovery, Symptom, is_refusal
 from telegraft.harness.crash_images.recovery.stuck_members import StuckMembers

@@ -48,7 +48,7 @@ class FaultMissed(Exception):
 
 
 class Chain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What follows the kill of one node; see ``telegraft.harness.faults.families.chain``."""
+    """What follows the kill of one node; see ``telegraft.harness.faults.chain``."""
 
     source: ChainFault = "kill"  # what happens to the peer from which the node was copying
     after_bytes: Count = 2048  # the node is killed again once one peer has sent it this much more than any other

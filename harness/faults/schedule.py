@@ -10,7 +10,7 @@ minimum. The verdict names the families that did not fit.
 
 With ``--system``, one slot kills all nodes, which exposes writes that were acknowledged before they were durable.
 If the run has the family ``power-loss``, that slot is one of its faults. Some kills of one node begin a chain
-(``telegraft.harness.faults.families.chain``), and may then hit a follower instead of the leader.
+(``telegraft.harness.faults.chain``), and may then hit a follower instead of the leader.
 
 A system with tiers needs other faults, which ``telegraft.harness.faults.tier_schedule`` places. With only
 ``crash-images``, a cluster gets those of ``telegraft.harness.faults.episodes``.
@@ -25,8 +25,8 @@ from dataclasses import asdict, replace
 
 import msgspec
 
+from telegraft.harness.faults.chain import draw_chain
 from telegraft.harness.faults.episodes import plan_episodes
-from telegraft.harness.faults.families.chain import draw_chain
 from telegraft.harness.faults.families.kill import Kill, draw_crashes
 from telegraft.harness.faults.family import Draw, FaultPlan, Track
 from telegraft.harness.faults.journal_timer import with_timers

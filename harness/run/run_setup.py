@@ -18,13 +18,13 @@ from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.workloads.words import words_of
 
 if TYPE_CHECKING:
-    from telegraft.harness.run.runner import Run
+    from telegraft.harness.run.phases import Run
 
 RUN_CLASSES = {
     "run": "telegraft.harness.chat.run:ChatRun",
     "state-machine": "telegraft.harness.chat.plugin_run:PluginRun",
     "day": "telegraft.harness.chat.day.run:DayRun",
-    "system": "telegraft.harness.system_run:SystemRun",
+    "system": "telegraft.harness.system_runs.system_run:SystemRun",
 }
 """By ``Params.kind``. They are named, so that a test of another system imports nothing of the chat."""
 

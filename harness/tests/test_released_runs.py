@@ -28,7 +28,7 @@ EXIT_CODES = {"valid": 0, "invalid": 1, "unknown": 3}
 
 REPLAY_WITHOUT_NODES = """
 from telegraft.impl.__main__ import main
-from telegraft.harness.run.runner import Run
+from telegraft.harness.run.phases import Run
 
 async def start_nothing(run):
     pass

@@ -66,7 +66,7 @@ KEY_CHECKS = [
     "telegraft.harness.checks.setup.initial_data:EmptyKeys",
     "telegraft.harness.checks.setup.health_check:HealthCheck",
 ]
-VALUE_CHECKS = [*KEY_CHECKS, "telegraft.harness.checks.history.read_values:WrittenValues"]
+VALUE_CHECKS = [*KEY_CHECKS, "telegraft.harness.checks.setup.read_values:WrittenValues"]
 
 
 def _overrides(workload: Workload, base: type[Workload], name: str) -> bool:

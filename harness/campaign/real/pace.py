@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from statistics import mean, median
 
 from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
-from telegraft.harness.faults.families.chain import longest_chain_s
+from telegraft.harness.faults.chain import longest_chain_s
 from telegraft.harness.faults.families.kill import REPEAT_S, longest_aiming_s
 from telegraft.harness.faults.schedule import draw_schedule
 

@@ -34,8 +34,8 @@ from telegraft.harness.message import prefixed
 from telegraft.harness.params.base import Params
 from telegraft.harness.report.crash_findings import FOLDER
 from telegraft.harness.run.display import Display
+from telegraft.harness.run.phases import FAILURES_SHOWN_AFTER, run
 from telegraft.harness.run.run_setup import enter_network, run_class
-from telegraft.harness.run.runner import FAILURES_SHOWN_AFTER, run
 from telegraft.harness.verdict.doubts import NeverSucceeded
 from telegraft.harness.verdict.remarks import HARNESS_RUN
 from telegraft.harness.verdict.result import Result
@@ -99,7 +99,7 @@ def run_plans(
 
 
 def warm_up() -> None:
-    import_module("telegraft.harness.system_run")
+    import_module("telegraft.harness.system_runs.system_run")
 
 
 FORK_SERVER = ForkServer(warm_up)

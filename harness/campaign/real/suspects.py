@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from telegraft.harness.campaign.real.processes import RunOutcome
 from telegraft.harness.checks.history.lost_writes import likeliest_kill_s
-from telegraft.harness.faults.families.chain import STEP
+from telegraft.harness.faults.chain import STEP
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.params.base import Params

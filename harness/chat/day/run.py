@@ -1,6 +1,6 @@
 """Executes the scripted day phase by phase under client load, and records each phase's outcome.
 
-It uses the clients, recorder and oracle of a normal run (``telegraft.harness.run.runner``), but a script replaces the
+It uses the clients, recorder and oracle of a normal run (``telegraft.harness.run.phases``), but a script replaces the
 fault schedule, and extra chats are filled with data that is audited at the end.
 
 Each phase reports its longest gap between successful writes. Under constant load, a long gap means that the cluster was

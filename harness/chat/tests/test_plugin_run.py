@@ -19,11 +19,11 @@ from telegraft.harness.chat.params import PluginParams
 from telegraft.harness.chat.plugin_run import KeyValueCaller
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.run.run_setup import with_local_code
-from telegraft.harness.run.tests.sample_findings import all_tested
 from telegraft.harness.saved_runs.run_folder import create, load_params
 from telegraft.harness.saved_runs.user_code import CodeFinder
 from telegraft.harness.verdict.checker_process import HistoryCheck, check_history
 from telegraft.harness.verdict.decide import Findings, decide, sanity_rows, violations_in
+from telegraft.harness.verdict.tests.sample_findings import all_tested
 from telegraft.harness.verdict.violations import ReplicasDiffer
 from telegraft.harness.workloads.built_in_workloads import MIXES
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload

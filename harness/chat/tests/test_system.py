@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from telegraft.harness.chat.params import ChatParams
-from telegraft.harness.run.cluster import prepare
+from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.run.system_params import SYSTEM_FAULTS, params_for
 from telegraft.harness.systems.registry import load
 

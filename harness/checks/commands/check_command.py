@@ -25,7 +25,7 @@ from linearizability.report.formatting import NS_PER_S, plural
 from linearizability.report.headline import faults_during, listed_faults
 from telegraft.harness.checks.check import Context, Found, ServiceCheck
 from telegraft.harness.checks.commands.check_calls import CheckCall, FaultExcuses
-from telegraft.harness.checks.history.history_calls import recorded_faults
+from telegraft.harness.checks.history_calls import recorded_faults
 from telegraft.harness.message import joined
 from telegraft.harness.systems.adapter_calls import AdaptiveLimit
 from telegraft.harness.systems.service.commands import Call

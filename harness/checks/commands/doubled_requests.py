@@ -8,8 +8,8 @@ from contextlib import ExitStack
 
 from telegraft.harness.checks.check import Context, Found, ServiceCheck
 from telegraft.harness.checks.commands.check_command import CheckCommand
-from telegraft.harness.checks.commands.request_copier import NO_RESPONSE, Copy, RequestCopier
-from telegraft.harness.run.cluster import SystemCluster
+from telegraft.harness.checks.request_copier import NO_RESPONSE, Copy, RequestCopier
+from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.verdict import doubts, hints
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings

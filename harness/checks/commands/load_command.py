@@ -17,7 +17,7 @@ from telegraft.harness.checks.check import Context, Found, ServiceCheck
 from telegraft.harness.cluster.network.http_streams import ErrorResponses
 from telegraft.harness.cluster.network.links import Links
 from telegraft.harness.cluster.network.proxy import Direction, tapped
-from telegraft.harness.run.cluster import SystemCluster
+from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings

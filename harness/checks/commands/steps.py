@@ -18,7 +18,7 @@ from telegraft.harness.checks.check import Found, ServiceCheck
 from telegraft.harness.cluster.log_timestamps import Growth
 from telegraft.harness.cluster.step_log import FILE, MAX_BYTES, Gap, StepLog
 from telegraft.harness.message import joined
-from telegraft.harness.run.cluster import SystemCluster
+from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.service.node_program import number_in_tier, steps_file
 from telegraft.harness.systems.system import Site
 from telegraft.harness.verdict import doubts, warnings

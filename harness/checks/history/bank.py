@@ -16,7 +16,7 @@ from linearizability.models.balances import Money, parse_balances
 from linearizability.models.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
 from linearizability.values import literal, shorten
 from telegraft.harness.checks.check import Check, Found
-from telegraft.harness.checks.history.history_calls import recorded_calls
+from telegraft.harness.checks.history_calls import recorded_calls
 from telegraft.harness.message import as_message, joined, prefixed
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.service.adapter import DescribedService

@@ -14,7 +14,7 @@ from functools import cached_property
 from typing import Any
 
 from telegraft.harness.checks.check import Check, Context, Found
-from telegraft.harness.checks.history.history_calls import operations_at
+from telegraft.harness.checks.history_calls import operations_at
 from telegraft.harness.cluster.network.proxy import Link
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.systems.service.adapter import has_own_client

@@ -21,7 +21,7 @@ from linearizability import Operation, Outcome
 from linearizability.formats import jsonl
 from linearizability.values import as_value
 from telegraft.harness.checks.check import Context
-from telegraft.harness.checks.history.history_calls import quoted
+from telegraft.harness.checks.history_calls import quoted
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.violations import NON_DURABLE_READ
 from telegraft.harness.workloads.built_in_workloads import WORKLOADS

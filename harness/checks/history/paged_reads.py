@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from telegraft.harness.checks.check import Context, Found, ServiceCheck
-from telegraft.harness.checks.history.history_calls import recorded_calls
+from telegraft.harness.checks.history_calls import recorded_calls
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse

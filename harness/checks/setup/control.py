@@ -21,7 +21,7 @@ import trio
 
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from telegraft.harness.checks.check import Check, Found
-from telegraft.harness.checks.history.history_calls import contradiction_lines
+from telegraft.harness.checks.history_calls import contradiction_lines
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings

@@ -16,8 +16,8 @@ from typing import Any, NamedTuple, cast
 import trio
 
 from telegraft.harness.checks.check import Check, Context, Found
-from telegraft.harness.checks.history.history_calls import quoted
-from telegraft.harness.checks.history.read_values import WrittenValues
+from telegraft.harness.checks.history_calls import quoted
+from telegraft.harness.checks.setup.read_values import WrittenValues
 from telegraft.harness.checks.setup.shared_files import DataFiles
 from telegraft.harness.params.shape import KeyPool, Shape
 from telegraft.harness.systems.adapter_calls import SystemCaller

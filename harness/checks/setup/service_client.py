@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from telegraft.harness.checks.check import Found, ServiceCheck
-from telegraft.harness.checks.history.history_calls import operations_at
+from telegraft.harness.checks.history_calls import operations_at
 from telegraft.harness.systems.service.replies import READS
 from telegraft.harness.verdict import doubts, warnings
 from telegraft.harness.verdict.checker_process import HistoryCheck

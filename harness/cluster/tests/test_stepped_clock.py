@@ -20,7 +20,7 @@ from telegraft.harness.cluster.vdso import GO_MARK
 from telegraft.harness.faults.families.clock_step import STEPS_S
 from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.registry import FAMILIES
-from telegraft.harness.run.cluster import prepare
+from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.systems import System
 
 NEAR_S = 20

@@ -6,7 +6,7 @@ import stat
 import time
 
 from telegraft.harness.cluster.tracer.durability.power_loss import PowerLoss, wait_for_tick
-from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
+from telegraft.harness.cluster.tracer.files.open_file import OpenFile
 
 
 class Downtime:

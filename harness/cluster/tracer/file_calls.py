@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from telegraft.harness.cluster.tracer.durability.power_loss import PowerLoss, Sync
 from telegraft.harness.cluster.tracer.files import file_tree
+from telegraft.harness.cluster.tracer.files.open_file import OpenFile
 from telegraft.harness.cluster.tracer.system_calls import sync_calls
-from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
 from telegraft.harness.cluster.tracer.system_calls.ptrace import Call
 from telegraft.harness.cluster.tracer.system_calls.sync_calls import (
     NAME_CALLS,

@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from telegraft.harness.cluster.tracer.files.file_tree import EVENTS_DROPPED, FileId, Inotify
+from telegraft.harness.cluster.tracer.files.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from telegraft.harness.cluster.tracer.messages import UnjudgedFile
-from telegraft.harness.cluster.tracer.system_calls.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from telegraft.harness.cluster.tracer.system_calls.sync_calls import Name
 
 MAX_FILES = 10_000

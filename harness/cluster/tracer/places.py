@@ -21,8 +21,8 @@ from collections import defaultdict
 from pathlib import Path
 from typing import NamedTuple
 
+from telegraft.harness.cluster.tracer.files.open_file import OpenFile
 from telegraft.harness.cluster.tracer.system_calls import aimed_calls, sync_calls
-from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
 from telegraft.harness.cluster.tracer.system_calls.ptrace import Call
 from telegraft.harness.cluster.tracer.system_calls.sync_calls import (
     NAME_CALLS,

@@ -32,7 +32,7 @@ from telegraft.harness.cluster.topology import list_nodes
 from telegraft.harness.crash_images.recovery import rejoining
 from telegraft.harness.crash_images.recovery.recovery_clients import RecoveryClients
 from telegraft.harness.crash_images.recovery.start_nodes import HEALTH_POLL_S, Recovery, Symptom, not_healthy, signature
-from telegraft.harness.run.cluster import SystemCluster
+from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.service.adapter import DescribedService
 
 FIRST_STALL_S = 5.0

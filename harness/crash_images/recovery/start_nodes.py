@@ -28,8 +28,8 @@ from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.crash_images.recovery.recovery_clients import RecoveryClients
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.cluster import SystemCluster
 from telegraft.harness.run.failed_restarts import exit_error, run_control, stop_quietly
+from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.adapter_calls import SystemCaller, call_adapter
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.workloads.checked_workload import CheckedWorkload

@@ -28,8 +28,8 @@ from telegraft.harness.crash_images.recovery import rejoining
 from telegraft.harness.crash_images.recovery.rejoining import Member, Rejoining
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.randomness import substream
-from telegraft.harness.run.cluster import SystemCluster
 from telegraft.harness.run.failed_restarts import describe_failure, run_control, stop_quietly
+from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.verdict.violations import REJOIN, FailedRestart

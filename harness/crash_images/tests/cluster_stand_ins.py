@@ -16,7 +16,7 @@ from telegraft.harness.cluster.tracer.crash_images import REAL_KILL
 from telegraft.harness.cluster.tracer.messages import Place, Takes, TracerSettings, TracerStatus
 from telegraft.harness.crash_images.check import CrashImages
 from telegraft.harness.crash_images.tests.stand_ins import PATIENCE_S, after_workload, take
-from telegraft.harness.run.cluster import SystemCluster
+from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.system import NotDone, Site
 from telegraft.harness.systems.tests.table_system import Table
 

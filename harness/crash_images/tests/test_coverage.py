@@ -9,7 +9,7 @@ from telegraft.harness.checks.tests.support import VALID, merged, outcome
 from telegraft.harness.crash_images import check as crash_images
 from telegraft.harness.crash_images import search, trials
 from telegraft.harness.crash_images.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, prepared, take
-from telegraft.harness.run.tests.records import sentences
+from telegraft.harness.report.tests.records import sentences
 from telegraft.harness.verdict.result_keys import CrashFinding
 
 pytestmark = pytest.mark.usefixtures("without_threads")

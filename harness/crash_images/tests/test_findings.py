@@ -9,7 +9,7 @@ import pytest
 from telegraft.harness.cluster.fault_interface import FaultUnsupported
 from telegraft.harness.cluster.tracer.messages import LostFile
 from telegraft.harness.crash_images import findings
-from telegraft.harness.crash_images.node_launch import Launch
+from telegraft.harness.crash_images.reproduction.node_script import Launch
 from telegraft.harness.crash_images.tests.stand_ins import Files, Store, prepared, take
 from telegraft.harness.report.crash_findings import FOLDER, shown_findings
 

@@ -9,8 +9,8 @@ import trio
 from telegraft.harness.checks.tests.support import check_of, cluster_of, record
 from telegraft.harness.crash_images import unreadable_nodes
 from telegraft.harness.crash_images.recovery.start_nodes import Symptom, is_refusal
-from telegraft.harness.run.runner import WARM_UP_S, Run
-from telegraft.harness.run.tests.records import sentences
+from telegraft.harness.report.tests.records import sentences
+from telegraft.harness.run.phases import WARM_UP_S, Run
 from telegraft.harness.workloads.workload import Request
 
 UNREADABLE = Symptom("read its data", "bad index")

@@ -4,7 +4,7 @@ Concurrent scripts collide on the rows that they share, but each has keys of its
 checks for a name, a vote or a payment and then inserts it. Only the user's ``check`` judges the result, because a
 correct application may store two records for two requests. For the same reason, the family is never a default.
 
-``telegraft.harness.checks.commands.request_copier`` chooses and sends the copies.
+``telegraft.harness.checks.request_copier`` chooses and sends the copies.
 """
 
 from __future__ import annotations

@@ -17,9 +17,9 @@ from telegraft.harness.faults.family import FaultMissed, Target
 from telegraft.harness.faults.nemesis import RETRIES, Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.tests.support import plan, system, target
-from telegraft.harness.run.runner import Run
+from telegraft.harness.run.phases import Run
 from telegraft.harness.saved_runs.run_folder import load_params
-from telegraft.harness.system_run import SystemRun
+from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems.tests.table_system import VALID
 from telegraft.harness.workloads.recorder import Recorder
 

@@ -14,10 +14,10 @@ from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.schedule_file import MAX_FILE_BYTES, InvalidSchedule, read_schedule
 from telegraft.harness.faults.tests.support import cut_pairs, observed, plan, state, system, target
-from telegraft.harness.run.tests.sample_findings import findings, verdict
 from telegraft.harness.saved_runs.run_folder import create, load_params
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import sanity_rows
+from telegraft.harness.verdict.tests.sample_findings import findings, verdict
 from telegraft.harness.workloads.recorder import Recorder
 
 SEEDS = range(40)

@@ -12,7 +12,7 @@ from telegraft.harness.faults.family import NodeFamily, Track
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.tests.support import SCHEDULED
-from telegraft.harness.run.runner import Run
+from telegraft.harness.run.phases import Run
 from telegraft.harness.saved_runs.run_folder import load_params
 from telegraft.harness.systems.tests.table_system import VALID
 

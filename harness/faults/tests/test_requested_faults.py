@@ -22,13 +22,13 @@ from telegraft.harness.faults.tests.support import params as system_params
 from telegraft.harness.faults.tests.support import plan, target
 from telegraft.harness.faults.timeline import fault_interval
 from telegraft.harness.params.base import DEFAULT_FAULTS
+from telegraft.harness.report.tests.records import verdict_record
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.system_params import SYSTEM_FAULTS
-from telegraft.harness.run.tests.records import verdict_record
-from telegraft.harness.run.tests.sample_findings import findings
 from telegraft.harness.saved_runs.run_folder import create, load_params, load_schedule
 from telegraft.harness.systems.tests.scripted_system import SMALL
 from telegraft.harness.verdict.decide import decide
+from telegraft.harness.verdict.tests.sample_findings import findings
 from telegraft.harness.workloads.recorder import Recorder
 
 QUORUM = ("kill", "pause", "partition")

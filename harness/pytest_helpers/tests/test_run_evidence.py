@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from telegraft.harness.campaign.real.report import detail_lines, write_report
-from telegraft.harness.campaign.tests.fake_system import FakeSystem
+from telegraft.harness.campaign.real.tests.fake_system import FakeSystem
 from telegraft.harness.pytest_helpers import assertions
-from telegraft.harness.run.tests.records import headline_text
+from telegraft.harness.report.tests.records import headline_text
 from telegraft.harness.verdict.doubts import NeverSucceeded, ValueWrapped
 from telegraft.harness.verdict.remarks import HARNESS_RUN
 from telegraft.harness.verdict.warnings import AboutFile, AboutHistory, ServerKilled

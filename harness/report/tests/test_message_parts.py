@@ -11,8 +11,8 @@ from telegraft.harness.cluster.node import Failure
 from telegraft.harness.message import as_message, joined, prefixed, suffixed, with_log
 from telegraft.harness.report.summary import details_text, headline_text, show
 from telegraft.harness.run.tests.conclusion import concluded, idle_run
-from telegraft.harness.run.tests.test_conclusion import PARAMS, BareRun, inject_pause
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
+from telegraft.harness.tests.test_one_run import PARAMS, BareRun, inject_pause
 from telegraft.harness.verdict import doubts, hints
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.remarks import HARNESS_RUN, KINDS, Doubt, Problem

@@ -5,7 +5,7 @@ import json
 
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.runner import _conclude
+from telegraft.harness.run.phases import _conclude
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import MIN_SUCCEEDED

@@ -18,13 +18,13 @@ from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.tests.support import target
 from telegraft.harness.report import write_report
 from telegraft.harness.report.tests.fixtures import History
+from telegraft.harness.report.tests.records import headline_text, sentences, verdict_record
 from telegraft.harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_keys
 from telegraft.harness.run.failed_restarts import RestartCheck, exit_error
-from telegraft.harness.run.runner import Run
-from telegraft.harness.run.tests.records import headline_text, sentences, verdict_record
-from telegraft.harness.run.tests.sample_findings import PARAMS, findings, verdict
+from telegraft.harness.run.phases import Run
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 from telegraft.harness.verdict.doubts import AllNodesExited
+from telegraft.harness.verdict.tests.sample_findings import PARAMS, findings, verdict
 from telegraft.harness.verdict.violations import FailedRestart
 
 EMPTIED = LostFile("manifest", 8, 0, "lost unsynced data", ext4_keeps=False)

@@ -7,7 +7,7 @@ from telegraft.harness.params.base import Checker
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.system_params import SystemParams
 from telegraft.harness.saved_runs.run_folder import create
-from telegraft.harness.system_run import SystemRun
+from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems import System
 from telegraft.harness.systems.tests.scripted_system import SMALL
 from telegraft.harness.verdict.checker_process import HistoryCheck

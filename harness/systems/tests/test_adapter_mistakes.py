@@ -10,8 +10,8 @@ from typer.testing import CliRunner
 
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cli import harness_app
-from telegraft.harness.run.cluster import _supervised_node
-from telegraft.harness.run.runner import Run
+from telegraft.harness.run.phases import Run
+from telegraft.harness.run.system_cluster import _supervised_node
 from telegraft.harness.run.system_params import params_for
 from telegraft.harness.systems.registry import SystemUnusable
 from telegraft.harness.systems.system import Site

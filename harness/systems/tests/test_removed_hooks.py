@@ -7,7 +7,7 @@ from telegraft.harness.tests.command_process import telegraft
 
 STORE = """
 from telegraft.harness.systems import Capabilities
-from telegraft.harness.system_run import SystemRun
+from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems.tests import small_system
 
 class Store(small_system.SmallStore):

@@ -28,15 +28,15 @@ from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.params.base import Checker
 from telegraft.harness.report import write_report
-from telegraft.harness.run.cluster import prepare
+from telegraft.harness.report.tests.records import sentences, show, verdict_record
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.run_setup import with_local_code
 from telegraft.harness.run.shared_proxies import SharedProxies
+from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.run.system_params import params_for
-from telegraft.harness.run.tests.records import sentences, show, verdict_record
 from telegraft.harness.saved_runs.run_folder import create, load_params
 from telegraft.harness.saved_runs.user_code import CodeFinder
-from telegraft.harness.system_run import SystemRun
+from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems import NotDone, System
 from telegraft.harness.systems.adapter_calls import SystemCaller, call_adapter
 from telegraft.harness.systems.registry import SystemUnusable, load

@@ -11,10 +11,10 @@ from telegraft.harness.campaign.real.campaign import Summary
 from telegraft.harness.campaign.real.report import detail_lines
 from telegraft.harness.report import write_report
 from telegraft.harness.report.tests.fixtures import History
-from telegraft.harness.run.tests.records import show, verdict_record
-from telegraft.harness.run.tests.sample_findings import PARAMS, findings
+from telegraft.harness.report.tests.records import show, verdict_record
 from telegraft.harness.verdict.counts import totals_sentence
 from telegraft.harness.verdict.result import Result
+from telegraft.harness.verdict.tests.sample_findings import PARAMS, findings
 from telegraft.harness.workloads.recorder import Tally
 
 OUTCOMES = {"tested": 1, "untested": 1, "missed": 1}

@@ -14,15 +14,15 @@ from telegraft.harness.chat.workloads.chat import KINDS
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.ledger import Unreached
 from telegraft.harness.faults.tests.support import plan
+from telegraft.harness.report.tests.records import verdict_record
 from telegraft.harness.run.system_params import SystemParams
-from telegraft.harness.run.tests.records import verdict_record
-from telegraft.harness.run.tests.sample_findings import FAILED_RESTART, PARAMS, all_tested, findings, verdict
 from telegraft.harness.verdict.checker_process import HistoryCheck, parse_checker_output
 from telegraft.harness.verdict.decide import missed_faults, sanity_rows
 from telegraft.harness.verdict.doubts import NodeCrashed, NodeUnusable
 from telegraft.harness.verdict.hints import CoverMore
 from telegraft.harness.verdict.remarks import HARNESS_RUN, Problem
 from telegraft.harness.verdict.result_keys import PowerLossKeys, ScenarioKeys, SystemKeys
+from telegraft.harness.verdict.tests.sample_findings import FAILED_RESTART, PARAMS, all_tested, findings, verdict
 from telegraft.harness.verdict.violations import Loss, OtherViolation, ReplicasDiffer, TwoLeaders
 from telegraft.harness.verify.checks import fault_run
 from telegraft.harness.workloads.recorder import Tally

@@ -15,7 +15,6 @@ from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.report import violation_headline
 from telegraft.harness.report.summary import headline_text, show
 from telegraft.harness.run.tests.conclusion import idle_run
-from telegraft.harness.run.tests.sample_findings import PARAMS, findings
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
 from telegraft.harness.verdict import violations
 from telegraft.harness.verdict.checker_process import HistoryCheck
@@ -26,6 +25,7 @@ from telegraft.harness.verdict.merge import Excuse, merge
 from telegraft.harness.verdict.remarks import HARNESS_RUN, KINDS
 from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import CrashFinding, PowerLossKeys, SystemKeys
+from telegraft.harness.verdict.tests.sample_findings import PARAMS, findings
 from telegraft.harness.verdict.violations import Violation
 
 ROW = "order of J. Smith has no items (not checked: x); its log ends: The End"

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from telegraft.harness.checks.commands.doubled_requests import DoubledRequests
-from telegraft.harness.checks.commands.request_copier import Copy, Route
+from telegraft.harness.checks.request_copier import Copy, Route
 from telegraft.harness.checks.tests.support import VALID, check_of, merged, outcome, service
-from telegraft.harness.run.tests.records import sentences
+from telegraft.harness.report.tests.records import sentences
 from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.remarks import HARNESS_RUN
 from telegraft.harness.verdict.result_keys import CheckOutcome, SystemKeys

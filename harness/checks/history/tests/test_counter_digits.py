@@ -6,17 +6,17 @@ import pytest
 
 from linearizability.online.tests.recordings import lines_of
 from linearizability.tests.support import sequential
-from telegraft.harness.checks.history import read_values
 from telegraft.harness.checks.history.counter_digits import CounterDigits, describe_miscount
+from telegraft.harness.checks.setup import read_values
 from telegraft.harness.checks.tests.support import (
     check_of,
     invalid,
     merged,
     record,
 )
-from telegraft.harness.systems.tests.test_application_workloads import checked
-from telegraft.harness.systems.tests.test_shaped_workloads import Store, records
 from telegraft.harness.workloads.built_in_workloads import WORKLOADS
+from telegraft.harness.workloads.tests.test_application_workloads import checked
+from telegraft.harness.workloads.tests.test_shaped_workloads import Store, records
 
 
 class Counters(Store):

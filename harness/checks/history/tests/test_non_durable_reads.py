@@ -7,7 +7,7 @@ import pytest
 from telegraft.harness.checks.check import Check
 from telegraft.harness.checks.tests.support import check_of
 from telegraft.harness.run.tests.conclusion import idle_run
-from telegraft.harness.system_run import SystemRun
+from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.verdict.checker_process import check_history
 from telegraft.harness.workloads.recorder import Recorder

@@ -7,9 +7,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import trio
 
-from telegraft.harness.check_list import checks_of
-from telegraft.harness.checks.history.read_values import WrittenValues
 from telegraft.harness.checks.setup.control import FIRST_UPDATES_PER_CLIENT, FIRST_UPDATES_S, PROBES, TEST, Control
+from telegraft.harness.checks.setup.read_values import WrittenValues
 from telegraft.harness.checks.tests.support import (
     VALID,
     MemoryStore,
@@ -21,7 +20,8 @@ from telegraft.harness.checks.tests.support import (
     record,
 )
 from telegraft.harness.run.tests.conclusion import idle_run
-from telegraft.harness.system_run import SystemRun
+from telegraft.harness.system_runs.check_list import checks_of
+from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems import NotDone
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.service.tests.line_store import Store

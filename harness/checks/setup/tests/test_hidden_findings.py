@@ -8,7 +8,7 @@ from telegraft.harness.checks.setup.tests.test_control import controlled
 from telegraft.harness.checks.setup.tests.test_initial_data import examined
 from telegraft.harness.checks.tests.support import VALID, MemoryStore, check_of, cluster_of, invalid, outcome
 from telegraft.harness.run.tests.conclusion import idle_run
-from telegraft.harness.system_run import SystemRun
+from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.verdict.checker_process import check_history
 from telegraft.harness.verdict.decide import sanity_rows, success_row
 

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from telegraft.harness.checks.history.read_values import WrittenValues
 from telegraft.harness.checks.setup.initial_data import EmptyKeys, InitialData, KeyReader, examine
+from telegraft.harness.checks.setup.read_values import WrittenValues
 from telegraft.harness.checks.setup.shared_files import DataFiles
 from telegraft.harness.checks.tests.support import (
     VALID,

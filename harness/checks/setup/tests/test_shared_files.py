@@ -20,7 +20,7 @@ from telegraft.harness.checks.tests.support import (
     share_file,
 )
 from telegraft.harness.cluster.tracer.files.file_tree import Inotify
-from telegraft.harness.run.cluster import prepare
+from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.systems.service.adapter import adapter_for
 from telegraft.harness.systems.tests.scripted_system import Scripted
 

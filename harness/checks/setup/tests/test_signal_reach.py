@@ -18,10 +18,10 @@ from telegraft.harness.faults.ledger import Unreached
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule
 from telegraft.harness.faults.tests.support import plan, target
-from telegraft.harness.run.tests.records import verdict_record
-from telegraft.harness.run.tests.sample_findings import PARAMS, findings
+from telegraft.harness.report.tests.records import verdict_record
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run
 from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.tests.sample_findings import PARAMS, findings
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from telegraft.harness.cluster.tracer.files.file_tree import EVENTS_DROPPED, FileId, Inotify
-from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
+from telegraft.harness.cluster.tracer.files.open_file import OpenFile
 
 IN_CLOSE_WRITE = 0x08
 IN_CLOSE_NOWRITE = 0x10

@@ -32,6 +32,7 @@ from telegraft.harness.cluster.tracer.durability.emptied_files import EmptiedFil
 from telegraft.harness.cluster.tracer.durability.ext4_journal import Commit, Ext4Journal
 from telegraft.harness.cluster.tracer.durability.first_start import Spared
 from telegraft.harness.cluster.tracer.durability.synced_pages import SyncedPages
+from telegraft.harness.cluster.tracer.durability.write_order import WriteOrder
 from telegraft.harness.cluster.tracer.files import file_tree, lost_files
 from telegraft.harness.cluster.tracer.files.file_tree import (
     BLOCK_BYTES,
@@ -43,6 +44,7 @@ from telegraft.harness.cluster.tracer.files.file_tree import (
     Tree,
 )
 from telegraft.harness.cluster.tracer.files.lost_files import Image
+from telegraft.harness.cluster.tracer.files.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from telegraft.harness.cluster.tracer.files.tree_watcher import ITSELF, Difference, Slot, TreeWatcher
 from telegraft.harness.cluster.tracer.messages import (
     CrashState,
@@ -53,9 +55,7 @@ from telegraft.harness.cluster.tracer.messages import (
     UnjudgedFile,
 )
 from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
-from telegraft.harness.cluster.tracer.system_calls.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from telegraft.harness.cluster.tracer.system_calls.sync_calls import Name
-from telegraft.harness.cluster.tracer.write_order import WriteOrder
 
 MAX_UNSYNCED_NAMES = 50_000
 MAX_REMOVED_BYTES = 32 * 2**20

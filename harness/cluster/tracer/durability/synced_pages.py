@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from telegraft.harness.cluster.tracer.files import file_tree
 from telegraft.harness.cluster.tracer.files.file_tree import PAGE_BYTES, ZERO_BLOCK, Content
-from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
+from telegraft.harness.cluster.tracer.files.open_file import OpenFile
 
 
 class SyncedPages(NamedTuple):

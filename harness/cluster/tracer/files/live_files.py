@@ -13,7 +13,7 @@ from telegraft.harness.cluster.tracer.durability.power_loss import regular_files
 from telegraft.harness.cluster.tracer.files import file_tree
 from telegraft.harness.cluster.tracer.files.file_tree import ZERO_BLOCK, Content, FileId, Rewrite, Tree
 from telegraft.harness.cluster.tracer.files.lost_files import Image
-from telegraft.harness.cluster.tracer.system_calls.open_file import MEMORY_FILE_SYSTEMS
+from telegraft.harness.cluster.tracer.files.open_file import MEMORY_FILE_SYSTEMS
 
 QUIET_NS = 50_000_000
 """File times are coarse, and are set before the data. So they show only the changes of a file that had been quiet."""

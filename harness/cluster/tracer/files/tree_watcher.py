@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from telegraft.harness.cluster.tracer.files import file_tree
 from telegraft.harness.cluster.tracer.files.file_tree import EVENTS_DROPPED, Entry, FileId, Inotify, Tree
-from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
+from telegraft.harness.cluster.tracer.files.open_file import OpenFile
 
 NAME_EVENTS = 0x3C4  # IN_ATTRIB, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE
 

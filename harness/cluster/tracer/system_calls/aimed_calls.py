@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from telegraft.harness.cluster.tracer.crash_points import DiskCall
+from telegraft.harness.cluster.tracer.files.open_file import OpenFile
 from telegraft.harness.cluster.tracer.system_calls import sync_calls
-from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
 from telegraft.harness.cluster.tracer.system_calls.ptrace import Call
 from telegraft.harness.cluster.tracer.system_calls.seccomp import ALLOW, FOREIGN_CALL, TRACE, Rules
 from telegraft.harness.cluster.tracer.system_calls.sync_calls import RENAMES

@@ -10,8 +10,8 @@ import sys
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from telegraft.harness.cluster.tracer.system_calls.open_file import KERNEL_FILE_SYSTEMS, OpenFile
-from telegraft.harness.cluster.tracer.system_calls.path_lookup import open_as
+from telegraft.harness.cluster.tracer.files.open_file import KERNEL_FILE_SYSTEMS, OpenFile
+from telegraft.harness.cluster.tracer.files.path_lookup import open_as
 from telegraft.harness.cluster.tracer.system_calls.ptrace import Call
 from telegraft.harness.cluster.tracer.system_calls.seccomp import ALLOW, NUMBERS, TRACE, ByFlags, Rules
 

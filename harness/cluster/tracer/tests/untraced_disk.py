@@ -3,9 +3,9 @@
 import os
 
 from telegraft.harness.cluster.tracer.durability.power_loss import PowerLoss
+from telegraft.harness.cluster.tracer.files.open_file import OpenFile
 from telegraft.harness.cluster.tracer.messages import TracerSettings, TracerStatus
 from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
-from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
 
 
 class UntracedDisk:

@@ -19,9 +19,9 @@ from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.tests.support import target
 from telegraft.harness.run.bypass_detection import Bypass
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.runner import Run
+from telegraft.harness.run.phases import Run
 from telegraft.harness.saved_runs.run_folder import create
-from telegraft.harness.system_run import SystemRun
+from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.system import NotDone, Site
 from telegraft.harness.systems.tests.table_system import VALID, Table, system_run

@@ -16,13 +16,13 @@ from telegraft.harness.crash_images.unreadable_nodes import UnreadableNodes
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.report import write_report
 from telegraft.harness.report.tests.fixtures import History
-from telegraft.harness.run.cluster import SystemCluster
+from telegraft.harness.report.tests.records import verdict_record
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.failed_restarts import RestartCheck
-from telegraft.harness.run.tests.records import verdict_record
-from telegraft.harness.run.tests.sample_findings import PARAMS, findings
+from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.system import NotDone, Site
 from telegraft.harness.systems.tests.table_system import Table
+from telegraft.harness.verdict.tests.sample_findings import PARAMS, findings
 
 PATIENCE_S = 1.0
 EXITS = -1

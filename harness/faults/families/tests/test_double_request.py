@@ -11,8 +11,8 @@ import trio
 import typer
 
 from telegraft.harness.chat.params import ChatParams
-from telegraft.harness.checks.commands import request_copier
-from telegraft.harness.checks.commands.request_copier import (
+from telegraft.harness.checks import request_copier
+from telegraft.harness.checks.request_copier import (
     DELAY_S,
     ENOUGH,
     EXTENSION_CALLS,

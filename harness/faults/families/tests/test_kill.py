@@ -24,7 +24,7 @@ BOTH = ("kill", "power-loss")
 
 USES_PTRACE = """
 import sys
-from telegraft.harness.systems.tests.engine_system import Engine
+from telegraft.harness.system_runs.tests.engine_system import Engine
 
 WRAPPER = "import ctypes, os, sys; ctypes.CDLL(None).ptrace(-1, 0, 0, 0); os.execv(sys.argv[1], sys.argv[1:])"
 

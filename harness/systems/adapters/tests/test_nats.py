@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from telegraft.harness.run.cluster import prepare
+from telegraft.harness.run.system_cluster import prepare
 from telegraft.harness.systems import registry
 from telegraft.harness.systems.adapter_calls import SystemClient, call_adapter
 from telegraft.harness.systems.adapters.nats import Nats, _loop

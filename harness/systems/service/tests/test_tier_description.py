@@ -4,7 +4,7 @@ import pytest
 
 from telegraft.harness.cluster.topology import Topology
 from telegraft.harness.faults.tests.support import system
-from telegraft.harness.run.cluster import _create_sites
+from telegraft.harness.run.system_cluster import _create_sites
 from telegraft.harness.run.system_params import params_for
 from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.systems.service.adapter import scratch_patterns

@@ -8,8 +8,8 @@ import pytest
 from telegraft.harness.cluster.tracer.downtime import Downtime
 from telegraft.harness.cluster.tracer.durability import power_loss
 from telegraft.harness.cluster.tracer.files import lost_files
+from telegraft.harness.cluster.tracer.files.open_file import OpenFile
 from telegraft.harness.cluster.tracer.messages import LostFile
-from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
 
 pytestmark = pytest.mark.long
 

@@ -11,9 +11,9 @@ from telegraft.harness.cluster.fault_interface import FaultUnsupported
 from telegraft.harness.cluster.tracer.durability import power_loss
 from telegraft.harness.cluster.tracer.durability.power_loss import PowerLoss
 from telegraft.harness.cluster.tracer.files.file_tree import BLOCK_BYTES, PAGE_BYTES, Content
+from telegraft.harness.cluster.tracer.files.open_file import OpenFile
 from telegraft.harness.cluster.tracer.messages import TracerSettings, TracerStatus
 from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
-from telegraft.harness.cluster.tracer.system_calls.open_file import OpenFile
 
 pytestmark = pytest.mark.long
 

@@ -1,0 +1,24 @@
+"""A real run of the chat on links that stay long and slow."""
+
+import pytest
+
+from telegraft.harness.chat.params import ChatParams
+from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.params.shape import Shape
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.phases import run
+
+
+@pytest.mark.nightly
+async def test_distant_nodes_all_serve_requests(tmp_path):
+    wires = []
+
+    class Observed(ChatRun):
+        async def after_workload(self):
+            wires.extend(self.cluster.links.wires.values())
+
+    shape = Shape(round_trip_ms=200, bandwidth_mbit=5)
+    params = ChatParams(name="far", seed=1, duration_s=20, faults=(), shape=shape)
+    result = await run(params, tmp_path, Display(), Observed, report=False)
+    assert result.record["verdict"] == "valid", result.record["reason"]
+    assert sum(wire.distance == (200, 5) and wire.carried_bytes > 0 for wire in wires) == 6

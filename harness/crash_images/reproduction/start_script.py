@@ -1,0 +1,90 @@
+"""Derives from a run how its node, or its whole cluster, is started on a crash image without the harness."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from telegraft.harness.cluster.node import HOST, SupervisedNode
+from telegraft.harness.crash_images.reproduction.cluster_script import ClusterLaunch, Member, Route
+from telegraft.harness.crash_images.reproduction.node_script import SCRIPT, Launch
+from telegraft.harness.run.system_cluster import SystemCluster
+from telegraft.harness.systems.service.adapter import DescribedService
+from telegraft.harness.systems.system import Site, System
+
+__all__ = ["SCRIPT", "Launch", "launch_of", "launch_of_cluster"]
+
+
+def launch_of(system: System, site: Site, node: SupervisedNode) -> Launch:
+    """Return how the node is restarted. An adapter's first start may have other commands, which create its files."""
+    launch, texts = _as_in_run(system, site, node)
+    if machine := node.machine:
+        launch.address = site.advertise_host
+        if any(machine.host_name in text for text in texts):
+            launch.files[Path("/etc/hosts")] = f"{HOST} localhost {machine.host_name}\n"
+    return launch
+
+
+def launch_of_cluster(system: System, cluster: SystemCluster) -> ClusterLaunch:
+    """Return how all members are restarted. They keep the addresses of the run, since their files may name them."""
+    members = []
+    for number, site in sorted(cluster.all_sites.items()):
+        launch, _ = _as_in_run(system, site, cluster.nodes[number])
+        launch.file_prefix = f"node{number}-file"
+        if not launch.user and os.geteuid():  # the script's namespace makes its user root, which some servers refuse
+            launch.user = os.geteuid(), os.getegid()
+        members.append(Member(number, launch, site.advertise_host, site.advertise[system.ports[0]], site.host_name))
+
+    routes = () if system.own_network else dict.fromkeys(_routes(system, cluster))
+    return ClusterLaunch(members, list(routes))
+
+
+def _as_in_run(system: System, site: Site, node: SupervisedNode) -> tuple[Launch, list[str]]:
+    """Return the launch, and the texts in which a node with a network of its own may name a host."""
+    commands = list(map(_without_parent, node.commands()))
+    launch = Launch(site.directory, commands, sorted(set(site.bind.values())))
+    if not (machine := node.machine):
+        return launch, []
+
+    launch.variables = {"HOSTNAME": machine.host_name, **machine.variables}
+    launch.volumes = machine.root.volumes
+    launch.user = machine.root.user_ids
+    texts = [*machine.variables.values(), *(word for command in launch.commands for word in command)]
+    if isinstance(system, DescribedService):
+        program = system.program_of(site)
+        launch.container_image = program.image
+        for name in program.keys.files:
+            path = machine.root.working_directory / program.expand(name, site)
+            texts.append(program.file_content(name, site))
+            if not any(map(path.is_relative_to, (site.directory, *launch.volumes))):
+                launch.files[path] = texts[-1]
+    return launch, texts
+
+
+def _without_parent(command: Sequence[str]) -> Sequence[str]:
+    """A node of the chat exits at once if the process that ``--parent-id`` names is not its parent."""
+    option = ["--parent-id", str(os.getpid())]
+    for at in range(len(command)):
+        if list(command[at : at + 2]) == option:
+            return [*command[:at], *command[at + 2 :]]
+    return command
+
+
+def _routes(system: System, cluster: SystemCluster) -> Iterator[Route]:
+    """Yield a route for each address at which the run had a proxy."""
+    sites = cluster.all_sites
+    for number, site in sites.items():
+        for name, port in site.advertise.items():
+            public = site.advertise_host, port
+            real = site.bind_host, site.bind[name]
+            yield Route("tcp", public, real)
+            if name in system.udp_ports:
+                yield Route("udp", public, real)
+
+        for peer, port in site.peer_proxies.items():
+            yield Route("tcp", (HOST, port), (HOST, sites[peer].bind[system.ports[1]]))
+
+        if not site.peer_proxies and not system.own_addresses:
+            hosts = [other.host_of(number) for other in sites.values() if other is not site]
+            yield from (Route("tcp", (host, port), (HOST, port)) for host in hosts for port in site.bind.values())
