@@ -16,6 +16,7 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
+from telegraft.harness.campaign.track_record import expected_verdicts
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.checks.history_calls import contradiction_lines
@@ -24,7 +25,7 @@ from telegraft.harness.report import write_report
 from telegraft.harness.run.system_params import params_for
 from telegraft.harness.run.tests.conclusion import concluded
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
-from telegraft.harness.systems import NotDone, Request, System, Workload, expected_verdicts
+from telegraft.harness.systems import NotDone, Request, System, Workload
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.adapters.postgresql import PostgreSQL
 from telegraft.harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings

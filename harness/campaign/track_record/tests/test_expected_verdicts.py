@@ -6,6 +6,7 @@ from importlib.metadata import EntryPoint
 import pytest
 from rich.console import Console
 
+from telegraft.harness.campaign.track_record import expected_verdicts
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.faults.schedule import draw_schedule
@@ -15,7 +16,7 @@ from telegraft.harness.run.display import Display
 from telegraft.harness.run.system_params import params_for
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.harness.system_runs.system_run import SystemRun
-from telegraft.harness.systems import expected_verdicts, registry
+from telegraft.harness.systems import registry
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.tests.scripted_system import SITES, Scripted
 from telegraft.harness.verdict.checker_process import check_history

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.harness.campaign.track_record import expected_verdicts
 from telegraft.harness.campaign.track_record import measure as track_record
 from telegraft.harness.campaign.track_record.bug_catalog import Software, load_catalog
-from telegraft.harness.systems import expected_verdicts, registry
+from telegraft.harness.systems import registry
 
 PUBLISHED = Path(__file__).resolve().parents[4] / "docs/examples/published_bugs.toml"
 
