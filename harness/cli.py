@@ -684,8 +684,7 @@ def replay_command(
 
 def recorded_result(run_dir: Path) -> Result | None:
     """Return the result of a saved run, or None. A run that was killed has none, and can still be replayed."""
-    from telegraft.harness.report import ReportError
-    from telegraft.harness.report.recorded_run import read_verdict
+    from telegraft.harness.saved_runs.saved_verdict import ReportError, read_verdict
 
     try:
         return read_verdict(run_dir)
@@ -740,8 +739,9 @@ def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
     Examples:
         telegraft harness report runs/latest
     """
-    from telegraft.harness.report import ReportError, write_report
+    from telegraft.harness.report.page import write_report
     from telegraft.harness.saved_runs.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
+    from telegraft.harness.saved_runs.saved_verdict import ReportError
 
     try:
         if is_simulated(run_dir):
@@ -809,10 +809,10 @@ def execute_run(
     from rich.console import Console
 
     from linearizability.display.output import OutputLost, writing_to
+    from telegraft.harness.one_run import run, run_class
     from telegraft.harness.report.summary import details_text, headline_text, show
     from telegraft.harness.run.display import LiveDisplay, PlainLines
-    from telegraft.harness.run.phases import run
-    from telegraft.harness.run.run_setup import enter_network, run_class
+    from telegraft.harness.run.run_setup import enter_network
     from telegraft.harness.systems.registry import SystemUnusable
     from telegraft.harness.verdict.remarks import Command
 

@@ -1,4 +1,5 @@
-"""Runs many seeds in parallel, and shrinks and reports the first failure.
+"""Runs many seeds in parallel, and shrinks and reports the first failure. Start at ``seeds``.
 
-There is one subpackage for each kind of run: ``real`` processes, ``simulated`` clusters, and the bare ``raft_core``.
+These modules serve every kind of campaign. ``real`` has the campaigns on real processes, and ``track_record`` measures
+what they find. Those of the simulator are in ``telegraft.harness.simulation.campaign``.
 """

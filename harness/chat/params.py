@@ -17,6 +17,7 @@ from telegraft.harness.params.base import (
     DEFAULT_NODES,
     DEFAULT_RATE,
     Checker,
+    OptionFinder,
     Params,
     Subject,
 )
@@ -25,7 +26,6 @@ from telegraft.impl.cli.portable_paths import portable
 from telegraft.model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 if TYPE_CHECKING:
-    from telegraft.harness.saved_runs.user_code import CodeFinder
     from telegraft.harness.workloads.workload import Workload
 
 MIN_LEADER_CHANGE_S = 20.0
@@ -136,7 +136,7 @@ class PluginParams(NodeParams):
 
         return MIXES[self.model]
 
-    def with_local_code(self, file: str, finder: CodeFinder) -> Self:
+    def with_local_code(self, file: str, finder: OptionFinder) -> Self:
         return self.model_copy(update={"state_machine": file})
 
     def saved(self) -> dict[str, Any]:

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Iterable, Mapping
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -25,6 +25,7 @@ from telegraft.harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Ser
 from telegraft.harness.params.base import Params
 from telegraft.harness.randomness import substream
 from telegraft.harness.run.node_status import StatusObserver
+from telegraft.harness.run.phases import Clients
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.doubts import CheckIncomplete
@@ -176,7 +177,8 @@ class PluginRun(ChatRun):
         found.system_keys.pinned_writers = PINNED_WRITERS
         return found
 
-    async def run_clients(self, cluster: Cluster, params: Params) -> None:
+    @asynccontextmanager
+    async def clients(self, cluster: Cluster, params: Params) -> AsyncIterator[Clients]:
         urls = cluster.client_urls()
         timeout_s = params.operation_timeout_s
         attempt_timeout_s = ATTEMPT_TIMEOUT_S * self.time_scale
@@ -188,17 +190,7 @@ class PluginRun(ChatRun):
             workload = KeyedWorkload(
                 params, self.recorder, caller_of, MIXES["kv"], self.machine.move_on_after, PINNED_WRITERS
             )
-            await self.work(workload, cluster)
-
-            workload.nodes = sorted(cluster.serving)
-            self.enter("healed; waiting for progress")
-            self.liveness = await workload.wait_for_progress()
-
-            self.enter("reading every key")
-            if self.liveness:
-                await workload.read_remaining_keys()
-            else:
-                self.liveness = await workload.read_everything()
+            yield Clients(workload, partial(self._read_every_key, workload, cluster))
 
         self.enter("comparing the nodes")
         async with open_http(REQUEST_TIMEOUT_S) as http:
@@ -206,3 +198,14 @@ class PluginRun(ChatRun):
                 self.digests.note(await ask(NodeApi(urls[min(cluster.serving)], http)))
             except OperatorError as error:
                 self.add_doubt(CheckIncomplete(detail=f"the nodes could not be compared: {error}"))
+
+    async def _read_every_key(self, workload: KeyedWorkload, cluster: Cluster) -> None:
+        workload.nodes = sorted(cluster.serving)
+        self.enter("healed; waiting for progress")
+        self.liveness = await workload.wait_for_progress()
+
+        self.enter("reading every key")
+        if self.liveness:
+            await workload.read_remaining_keys()
+        else:
+            self.liveness = await workload.read_everything()

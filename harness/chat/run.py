@@ -9,8 +9,9 @@ token for every request from its start.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager, asynccontextmanager, suppress
+from functools import partial
 from typing import Any, cast
 
 import httpx2
@@ -42,7 +43,7 @@ from telegraft.harness.message import suffixed
 from telegraft.harness.params.base import Params
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.node_status import NodeView, StatusObserver
-from telegraft.harness.run.phases import Run
+from telegraft.harness.run.phases import Clients, Run
 from telegraft.harness.saved_runs.run_folder import RunFolder, saving_evidence
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings, SanityRow, success_row
@@ -184,8 +185,8 @@ class ChatRun(Run[Cluster]):
             seconds *= 1 + distance.round_trip_s / SLOW_ROUND_TRIP_S
         return self.machine.move_on_after(seconds)
 
-    async def run_phases(self) -> None:
-        await super().run_phases()
+    async def with_cluster(self, test: Callable[[Cluster], Awaitable[None]]) -> None:
+        await super().with_cluster(test)
         if self.recording is not None:
             try:
                 self.recording.finish()
@@ -269,7 +270,8 @@ class ChatRun(Run[Cluster]):
             transports=[recording.recorded(Transport(cluster.tls), urls)],
         )
 
-    async def run_clients(self, cluster: Cluster, params: Params) -> None:
+    @asynccontextmanager
+    async def clients(self, cluster: Cluster, params: Params) -> AsyncIterator[Clients]:
         users = self.users
         self.recording = Recording(self.folder.path, self.recorder)
         async with self._recorded_service(cluster, self.recording) as service:
@@ -287,22 +289,25 @@ class ChatRun(Run[Cluster]):
 
             async with self._open_to_guests(self.recording, cluster), trio.open_nursery() as nursery:
                 users.subscribe(nursery, SUBSCRIBERS)
-                await self.work(users, cluster)
-                unequal = await self._compare_after_damage(cluster)
-                serving = sorted(cluster.serving)
-                users.workload.nodes = serving
-                self.liveness = await users.check_recovery(serving, self._has_guests) or unequal
-                if not self.liveness:
-                    await self._check_purge(cluster, service)
+                yield Clients(users, partial(self._final_reads, cluster, service))
 
             if self.params.sessions:
                 assert self.observer is not None
                 views = self.observer.views
+                serving = sorted(cluster.serving)
                 followers = [cluster.nodes[node_id] for node_id in serving if views[node_id].role == "follower"]
                 has_spare = len(serving) - 1 > len(cluster.nodes) // 2  # a majority remains during a pause
                 await users.close_accounts(CLOSED_ACCOUNTS, followers if has_spare else [])
             await self.after_workload()
         self._divergence = unexplained_divergence(cluster.nodes.values())
+
+    async def _final_reads(self, cluster: Cluster, service: Service) -> None:
+        unequal = await self._compare_after_damage(cluster)
+        serving = sorted(cluster.serving)
+        self.users.workload.nodes = serving
+        self.liveness = await self.users.check_recovery(serving, self._has_guests) or unequal
+        if not self.liveness:
+            await self._check_purge(cluster, service)
 
     async def _compare_after_damage(self, cluster: Cluster) -> str:
         """If a fault has changed a node's files, wait until the replicas are equal. Return why they are not, or ""."""

@@ -1,1 +1,1 @@
-"""Supervised node processes on this machine, with a proxy on every link and breakable disks and clocks."""
+"""Supervised node processes, with a proxy on every link and breakable disks and clocks. Start at ``node``."""

@@ -12,7 +12,7 @@ from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Protocol, Self
 
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator, model_validator
@@ -26,13 +26,11 @@ from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import FAULT_S
 from telegraft.harness.faults.timeline import fault_room_s
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS, MAX_CLIENTS, RUNS
-from telegraft.harness.params.shape import Shape, format_parts
+from telegraft.harness.params.shape import Shape, ShapeRanges, format_parts
 from telegraft.impl.cli.portable_paths import portable, working_directory
 
 if TYPE_CHECKING:
     from telegraft.harness.cluster.tracer.messages import CrashState
-    from telegraft.harness.saved_runs.user_code import CodeFinder
-    from telegraft.harness.workloads.workload import Workload
 
 KINDS = {
     "run": "telegraft.harness.chat.params:ChatParams",
@@ -79,6 +77,22 @@ StoredPlan = Annotated[
     PlainValidator(lambda value: msgspec.convert(value, FaultPlan)),
     PlainSerializer(lambda plan: msgspec.to_builtins(plan)),
 ]
+
+
+class WorkloadLimits(Protocol):
+    """What a workload tells the campaigns that draw its load and its shape."""
+
+    max_clients: int
+
+    def shape_ranges(self) -> ShapeRanges: ...
+
+
+class OptionFinder(Protocol):
+    """Finds the files that the options of a saved run name."""
+
+    def option(self, name: str, value: str) -> str:
+        """Return the value with its absolute paths in this checkout."""
+        ...
 
 
 class Checker(BaseModel):
@@ -154,7 +168,7 @@ class Params(BaseModel):
     def subject(self) -> Subject: ...
 
     @abstractmethod
-    def workload(self) -> Workload | None:
+    def workload(self) -> WorkloadLimits | None:
         """Return the generic workload, or None if the subject's ``Run`` has clients of its own."""
 
     @model_validator(mode="after")
@@ -197,7 +211,7 @@ class Params(BaseModel):
         """Return the parameters of the same run with this seed. ``draws_all`` also draws what only campaigns vary."""
         return self.model_copy(update={"seed": seed})
 
-    def with_local_code(self, file: str, finder: CodeFinder) -> Self:
+    def with_local_code(self, file: str, finder: OptionFinder) -> Self:
         """Return a saved run's parameters for this checkout, in which the user's file is ``file``."""
         return self
 

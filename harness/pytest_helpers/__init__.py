@@ -1,1 +1,1 @@
-"""The functions with which a user's tests run a system under faults, or simulate a service."""
+"""The functions with which a user's tests run a system under faults, or simulate a service. See ``assertions``."""

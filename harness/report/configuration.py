@@ -7,9 +7,7 @@ import shlex
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import Column, block, note, section, table
 from telegraft.harness.report.recorded_run import RecordedRun, as_text
-
-ADAPTER_COPY = "adapter.txt"
-"""In a run folder, the user's adapter or TOML file as it was when the run began."""
+from telegraft.harness.saved_runs.run_folder import ADAPTER_COPY
 
 MAX_CHARACTERS = 100_000
 

@@ -21,7 +21,8 @@ from telegraft.harness.cluster.log_errors import MAX_COLUMNS, NUMBER
 from telegraft.harness.cluster.log_reading import read_from
 from telegraft.harness.cluster.log_timestamps import Growth
 from telegraft.harness.cluster.topology import node_label, short_name
-from telegraft.harness.report.recorded_run import RecordedRun, ReportError
+from telegraft.harness.report.recorded_run import RecordedRun
+from telegraft.harness.saved_runs.saved_verdict import ReportError
 
 MARGIN_NS = 1_000_000_000
 """The time shown before and after the operations and their faults."""

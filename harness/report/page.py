@@ -1,9 +1,13 @@
-"""Assembles the report of a run from its sections. Each section is a function from ``RecordedRun`` to HTML."""
+"""Writes the report of a run: one self-contained HTML file, the same bytes for the same run.
+
+Each section is a function from ``RecordedRun`` to HTML.
+"""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from linearizability.history import Operation
@@ -13,7 +17,7 @@ from linearizability.report.contradiction import Row, contradiction_lines, label
 from linearizability.report.cycle import cycle_lines
 from linearizability.report.formatting import count, duration, escaped, plural
 from linearizability.report.history_view import DISPLAY_OUTCOMES
-from linearizability.report.html_document import Column, Html, note, section, sentence, table
+from linearizability.report.html_document import Column, Html, note, section, sentence, table, write_atomically
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.verdict import AnomalyExample
 from telegraft.harness.cluster.topology import short_name
@@ -26,8 +30,9 @@ from telegraft.harness.report.crash_section import covered_section, crash_sectio
 from telegraft.harness.report.next_steps import next_steps
 from telegraft.harness.report.node_logs import node_logs
 from telegraft.harness.report.protocol_steps import protocol_steps
-from telegraft.harness.report.recorded_run import RecordedRun, as_text
+from telegraft.harness.report.recorded_run import RecordedRun, as_text, read_run
 from telegraft.harness.report.scope import has_history
+from telegraft.harness.saved_runs.saved_verdict import ReportError
 from telegraft.harness.verdict.counts import (
     OPERATION_LABELS,
     crash_facts,
@@ -46,6 +51,22 @@ COUNTS_DIFFER = (
     '<p class="warning">The counts in verdict.json differ from those of history.jsonl, which are shown here. '
     "One of the files was modified or replaced.</p>"
 )
+
+
+def write_report(run_dir: Path) -> Path:
+    """Atomically write ``run_dir/report.html`` and return its path. Raises ``ReportError``."""
+    target = run_dir / "report.html"
+    text = render(read_run(run_dir))
+    try:
+        write_atomically(target, text)
+    except OSError as error:
+        raise ReportError(f"{target} cannot be written: {error.strerror}.") from error
+    return target
+
+
+def contradiction_text(run_dir: Path) -> str:
+    """Return the operations that prove a run's violation as plain text, or "" if none. Raises ``ReportError``."""
+    return contradiction_as_text(read_run(run_dir))
 
 
 def render(run: RecordedRun) -> str:

@@ -15,9 +15,6 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
 
-import msgspec
-from pydantic import ValidationError
-
 from linearizability.formats import jsonl
 from linearizability.formats.files import numbered_lines, open_history
 from linearizability.formats.reader import END_OF_RUN
@@ -26,8 +23,8 @@ from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
-from linearizability.saved_runs.run_format import format_of
 from telegraft.harness.saved_runs import upgrade
+from telegraft.harness.saved_runs.saved_verdict import ReportError, read_stored_params, read_verdict
 from telegraft.harness.verdict.result import Result
 
 RUN_CLASSES = {
@@ -74,10 +71,6 @@ class WallClock:
         step = max(bisect_right(self.steps, time_ns, key=lambda step: step[0]) - 1, 0)
         at = EPOCH + timedelta(microseconds=self.steps[step][1] + time_ns // 1000)
         return at.isoformat(timespec="microseconds").replace("+00:00", "Z")
-
-
-class ReportError(Exception):
-    """No report can be built from the run folder. The message names the file and a remedy."""
 
 
 class RecordedRun(HistoryView):
@@ -223,7 +216,7 @@ def read_run(run_dir: Path) -> RecordedRun:
         raise ReportError(f"{run_dir} {problem}: expected a run folder, for example runs/latest.")
 
     verdict = read_verdict(run_dir)
-    params = _read_params(run_dir / "params.json")
+    params = read_stored_params(run_dir)
     history, ends, wall_clock = _read_history(run_dir)
     name = None if verdict.system else RUN_CLASSES.get(str(params.get("model", "chat")))
     run_class: type[RecordedRun] = resolve_name(name) if name else RecordedRun
@@ -258,37 +251,3 @@ def _read_history(run_dir: Path) -> tuple[History, dict[int, Record], WallClock]
     except OSError as error:
         raise ReportError(f"{reader.source} cannot be read: {error.strerror}. Specify a run folder.") from error
     return reader.history(), ends, wall_clock
-
-
-def read_verdict(run_dir: Path) -> Result:
-    """Read a run's verdict.json. Raises ``ReportError``."""
-    path = run_dir / "verdict.json"
-    params = _read_params(run_dir / "params.json")
-    command = shlex.join(["telegraft", "check", str(run_dir)])
-    advice = f"It is written at the end of a run; to check the history, run `{command}`."
-    try:
-        return upgrade.result(path.read_bytes(), params)
-    except FileNotFoundError:
-        raise ReportError(f"{path} does not exist: a report needs a verdict. {advice}") from None
-    except OSError as error:
-        raise ReportError(f"{path} cannot be read: {error.strerror}.") from error
-    except ValidationError as error:
-        first = error.errors(include_url=False)[0]
-        where = ".".join(str(part) for part in first["loc"])
-        place = f"{path}, key {where}" if where else f"{path}"
-        raise ReportError(f"{place}: {first['msg']}. {advice}") from error
-
-
-def _read_params(path: Path) -> Mapping[str, Any]:
-    try:
-        params = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
-        format_of(params)
-    except FileNotFoundError:
-        return {}
-    except OSError as error:
-        raise ReportError(f"{path} cannot be read: {error.strerror}.") from error
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise ReportError(f"{path}: {error}. Fix or remove the file; it is optional.") from error
-    except ValueError as error:
-        raise ReportError(f"{path} cannot be read: {error}.") from error
-    return params

@@ -1,4 +1,6 @@
-"""Executes one fault-injection run, from starting the nodes to the verdict. Every phase has a time limit:
+"""Defines ``Run``, which implements the phases that ``telegraft.harness.one_run`` puts in order.
+
+Every phase has a time limit:
 
     start       the nodes; once more if a port was taken, or if they cannot run traced
     set up      what the workload needs, without faults
@@ -9,15 +11,13 @@
     final reads everything that was written
     stop        the nodes, and examine those that did not restart after a kill or a power loss
     check       the history against the model, in a separate process
-    report      verdict.json and report.html
 
 If every node exits during the work, the faults stop and the nodes restart, since they may reveal lost data. In any
 other phase that ends the run. After a failure, SIGINT, SIGTERM or SIGHUP, the nodes are stopped and the verdict names
 the cause; a second signal kills them at once. A signal while the report is written loses only the report.
 A full disk ends the run in the same way. The history so far is checked, and the verdict is shown, saved or not.
 
-Subclasses supply the workload and any further checks. They are internal, and ``telegraft.harness.run.run_setup``
-lists them.
+Subclasses supply the workload and any further checks. They are internal, and ``one_run`` lists them.
 """
 
 from __future__ import annotations
@@ -25,22 +25,17 @@ from __future__ import annotations
 import errno
 import math
 import os
-import shlex
 import signal
 import traceback
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
-from contextlib import ExitStack
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
 from functools import partial
-from pathlib import Path
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 import trio
 
 from linearizability.report.formatting import visible
-from linearizability.verdict import EXIT_CODES
-from telegraft.harness import report as reports
 from telegraft.harness.cluster import log_timestamps
 from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from telegraft.harness.cluster.node import CRASH_POLL_S, Failure, NodeState, SupervisedCluster, SupervisedNode
@@ -51,11 +46,10 @@ from telegraft.harness.faults.families.kill import PowerCut
 from telegraft.harness.faults.families.start_errors import StartErrors
 from telegraft.harness.faults.family import Family, FaultPlan, Target
 from telegraft.harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
-from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.faults.schedule import Schedule
 from telegraft.harness.faults.tier_links import calling_nodes
 from telegraft.harness.message import as_message
 from telegraft.harness.params.base import Params
-from telegraft.harness.report.summary import headline
 from telegraft.harness.run import disk_findings
 from telegraft.harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
 from telegraft.harness.run.failed_restarts import RestartCheck
@@ -63,20 +57,17 @@ from telegraft.harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
 from telegraft.harness.run.node_status import StatusObserver
 from telegraft.harness.run.power_losses import set_up_power_losses
 from telegraft.harness.run.rate_monitor import RateMonitor
-from telegraft.harness.saved_runs.run_folder import RunFolder, create, replay_command, save_schedule, saving_evidence
+from telegraft.harness.saved_runs.run_folder import RunFolder, save_schedule, saving_evidence
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck, check_in_subprocess
-from telegraft.harness.verdict.decide import MIN_SUCCEEDED, MIN_UPDATES, Findings, PowerLoss, result_of
+from telegraft.harness.verdict.decide import MIN_SUCCEEDED, MIN_UPDATES, Findings, PowerLoss
 from telegraft.harness.verdict.doubts import NodeCrashed
-from telegraft.harness.verdict.remarks import HARNESS_RUN, Command, Doubt
-from telegraft.harness.verdict.result import Result
+from telegraft.harness.verdict.remarks import Doubt
 from telegraft.harness.workloads.adapter_error import describe_mistake, summarize
-from telegraft.harness.workloads.history_file import HistoryFile
 from telegraft.harness.workloads.recorded_calls import SetUpFailed
 from telegraft.harness.workloads.recorder import Recorder
 from telegraft.harness.workloads.words import ADAPTER, INSTEAD_OF_RUN, Words
-from telegraft.impl.runtime import event_loop
-from telegraft.impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
+from telegraft.impl.runtime.output import leaf_exceptions
 from telegraft.impl.runtime.shutdown import termination_signals
 
 START_ATTEMPTS = 2
@@ -120,89 +111,6 @@ NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 C = TypeVar("C", bound=SupervisedCluster[Any])
 
 
-@dataclass(frozen=True)
-class RunResult:
-    """A finished run."""
-
-    folder: RunFolder
-    result: Result
-    interrupted: bool
-
-    @property
-    def record(self) -> dict[str, Any]:
-        """The content of verdict.json."""
-        return self.result.record()
-
-    @property
-    def exit_code(self) -> int:
-        return EXIT_INTERRUPTED if self.interrupted else EXIT_CODES[self.result.verdict]
-
-
-async def run(
-    params: Params,
-    out: Path,
-    display: Display,
-    kind: type[Run[Any]],
-    *,
-    report: bool = True,
-    schedule: Schedule | None = None,
-    command: Command = HARNESS_RUN,
-    deadline: float = math.inf,
-) -> RunResult:
-    """Execute a run in a new folder under ``out``. Raise ``OSError`` if the folder cannot be created.
-
-    A replay passes ``schedule``; by default it is drawn from the seed. The verdict's advice is for ``command``.
-    ``deadline`` is the Unix time at which the caller will interrupt the run.
-    """
-    event_loop.install()  # for the proxies and the clients
-    is_replay = schedule is not None
-    schedule = schedule or draw_schedule(params)
-    folder = create(out, params, schedule)
-    with HistoryFile(folder.history) as stream:
-        recorder = Recorder(stream, lanes=params.clients)
-        running = kind(params, schedule, folder, recorder, display)
-        running.deadline = deadline
-        running.is_replay = is_replay
-        stream.on_failure = running.stop_recording
-        with running.resources:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(running.refresh_display)
-                nursery.start_soon(running.handle_signals)
-                nursery.start_soon(running.machine.watch)
-                await running.run_phases()
-                recorder.end()
-                history_check = await running.check()
-                nursery.cancel_scope.cancel()
-            result = _conclude(running, history_check, command, report=report)
-            with saving_evidence(folder.path):  # closing a log writes its end
-                running.resources.close()
-    display.close()
-    return result
-
-
-def _conclude(running: Run[Any], history_check: HistoryCheck, command: Command, *, report: bool) -> RunResult:
-    """Write the verdict and the report."""
-    folder = running.folder
-    params = running.params
-    findings = running.findings(history_check)
-    replay = replay_command(folder, params, running.schedule)
-    result = result_of(
-        params, findings, command, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s
-    )
-    result.command_lines = running.command_lines()
-    result.headline = headline(result, command)
-    interrupted = findings.interrupted
-    if not folder.save_verdict(result.record()):
-        result.report_error = f"{folder.verdict.name} could not be written"
-        return RunResult(folder, result, interrupted)
-
-    # The report reads the verdict's file, and adds its own outcome to the result, so the file is written twice.
-    if report:
-        interrupted |= not write_report(folder, result, running.enter)
-        folder.save_verdict(result.record())
-    return RunResult(folder, result, interrupted)
-
-
 class Workload(Protocol):
     """The clients that run while faults are injected."""
 
@@ -211,6 +119,13 @@ class Workload(Protocol):
         ...
 
     def stop(self) -> None: ...
+
+
+class Clients(NamedTuple):
+    """The clients of a run, once they are set up."""
+
+    workload: Workload
+    final_reads: Callable[[], Awaitable[None]]  # waits for the cluster to recover, and reads what was written
 
 
 class Run(ABC, Generic[C]):
@@ -244,7 +159,7 @@ class Run(ABC, Generic[C]):
         self.obstacle = ""  # why the run is waiting, if it is
         self.resources = ExitStack()  # closed after the report
         self.duration_s = 0.0
-        self.deadline = math.inf  # see ``run``
+        self.deadline = math.inf  # see ``one_run.run``
         self.is_replay = False
         self.machine = LoadMonitor(self.processes)
         self.rate = RateMonitor(params.clients * params.rate_per_client * params.shape.mean_rate_factor)
@@ -291,8 +206,8 @@ class Run(ABC, Generic[C]):
         """Create the observer that polls the nodes' status and tracks the leader, without starting it."""
 
     @abstractmethod
-    async def run_clients(self, cluster: C, params: Params) -> None:
-        """Run the clients' setup, workload and final reads. The timeout in ``params`` allows for machine load."""
+    def clients(self, cluster: C, params: Params) -> AbstractAsyncContextManager[Clients]:
+        """Set up the clients, and close them after the block. The timeout in ``params`` allows for machine load."""
 
     def fault_target(self, cluster: C, observer: StatusObserver) -> Target:
         """Return what the faults act on."""
@@ -378,7 +293,7 @@ class Run(ABC, Generic[C]):
 
     @property
     def cluster_options(self) -> dict[str, Any]:
-        """The arguments for ``telegraft.harness.run.system_cluster.prepare`` that enable this run's faults and tracing."""
+        """The arguments for ``prepare`` in ``system_cluster`` that enable this run's faults and tracing."""
         required = {self.params.families[name].requires for name in self.params.faults}
         return {
             "lose_unsynced": self.params.lose_unsynced,
@@ -393,11 +308,14 @@ class Run(ABC, Generic[C]):
 
     # --- phases ---
 
-    async def run_phases(self) -> None:
-        """Run all phases that need the cluster, then stop the nodes. Failures are recorded, not raised."""
+    async def with_cluster(self, test: Callable[[C], Awaitable[None]]) -> None:
+        """Prepare a cluster and call ``test`` with it, again if the start must be retried.
+
+        Failures are recorded, not raised. No node is left running.
+        """
         try:
             with trio.CancelScope() as self._scope:
-                await self._with_cluster()
+                await self._attempt(test)
         except BaseException as raised:  # also sys.exit() in an adapter, which must not set the exit code
             if any(isinstance(error, trio.Cancelled | KeyboardInterrupt) for error in leaf_exceptions(raised)):
                 raise
@@ -444,7 +362,7 @@ class Run(ABC, Generic[C]):
             )
         return HistoryCheck("unknown", "the check was interrupted")
 
-    async def _with_cluster(self) -> None:
+    async def _attempt(self, test: Callable[[C], Awaitable[None]]) -> None:
         if self._schedule_scale >= BUSY_SLOWDOWN:
             self._note(f"the machine is busy: the run and its faults take {self.time_scale:.1f} times as long")
 
@@ -458,7 +376,7 @@ class Run(ABC, Generic[C]):
                 set_up_power_losses(disk, number, self.params, self.schedule)
 
             try:
-                await self._start_and_run(cluster)
+                await test(cluster)
                 return
             except Exception as error:
                 obstacle = self._tracing_obstacle()
@@ -489,13 +407,15 @@ class Run(ABC, Generic[C]):
             return False
         return any(cluster.has_taken_port(node_id) for node_id, node in cluster.nodes.items() if node.crashed)
 
-    async def _start_and_run(self, cluster: C) -> None:
+    @asynccontextmanager
+    async def started(self, cluster: C) -> AsyncIterator[None]:
+        """Start the proxies and the nodes, and stop them after the block."""
         async with trio.open_nursery() as links:
             links.start_soon(cluster.links.serve)
             links.start_soon(self._watch_logs, cluster)
             try:
                 await cluster.start()
-                await self._with_nodes(cluster)
+                yield
             finally:
                 await self._stop(cluster)
                 links.cancel_scope.cancel()
@@ -519,16 +439,20 @@ class Run(ABC, Generic[C]):
         control_in = self.folder.path / "nodes" if has_adapter else None
         await self.restarts.conclude(control_in=control_in, names=self.params.topology.names)
 
-    async def _with_nodes(self, cluster: C) -> None:
+    @property
+    def client_params(self) -> Params:
+        """The parameters with an operation timeout that allows for machine load."""
+        return self.params.model_copy(update={"operation_timeout_s": self.params.operation_timeout_s * self.time_scale})
+
+    @asynccontextmanager
+    async def watched(self, cluster: C) -> AsyncIterator[None]:
+        """Track the leader and the nodes' crashes during the block."""
         self.observer = self.view.observer = self.create_observer(cluster)
         async with trio.open_nursery() as watchers:
             watchers.start_soon(self.observer.run)
             watchers.start_soon(cluster.watch_for_crashes, self._note_crash)
             watchers.start_soon(self._end_when_all_exited, cluster)
-            params = self.params.model_copy(
-                update={"operation_timeout_s": self.params.operation_timeout_s * self.time_scale}
-            )
-            await self.run_clients(cluster, params)
+            yield
             await cluster.check_fault_support()  # again: a node may have started other processes
             watchers.cancel_scope.cancel()
         await self._after_clients()
@@ -688,6 +612,16 @@ class Run(ABC, Generic[C]):
 
     # --- background tasks ---
 
+    @asynccontextmanager
+    async def supervised(self) -> AsyncIterator[None]:
+        """Refresh the display, handle signals and measure the machine's load during the block."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.refresh_display)
+            nursery.start_soon(self.handle_signals)
+            nursery.start_soon(self.machine.watch)
+            yield
+            nursery.cancel_scope.cancel()
+
     async def _watch_logs(self, cluster: C) -> None:
         await log_timestamps.note(cluster.nodes, self.folder.path / "nodes", self.recorder.now_ns)
 
@@ -751,17 +685,3 @@ class Run(ABC, Generic[C]):
     def _note(self, text: str, color: str = "") -> None:
         self.view.events.append((self.view.now_s, text, color))
         self.display.event(self.view, text, color)
-
-
-def write_report(folder: RunFolder, result: Result, enter: Callable[[str], None]) -> bool:
-    """Write report.html; returns False if that was interrupted. A report that could not be written is noted in the
-    result and does not change the verdict."""
-    try:
-        enter("writing the report")
-        result.report = str(reports.write_report(folder.path))
-    except (reports.ReportError, OSError) as error:
-        result.report_error = str(error)
-    except KeyboardInterrupt:
-        result.report_error = f"interrupted; to write it: telegraft harness report {shlex.quote(str(folder.path))}"
-        return False
-    return True

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any
 
 import typer
 
@@ -16,17 +14,6 @@ from telegraft.harness.run.system_params import params_for
 from telegraft.harness.saved_runs.user_code import CodeFinder, CodeNotFound
 from telegraft.harness.systems.registry import SystemUnusable, load
 from telegraft.harness.workloads.words import words_of
-
-if TYPE_CHECKING:
-    from telegraft.harness.run.phases import Run
-
-RUN_CLASSES = {
-    "run": "telegraft.harness.chat.run:ChatRun",
-    "state-machine": "telegraft.harness.chat.plugin_run:PluginRun",
-    "day": "telegraft.harness.chat.day.run:DayRun",
-    "system": "telegraft.harness.system_runs.system_run:SystemRun",
-}
-"""By ``Params.kind``. They are named, so that a test of another system imports nothing of the chat."""
 
 BURSTS = (1, 1, 4, 10)
 
@@ -109,12 +96,6 @@ def check_shape(params: Params) -> None:
     if ignored := [name for name in params.shape.parts if name not in (*supported, "value-bytes")]:
         message = f"{ignored[0]} does not apply to this workload; expected any of {', '.join(supported)}"
         raise typer.BadParameter(message, param_hint="--shape")
-
-
-def run_class(params: Params) -> type[Run[Any]]:
-    """Return the class that executes a run with these parameters."""
-    run: type[Run[Any]] = resolve_name(RUN_CLASSES[params.kind])
-    return run
 
 
 def enter_network(params: Params) -> None:

@@ -23,6 +23,7 @@ from telegraft.harness.params.base import (
     OPTIONAL_FAULTS,
     SYSTEM_FILES,
     Checker,
+    OptionFinder,
     Params,
     Subject,
 )
@@ -30,7 +31,6 @@ from telegraft.harness.params.defaults import DEFAULT_CLIENTS
 from telegraft.harness.params.shape import Shape
 from telegraft.harness.randomness import substream
 from telegraft.harness.run.options import describe_invalid_part
-from telegraft.harness.saved_runs.user_code import CodeFinder
 from telegraft.harness.systems import attributes
 from telegraft.harness.systems.registry import (
     SystemUnusable,
@@ -189,7 +189,7 @@ class SystemParams(Params):
             update={"seed": seed, "drawn_options": drawn, "operations": operations, "checker": checker}
         )
 
-    def with_local_code(self, file: str, finder: CodeFinder) -> Self:
+    def with_local_code(self, file: str, finder: OptionFinder) -> Self:
         """Also find the files that the options and the model name. Raises ``SystemUnusable``."""
         options = {name: finder.option(name, value) for name, value in self.options.items()}
         params = self.model_copy(update={"adapter": file or self.adapter, "options": options})

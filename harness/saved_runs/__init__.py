@@ -1,1 +1,4 @@
-"""Writes run folders, and loads those of any release, together with the user's code that they name."""
+"""Writes run folders, and loads those of any release, together with the user's code that they name.
+
+Start at ``run_folder``.
+"""

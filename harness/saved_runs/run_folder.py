@@ -44,11 +44,13 @@ from linearizability.models import LOAD_MODEL
 from linearizability.saved_runs.run_format import FORMAT
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.params.base import KINDS, Params
-from telegraft.harness.report.configuration import ADAPTER_COPY
 from telegraft.harness.saved_runs import upgrade
 from telegraft.harness.saved_runs.user_code import save_code
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.runtime.output import print_error
+
+ADAPTER_COPY = "adapter.txt"
+"""In a run folder, the user's adapter or TOML file as it was when the run began."""
 
 CAMPAIGN_FILE = "campaign.txt"
 """The file that marks the folder of a campaign of real runs."""

@@ -27,14 +27,15 @@ from telegraft.harness.checks.setup import (
     smoke_test,
     tiers,
 )
-from telegraft.harness.crash_images import check, unreadable_nodes
+from telegraft.harness.crash_images import unreadable_nodes
+from telegraft.harness.crash_images.check import CrashImages
 from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.systems.system import System
 from telegraft.harness.workloads.workload import BuiltInWorkload
 
 OF_EVERY_SYSTEM: list[type[Check]] = [
     client_retries.ClientRetries,
-    check.CrashImages,
+    CrashImages,
     crash_loops.CrashLoops,
     fail_fast.FailFast,
     failed_calls.FailedCalls,

@@ -11,8 +11,8 @@ import math
 import shutil
 import sys
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -42,7 +42,7 @@ from telegraft.harness.params.defaults import DEFAULT_CLIENTS
 from telegraft.harness.run.damaged_leader import needs_promotion, promote_damaged_node
 from telegraft.harness.run.display import CRASH_COLOR
 from telegraft.harness.run.node_status import StatusObserver
-from telegraft.harness.run.phases import Run
+from telegraft.harness.run.phases import Clients, Run
 from telegraft.harness.run.system_cluster import SystemCluster, prepare
 from telegraft.harness.run.system_params import SystemParams
 from telegraft.harness.system_runs.check_list import checks_of
@@ -159,6 +159,15 @@ async def _close(callers: list[SystemCaller]) -> None:
     async with trio.open_nursery() as nursery:
         for caller in callers:
             nursery.start_soon(caller.aclose)
+
+
+async def _close_for_good(callers: list[SystemCaller]) -> None:
+    """Close the callers even if the run is canceled, and empty the list."""
+    try:
+        with trio.CancelScope(shield=True):
+            await _close(callers)
+    finally:
+        callers.clear()
 
 
 class SystemRun(Run[SystemCluster]):
@@ -333,7 +342,8 @@ class SystemRun(Run[SystemCluster]):
                 await trio.sleep(POLL_S)
         raise FaultMissed(last)
 
-    async def run_clients(self, cluster: SystemCluster, params: Params) -> None:
+    @asynccontextmanager
+    async def clients(self, cluster: SystemCluster, params: Params) -> AsyncIterator[Clients]:
         self.enter("waiting for a healthy cluster")
         if self.system.set_up_first:
             await self._set_up(cluster, retry=True)
@@ -350,14 +360,16 @@ class SystemRun(Run[SystemCluster]):
             async with trio.open_nursery() as watching:
                 for check in self._run_checks:
                     watching.start_soon(check.during_workload)
-                await self._run_workload(cluster, params)
+                async with self._keyed_clients(cluster, params) as clients:
+                    yield clients
                 watching.cancel_scope.cancel()
 
     async def _after_clients(self) -> None:
         for check in self._run_checks:
             await check.before_stop()
 
-    async def _run_workload(self, cluster: SystemCluster, params: Params) -> None:
+    @asynccontextmanager
+    async def _keyed_clients(self, cluster: SystemCluster, params: Params) -> AsyncIterator[Clients]:
         generator = self._check_context.workload = self.system.workload()
         callers: list[SystemCaller] = []
 
@@ -383,24 +395,27 @@ class SystemRun(Run[SystemCluster]):
         )
         self._clients = workload
         try:
-            await self.work(workload, cluster)
-            if self._check_context.ends_early:
-                for check in self._run_checks:
-                    await check.at_early_end()
-                return
-            if self.params.is_smoke_test and self.recorder.never_succeeded:
-                return  # the smoke test has already failed
-
-            # The clients that a campaign has added may hold the last connections that the system allows. In a user's
-            # workload they stay connected, because closing may release a lock.
-            if isinstance(generator, BuiltInWorkload):
-                await _close(callers[DEFAULT_CLIENTS : params.clients])
-            self._check_context.recovery_index = self.recorder.records
-            await self._check_recovery(workload, cluster)
-            await self._read_under_damaged_leader(workload, cluster)
+            yield Clients(workload, partial(self._final_reads, workload, cluster, callers))
         finally:
-            with trio.CancelScope(shield=True):
-                await _close(callers)
+            await _close_for_good(callers)
+
+    async def _final_reads(self, workload: KeyedWorkload, cluster: SystemCluster, callers: list[SystemCaller]) -> None:
+        if self._check_context.ends_early:
+            for check in self._run_checks:
+                await check.at_early_end()
+            return
+        if self.params.is_smoke_test and self.recorder.never_succeeded:
+            return  # the smoke test has already failed
+
+        # The clients that a campaign has added may hold the last connections that the system allows. In a user's
+        # workload they stay connected, because closing may release a lock.
+        if isinstance(self._check_context.workload, BuiltInWorkload):
+            await _close(callers[DEFAULT_CLIENTS : self.params.clients])
+        self._check_context.recovery_index = self.recorder.records
+        await self._check_recovery(workload, cluster)
+        await self._read_under_damaged_leader(workload, cluster)
+
+        await _close_for_good(callers)
         for check in self._run_checks:
             await check.after_final_reads()
 

@@ -1,4 +1,4 @@
-"""Systems under test: the ``System`` interface, the built-in adapters, and runs with generic workloads."""
+"""Systems under test: the ``System`` interface, the built-in adapters and TOML services. Start at ``system``."""
 
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.params.shape import Shape

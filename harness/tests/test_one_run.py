@@ -14,8 +14,9 @@ from telegraft.harness.cluster.tracer.messages import TracerSettings, UnjudgedFi
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.ledger import Unreached
 from telegraft.harness.message import as_message
+from telegraft.harness.one_run import conclude
 from telegraft.harness.run import disk_findings
-from telegraft.harness.run.phases import Run, _conclude
+from telegraft.harness.run.phases import Run
 from telegraft.harness.run.system_params import SystemParams
 from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run, unmet
 from telegraft.harness.verdict.checker_process import HistoryCheck
@@ -28,7 +29,7 @@ PARAMS = PluginParams(seed=1, duration_s=5, faults=("pause",), state_machine="kv
 
 
 class BareRun(Run):
-    prepare_cluster = create_observer = run_clients = None
+    prepare_cluster = create_observer = clients = None
 
 
 def inject_pause(run, *, updates=MIN_UPDATES, took_effect=True, is_read=True, unreached=None):
@@ -216,9 +217,9 @@ def test_the_verdict_is_stored_before_the_report_and_again_with_its_outcome(run,
             raise OSError("disk full") if report == "failed" else KeyboardInterrupt
         return "report.html"
 
-    monkeypatch.setattr("telegraft.harness.report.write_report", write_report)
+    monkeypatch.setattr("telegraft.harness.report.page.write_report", write_report)
     give_disk(run, disk())
-    done = _conclude(run, HistoryCheck("invalid", "a write was lost"), HARNESS_RUN, report=report != "none")
+    done = conclude(run, HistoryCheck("invalid", "a write was lost"), HARNESS_RUN, report=report != "none")
     record = json.loads(run.folder.verdict.read_text())
     assert (done.exit_code, record) == (exit_code, done.record)
     assert seen == ([] if report == "none" else ["invalid"])

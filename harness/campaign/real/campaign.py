@@ -32,7 +32,6 @@ from msgspec.structs import replace
 from linearizability.report.formatting import plural
 from linearizability.report.html_document import sentence
 from linearizability.verdict import Verdict
-from telegraft.harness import report as run_report
 from telegraft.harness.campaign.processes import NoResult, Notice, Results, Runner, RunnerError
 from telegraft.harness.campaign.real.crash_findings import Kind, add_findings
 from telegraft.harness.campaign.real.pace import Pace
@@ -48,6 +47,7 @@ from telegraft.harness.faults.families.double_request import DoubleRequest
 from telegraft.harness.faults.ledger import OUTCOMES
 from telegraft.harness.message import Message, as_message, beginning_with, joined
 from telegraft.harness.params.base import Params
+from telegraft.harness.report import page as run_page
 from telegraft.harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
 from telegraft.harness.report.scope import Scope, add_crash_images, faults_left_out, has_history, scope_of_checks
 from telegraft.harness.run.options import schedule_command
@@ -60,6 +60,7 @@ from telegraft.harness.saved_runs.run_folder import (
     saving_evidence,
     update_symlink,
 )
+from telegraft.harness.saved_runs.saved_verdict import ReportError
 from telegraft.harness.verdict import start_faults
 from telegraft.harness.verdict.counts import crashes, operation_totals, with_outcomes
 from telegraft.harness.verdict.hints import (
@@ -563,8 +564,8 @@ def _prune(folder: Path, *, keep_files: bool) -> None:
     for path in [*folder.glob("nodes/*/"), *images] if keep_files else [folder]:
         shutil.rmtree(path, ignore_errors=True)
     if images and (folder / "report.html").exists():  # it offers to start the node on them
-        with suppress(run_report.ReportError):
-            run_report.write_report(folder)
+        with suppress(ReportError):
+            run_page.write_report(folder)
 
 
 def _replay_command(folder: Path) -> str:

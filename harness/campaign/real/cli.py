@@ -9,7 +9,6 @@ from pathlib import Path
 
 import typer
 
-from telegraft.harness import report as run_report
 from telegraft.harness.campaign.cli import (
     choose_runner,
     conclude,
@@ -25,7 +24,7 @@ from telegraft.harness.campaign.real.pace import OVERHEAD_S, Pace
 from telegraft.harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
 from telegraft.harness.campaign.real.report import detail_lines, write_report
 from telegraft.harness.campaign.real.suspects import read_timeline
-from telegraft.harness.report.recorded_run import ReportError, read_verdict
+from telegraft.harness.report import page as run_page
 from telegraft.harness.run.run_setup import with_local_code
 from telegraft.harness.saved_runs.run_folder import (
     CAMPAIGN_FILE,
@@ -35,6 +34,7 @@ from telegraft.harness.saved_runs.run_folder import (
     new_folder,
     saving_evidence,
 )
+from telegraft.harness.saved_runs.saved_verdict import ReportError, read_verdict
 from telegraft.harness.saved_runs.user_code import CodeFinder
 from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.runtime.output import ERROR, print_error
@@ -79,8 +79,8 @@ def execute_campaign(
         FORK_SERVER.stop()  # waits for the nodes of canceled runs
         running.remove_other_runs()
         if campaign.report and (example := summary.counterexample):
-            with suppress(run_report.ReportError):
-                example.report = str(run_report.write_report(Path(example.folder)))
+            with suppress(ReportError):
+                example.report = str(run_page.write_report(Path(example.folder)))
         if folder.save_verdict(summary) and campaign.report:
             with saving_evidence(folder.report):
                 write_report(folder.path)

@@ -31,11 +31,12 @@ from telegraft.harness.campaign.processes import (
 )
 from telegraft.harness.cluster.reaper import adopt_orphans, kill_descendants
 from telegraft.harness.message import prefixed
+from telegraft.harness.one_run import run, run_class
 from telegraft.harness.params.base import Params
 from telegraft.harness.report.crash_findings import FOLDER
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.phases import FAILURES_SHOWN_AFTER, run
-from telegraft.harness.run.run_setup import enter_network, run_class
+from telegraft.harness.run.phases import FAILURES_SHOWN_AFTER
+from telegraft.harness.run.run_setup import enter_network
 from telegraft.harness.verdict.doubts import NeverSucceeded
 from telegraft.harness.verdict.remarks import HARNESS_RUN
 from telegraft.harness.verdict.result import Result

@@ -1,1 +1,1 @@
-"""Measures which known bugs of other systems the campaigns find."""
+"""Measures which known bugs and weak settings of other systems the harness finds. Start at ``expected_verdicts``."""

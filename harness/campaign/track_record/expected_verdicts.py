@@ -160,7 +160,3 @@ def row(name: str, option: str, records: Sequence[dict[str, Any]], expected: str
     reasons = [record["reason"].splitlines()[0] for record in records if record["verdict"] != "valid"]
     details = reasons[-1].replace("|", r"\|") if reasons else ""
     return f"| {f'{name} {version}'.strip()} | {option} | {expected or 'either'} | {verdicts} | {details} |"
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))

@@ -23,7 +23,7 @@ from linearizability.report.formatting import plural
 from linearizability.verdict import ExitCode
 from telegraft.harness.campaign.track_record.bug_catalog import Bug, Catalog, Control
 from telegraft.harness.campaign.track_record.harness_process import NO_VERDICT, run_harness
-from telegraft.harness.report.recorded_run import read_verdict
+from telegraft.harness.saved_runs.saved_verdict import read_verdict
 from telegraft.harness.systems import registry
 from telegraft.harness.verdict.hints import ProcessingStopped
 from telegraft.harness.verdict.result_keys import CrashFinding

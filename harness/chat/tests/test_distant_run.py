@@ -4,9 +4,9 @@ import pytest
 
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.run import ChatRun
+from telegraft.harness.one_run import run
 from telegraft.harness.params.shape import Shape
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.phases import run
 
 
 @pytest.mark.nightly

@@ -7,8 +7,8 @@ import pytest
 
 from telegraft.harness.chat.params import PluginParams
 from telegraft.harness.chat.plugin_run import MAX_DIGESTS, Digests, PluginRun
+from telegraft.harness.one_run import run
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.phases import run
 from telegraft.impl.chat.rules.plugin import DIGESTS_KEPT
 from telegraft.impl.chat.tests.custom import KV
 from telegraft.impl.cli.doctor.plugin_determinism import Comparison, difference

@@ -14,6 +14,7 @@ from telegraft.harness.chat.replay.coverage import ADMINISTRATIVE, Coverage
 from telegraft.harness.chat.run import MIN_DELIVERED, ChatRun
 from telegraft.harness.chat.workloads.chat import KINDS
 from telegraft.harness.chat.workloads.scenarios import ADMIN
+from telegraft.harness.one_run import run_clients, run_phases
 from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run, unmet
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.impl.cli.doctor.plugin_determinism import Comparison
@@ -130,14 +131,14 @@ def test_guests_are_named_but_change_no_verdict(has_guests, liveness, tmp_path):
 
 
 async def test_a_log_that_cannot_be_stored_is_a_doubt(tmp_path, monkeypatch):
-    async def nothing(self): ...
+    async def nothing(self, test): ...
 
     def finish():
         raise OSError("disk full")
 
-    monkeypatch.setattr(ChatRun, "_with_cluster", nothing)
+    monkeypatch.setattr(ChatRun, "_attempt", nothing)
     run = chat_run(tmp_path, {"recording": SimpleNamespace(finish=finish, has_seen_guests=False)})
-    await run.run_phases()
+    await run_phases(run)
     assert codes(concluded(run)[1]) == ["check-incomplete"]
 
 
@@ -202,7 +203,7 @@ async def test_each_final_check_of_the_chat_reaches_the_verdict(failing, verdict
     run._compare_after_damage = AsyncMock(return_value=outcome("comparison"))
     monkeypatch.setattr("telegraft.harness.chat.run.wait_until_purged", AsyncMock(return_value=outcome("purge")))
     monkeypatch.setattr("telegraft.harness.chat.run.unexplained_divergence", lambda nodes: outcome("divergence"))
-    await run.run_clients(idle_cluster(), run.params)
+    await run_clients(run, idle_cluster(), run.params)
     run.recording.finish()
 
     _, record = concluded(run)
@@ -229,7 +230,7 @@ async def test_each_final_check_of_a_state_machine_reaches_the_verdict(
     run = idle_run(PluginRun, params, tmp_path, params.kinds)
     run.digests = Digests((1, 2))
     run.work = AsyncMock()
-    await run.run_clients(idle_cluster(), params)
+    await run_clients(run, idle_cluster(), params)
 
     _, record = concluded(run)
     assert (record["verdict"], codes(record)) == (verdict, doubts)

@@ -1,1 +1,1 @@
-"""Starts nodes on the files that a crash has left, and finds out whether they recover."""
+"""Starts nodes on the files that a crash has left, and finds out whether they recover. Start at ``start_nodes``."""

@@ -9,6 +9,7 @@ import trio
 from telegraft.harness.checks.setup.control import FIRST_UPDATES_S
 from telegraft.harness.faults.ledger import FaultLedger
 from telegraft.harness.faults.tests.support import plan, target
+from telegraft.harness.one_run import run_clients
 from telegraft.harness.report.tests.records import verdict_record
 from telegraft.harness.run.phases import WARM_UP_S
 from telegraft.harness.systems import NotDone
@@ -167,7 +168,7 @@ async def killed_at_once(tmp_path, model, *, down_ms=300, **settings):
     run.time_scale = 1
     run.observer = SimpleNamespace(leader=lambda: 1, leader_changes=0, split_terms=[])
     run.cluster = cluster
-    await run.run_clients(cluster, run.params)
+    await run_clients(run, cluster, run.params)
     run.cluster = None  # its links have carried nothing
     record = verdict_record(run.params, run.findings(VALID), run_dir="x", replay="y", duration_s=2)
     return record | {"in_control": run.recorder.uncounted.total()}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from telegraft.harness.report import contradiction_text, write_report
+from telegraft.harness.report.page import contradiction_text, write_report
 from telegraft.harness.report.recorded_run import RecordedRun, read_run
 from telegraft.harness.report.tests.fixtures import History
 

@@ -12,8 +12,8 @@ import pytest
 
 from linearizability.report.tests.fixtures import data_of
 from telegraft.harness.chat.params import ChatParams
-from telegraft.harness.report import contradiction_text, write_report
 from telegraft.harness.report.next_steps import search_text
+from telegraft.harness.report.page import contradiction_text, write_report
 from telegraft.harness.report.recorded_run import WallClock
 from telegraft.harness.report.tests.fixtures import ALICE, GENERAL, History
 

@@ -12,9 +12,10 @@ from linearizability.report.tests.fixtures import HOSTILE, checked
 from telegraft.harness.cluster import log_timestamps
 from telegraft.harness.cluster.log_errors import MAX_COLUMNS
 from telegraft.harness.cluster.log_timestamps import Growth
-from telegraft.harness.report import ReportError, write_report
 from telegraft.harness.report.node_logs import MAX_LINES, read_lines
+from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import MS, History
+from telegraft.harness.saved_runs.saved_verdict import ReportError
 
 
 def run_with(folder: Path, logs: dict[int, list[tuple[int, str]]], **verdict: str) -> str:

@@ -15,9 +15,10 @@ import quickjs
 from linearizability.report.html_document import asset
 from linearizability.report.sections import QUANTILE_LINES, quantile, script
 from linearizability.report.tests.fixtures import HOSTILE, Document, checked, data_of
-from telegraft.harness.report import ReportError, write_report
+from telegraft.harness.report.page import write_report
 from telegraft.harness.report.recorded_run import read_run
 from telegraft.harness.report.tests.fixtures import ALICE, GENERAL, MS, History, everything
+from telegraft.harness.saved_runs.saved_verdict import ReportError
 
 
 @pytest.mark.parametrize("verdict", ["valid", "invalid", "unknown"])

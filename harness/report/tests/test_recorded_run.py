@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from linearizability.report.outcome_symbols import DisplayOutcome
-from telegraft.harness.report import write_report
-from telegraft.harness.report.page import statements
-from telegraft.harness.report.recorded_run import RecordedRun, ReportError, read_run
+from telegraft.harness.report.page import statements, write_report
+from telegraft.harness.report.recorded_run import RecordedRun, read_run
 from telegraft.harness.report.tests.fixtures import MS, History
+from telegraft.harness.saved_runs.saved_verdict import ReportError
 
 
 def test_outcomes_and_latencies_are_read_from_the_history(tmp_path: Path) -> None:

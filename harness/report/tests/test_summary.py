@@ -17,7 +17,7 @@ from telegraft.harness.chat.oracle import chat_model
 from telegraft.harness.chat.oracle.tests.chat_histories import WIDE, perturbed, simulate
 from telegraft.harness.chat.oracle.tests.chat_script import ANN, BOB, CHAT, Script, item, items, judged, request
 from telegraft.harness.chat.params import ChatParams
-from telegraft.harness.report import write_report
+from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import ALICE, GENERAL, History
 from telegraft.harness.report.tests.records import headline, headline_text, show, verdict_record
 from telegraft.harness.verdict.checker_process import HistoryCheck, check_history

@@ -1,11 +1,11 @@
-"""Makes runs that start no nodes, and concludes them as the runner does."""
+"""Makes runs that start no nodes, and concludes them as ``one_run`` does."""
 
 import io
 import json
 
 from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.one_run import conclude
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.phases import _conclude
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import MIN_SUCCEEDED
@@ -26,7 +26,7 @@ def idle_run(kind, params, out, succeeded=()):
 
 def concluded(run, history_check=VALID):
     """Return the exit code of the run and the content of its verdict.json."""
-    done = _conclude(run, history_check, HARNESS_RUN, report=False)
+    done = conclude(run, history_check, HARNESS_RUN, report=False)
     return done.exit_code, json.loads(run.folder.verdict.read_text())
 
 

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from telegraft.harness.faults.tests.support import target
+from telegraft.harness.one_run import run_clients
 from telegraft.harness.run.damaged_leader import MAX_ELECTIONS
 from telegraft.harness.systems.system import Site
 from telegraft.harness.systems.tests.table_system import Table, system_run
@@ -58,7 +59,7 @@ async def test_leaders_restart_until_the_damaged_node_leads(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run.observer.run)
         run.cluster = cluster
-        await run.run_clients(cluster, run.params)
+        await run_clients(run, cluster, run.params)
         run.cluster = None  # its links have carried nothing
         nursery.cancel_scope.cancel()
 

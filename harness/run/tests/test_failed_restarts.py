@@ -16,7 +16,7 @@ from telegraft.harness.cluster.tracer.messages import Loss, LostFile, TracerSett
 from telegraft.harness.cluster.tracer.tests.traced_programs import PRELUDE
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.tests.support import target
-from telegraft.harness.report import write_report
+from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import History
 from telegraft.harness.report.tests.records import headline_text, sentences, verdict_record
 from telegraft.harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_keys

@@ -18,10 +18,11 @@ from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFail
 from telegraft.harness.cluster.network.links import Links, dedicated_routes
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.one_run import run_phases, write_report
 from telegraft.harness.run import system_cluster
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.node_status import StatusObserver
-from telegraft.harness.run.phases import NoNodeLeft, write_report
+from telegraft.harness.run.phases import NoNodeLeft
 from telegraft.harness.run.system_params import params_for
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.harness.system_runs.system_run import SystemRun
@@ -53,13 +54,13 @@ async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch, ht
         await links.open()
         return Cluster(nodes, links)
 
-    async def nothing(self: ChatRun, cluster: Cluster) -> None:
-        pass
+    async def start_and_stop(cluster: Cluster) -> None:
+        async with run.started(cluster):
+            pass
 
     monkeypatch.setattr("telegraft.harness.chat.run.prepare", prepare)
-    monkeypatch.setattr(ChatRun, "_with_nodes", nothing)
     run = ChatRun(params, schedule, create(folder, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
-    await run.run_phases()
+    await run.with_cluster(start_and_stop)
     return run
 
 
@@ -76,7 +77,7 @@ def test_an_interrupted_report_costs_the_report_and_not_the_verdict(
             raise KeyboardInterrupt
         return run_dir / "report.html"
 
-    monkeypatch.setattr("telegraft.harness.report.write_report", write)
+    monkeypatch.setattr("telegraft.harness.report.page.write_report", write)
     params = ChatParams(seed=1)
     folder = create(tmp_path, params, draw_schedule(params))
     result = Result(verdict="valid")
@@ -110,7 +111,7 @@ async def test_an_error_that_ends_a_run_is_a_doubt_with_its_own_code(error, doub
     params = ChatParams(seed=1)
     schedule = draw_schedule(params)
     run = ChatRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
-    await run.run_phases()
+    await run_phases(run)
     assert doubts(run).startswith(doubt)
 
 
@@ -192,7 +193,7 @@ async def test_another_system_whose_port_is_taken_runs_on_other_ports(tmp_path, 
     monkeypatch.setattr(system_cluster, "free_ports", lambda count: next(attempts))
     with socket.socket() as other_program:
         other_program.bind(("127.0.0.1", ports[0]))
-        await run.run_phases()
+        await run_phases(run)
     assert (run.doubts, run.crashes) == ([], [])
     assert recorder.operations_succeeded > 0
     assert "already in use" in (run.folder.path / "nodes-first-attempt/1.log").read_text()

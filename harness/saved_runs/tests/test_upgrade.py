@@ -8,10 +8,10 @@ from linearizability.models.register import CasRegister
 from linearizability.saved_runs.run_format import FORMAT
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.report.recorded_run import ReportError, read_verdict
 from telegraft.harness.run.system_params import params_for
 from telegraft.harness.saved_runs import upgrade
 from telegraft.harness.saved_runs.run_folder import NotARunFolder, create, load_params
+from telegraft.harness.saved_runs.saved_verdict import ReportError, read_verdict
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
 
 SYSTEM = {"kind": "system", "seed": 1, "adapter": "etcd", "model": "kv", "operations": ["get"]}

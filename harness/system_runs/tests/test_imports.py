@@ -21,11 +21,11 @@ PROGRAM = """
 import sys
 from pathlib import Path
 from telegraft.harness import cli
-from telegraft.harness.report import write_report
-from telegraft.harness.run import checker_process, runner, summary
+from telegraft.harness.report.page import write_report
+from telegraft.harness.verdict import checker_process
 from telegraft.harness.run.system_params import SystemParams
 from telegraft.harness.systems.registry import load
-from telegraft.harness.run.run_setup import run_class
+from telegraft.harness.one_run import run_class
 
 folder = Path(sys.argv[1])
 load("etcd")

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from telegraft.harness.faults.tests.support import target
-from telegraft.harness.report import contradiction_text, write_report
+from telegraft.harness.report.page import contradiction_text, write_report
 from telegraft.harness.report.recorded_run import read_run
 from telegraft.harness.report.tests.fixtures import History
 from telegraft.harness.report.tests.records import headline_text, verdict_record

@@ -17,8 +17,8 @@ SUBCLASS = """
     pass
 
 class Audited(SystemRun):
-    async def run_clients(self, cluster, params):
-        await super().run_clients(cluster, params)
+    async def work(self, workload, cluster):
+        await super().work(workload, cluster)
         self.all_exited = "the audit failed"
 """
 

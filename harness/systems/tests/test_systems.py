@@ -27,7 +27,7 @@ from telegraft.harness.cluster.network import socket_owners
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.params.base import Checker
-from telegraft.harness.report import write_report
+from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.records import sentences, show, verdict_record
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.run_setup import with_local_code

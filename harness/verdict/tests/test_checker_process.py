@@ -6,7 +6,7 @@ import pytest
 
 from linearizability import Verdict
 from linearizability.models.keyed import Keyed
-from telegraft.harness.report.recorded_run import ReportError, read_verdict
+from telegraft.harness.saved_runs.saved_verdict import ReportError, read_verdict
 from telegraft.harness.verdict.checker_process import check_history, load_model
 from telegraft.harness.workloads.recorder import Recorder
 

@@ -9,7 +9,7 @@ from rich.console import Console
 from telegraft.harness.campaign import report as campaign_report
 from telegraft.harness.campaign.real.campaign import Summary
 from telegraft.harness.campaign.real.report import detail_lines
-from telegraft.harness.report import write_report
+from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import History
 from telegraft.harness.report.tests.records import show, verdict_record
 from telegraft.harness.verdict.counts import totals_sentence

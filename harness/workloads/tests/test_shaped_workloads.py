@@ -12,6 +12,7 @@ import trio
 
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.cluster.network.links import Links
+from telegraft.harness.one_run import run_clients
 from telegraft.harness.params.shape import KeyPool, Shape
 from telegraft.harness.systems import Aborted, Client, NotDone
 from telegraft.harness.systems.adapter_calls import SystemCaller
@@ -227,7 +228,7 @@ async def test_store_that_limits_its_connections_is_read_to_the_end(clients, lim
     cluster = SimpleNamespace(sites=SITES, all_sites=SITES, serving=set(SITES), nodes={}, links=Links({}))
     run._read_under_damaged_leader = AsyncMock()
     run.cluster = cluster
-    await run.run_clients(cluster, run.params)
+    await run_clients(run, cluster, run.params)
 
     assert len(store.rows) > FEW_KEYS
     assert run.liveness == ""

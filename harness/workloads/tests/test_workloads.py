@@ -21,7 +21,7 @@ from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.checks.history_calls import contradiction_lines
 from telegraft.harness.cli import harness_app
-from telegraft.harness.report import write_report
+from telegraft.harness.report.page import write_report
 from telegraft.harness.run.system_params import params_for
 from telegraft.harness.run.tests.conclusion import concluded
 from telegraft.harness.saved_runs.tests.saved_results import saved_result

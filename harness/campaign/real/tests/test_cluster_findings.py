@@ -12,8 +12,8 @@ from telegraft.harness.campaign.real.crash_findings import add_findings
 from telegraft.harness.campaign.real.tests import fake_system
 from telegraft.harness.campaign.real.tests.test_crash_findings import Store
 from telegraft.harness.pytest_helpers.tests.test_run_evidence import LOST, outputs
-from telegraft.harness.report import write_report
 from telegraft.harness.report.crash_findings import announcement, coverage
+from telegraft.harness.report.page import write_report
 from telegraft.harness.report.recorded_run import read_run
 from telegraft.harness.report.scope import CHECK_COMMAND
 from telegraft.harness.report.summary import details_text, headline_text, show

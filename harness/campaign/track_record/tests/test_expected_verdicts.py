@@ -10,7 +10,7 @@ from telegraft.harness.campaign.track_record import expected_verdicts
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.report import write_report
+from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.records import show, verdict_record
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.system_params import params_for

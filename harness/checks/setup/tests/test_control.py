@@ -302,5 +302,6 @@ async def test_checks_still_observe_the_nodes_after_a_failed_control(tmp_path):
     observer = Mock(at_early_end=AsyncMock())
     run._check_context.checks = {Control: observer}
     run._check_context.ends_early = True
-    await run._run_workload(SimpleNamespace(sites=SITES), run.params)
+    async with run._keyed_clients(SimpleNamespace(sites=SITES), run.params) as clients:
+        await clients.final_reads()
     observer.at_early_end.assert_awaited_once()

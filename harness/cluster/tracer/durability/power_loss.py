@@ -42,6 +42,7 @@ from telegraft.harness.cluster.tracer.files.file_tree import (
     FileId,
     Rewrite,
     Tree,
+    regular_files,
 )
 from telegraft.harness.cluster.tracer.files.lost_files import Image
 from telegraft.harness.cluster.tracer.files.open_file import MEMORY_FILE_SYSTEMS, OpenFile
@@ -881,10 +882,6 @@ def _updated(content: Content, updates: Iterable[Update]) -> Content:
     for update in updates:
         content = update.applied_to(content)
     return content
-
-
-def regular_files(tree: Tree) -> dict[FileId, Path]:
-    return {entry.file: path for path, entry in tree.items() if stat.S_ISREG(entry.mode)}
 
 
 def _data_files(tree: Tree) -> dict[FileId, Path]:

@@ -310,3 +310,7 @@ def _set_metadata(path: Path, entry: Entry, rewrite: Rewrite | None) -> None:
     if rewrite is not None and rewrite.content.modified_ns:
         modified_ns = rewrite.content.modified_ns
     os.utime(path, ns=(modified_ns, modified_ns), follow_symlinks=False)
+
+
+def regular_files(tree: Tree) -> dict[FileId, Path]:
+    return {entry.file: path for path, entry in tree.items() if stat.S_ISREG(entry.mode)}

@@ -9,9 +9,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from telegraft.harness.cluster.tracer.durability.power_loss import regular_files
 from telegraft.harness.cluster.tracer.files import file_tree
-from telegraft.harness.cluster.tracer.files.file_tree import ZERO_BLOCK, Content, FileId, Rewrite, Tree
+from telegraft.harness.cluster.tracer.files.file_tree import ZERO_BLOCK, Content, FileId, Rewrite, Tree, regular_files
 from telegraft.harness.cluster.tracer.files.lost_files import Image
 from telegraft.harness.cluster.tracer.files.open_file import MEMORY_FILE_SYSTEMS
 

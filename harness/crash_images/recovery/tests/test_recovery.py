@@ -1,6 +1,7 @@
 """Verdicts of runs in which the nodes exit, come back empty, or the adapter crashes."""
 
 import io
+from contextlib import asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -17,9 +18,10 @@ from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.faults.tests.support import target
+from telegraft.harness.one_run import run_clients
 from telegraft.harness.run.bypass_detection import Bypass
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.phases import Run
+from telegraft.harness.run.phases import Clients, Run
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems.adapter_calls import SystemCaller
@@ -198,7 +200,12 @@ class Exiting(Run):
     def create_observer(self, cluster):
         return SimpleNamespace(run=trio.sleep_forever, leader=lambda: 1, leader_changes=0, split_terms=[])
 
-    async def run_clients(self, cluster, params):
+    @asynccontextmanager
+    async def clients(self, cluster, params):
+        async def final_reads():
+            await trio.sleep(60)
+            self.reached_the_end = True
+
         async def exit_soon():
             await trio.sleep(1)
             for number, node in cluster.nodes.items():
@@ -214,9 +221,7 @@ class Exiting(Run):
         async with trio.open_nursery() as nursery:
             cluster.start = start
             await start()
-            await self.work(SimpleNamespace(run=trio.lowlevel.checkpoint, stop=lambda: None), cluster)
-            await trio.sleep(60)  # as the final reads would
-            self.reached_the_end = True
+            yield Clients(SimpleNamespace(run=trio.lowlevel.checkpoint, stop=lambda: None), final_reads)
 
 
 @pytest.mark.parametrize("exits", [1, 2])
@@ -224,8 +229,14 @@ async def test_nodes_that_all_exit_are_restarted_once_and_then_the_run_ends(exit
     params = ChatParams(seed=1, duration_s=600, faults=())
     schedule, cluster = draw_schedule(params), target().cluster
     run = Exiting(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
-    run.exits, run._with_cluster = exits, lambda: run._with_nodes(cluster)
-    await run.run_phases()
+    run.exits = exits
+
+    async def use_nodes(cluster):
+        async with run.watched(cluster):
+            await run_clients(run, cluster, params)
+
+    run._attempt = lambda test: test(cluster)
+    await run.with_cluster(use_nodes)
     assert run.duration_s < 2
     assert run.reached_the_end == (exits == 1)
     if exits == 2:

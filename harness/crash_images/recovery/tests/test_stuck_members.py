@@ -14,7 +14,7 @@ from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.crash_images.recovery import rejoining
 from telegraft.harness.crash_images.unreadable_nodes import UnreadableNodes
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
-from telegraft.harness.report import write_report
+from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import History
 from telegraft.harness.report.tests.records import verdict_record
 from telegraft.harness.run.display import Display

@@ -9,7 +9,7 @@ import pytest
 
 from telegraft.harness.campaign.track_record.harness_process import run_harness
 from telegraft.harness.cluster.machines.tests.local_images import programs, save_image
-from telegraft.harness.report import write_report
+from telegraft.harness.report.page import write_report
 from telegraft.harness.systems.service.tests.local_service import PROGRAM
 from telegraft.harness.systems.service.tests.test_protocol import MODEL, PROTOCOL
 

@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from telegraft.harness.cluster.tracer.durability.power_loss import regular_files
+from telegraft.harness.cluster.tracer.files.file_tree import regular_files
 from telegraft.harness.cluster.tracer.files.live_files import LiveFiles
 from telegraft.harness.cluster.tracer.files.lost_files import Image
 from telegraft.harness.cluster.tracer.files.tree_watcher import TreeWatcher

@@ -1,0 +1,171 @@
+"""One fault-injection run, from its options to its verdict. Read this file first.
+
+    1. parameters              ``run/options.py`` has turned the command's options into ``Params`` (params/)
+    2. schedule                the seed decides which faults strike, and when (faults/)
+    3. folder                  everything that the run records goes there (saved_runs/)
+    4. cluster                 the nodes of the system start, with a proxy on every link (systems/, cluster/)
+    5. workload under faults   clients call the nodes while the nemesis follows the schedule (workloads/, faults/)
+    6. final reads             after the faults have healed, clients read everything that was written (workloads/)
+    7. checks                  of the history against its model, and of all else (verdict/, checks/, crash_images/)
+    8. verdict                 valid, invalid or unknown (verdict/decide.py)
+    9. report                  the headline and report.html (report/)
+
+``Run`` in ``run/phases.py`` implements steps 4 to 7. Its subclasses supply what depends on the system under test.
+"""
+
+from __future__ import annotations
+
+import math
+import shlex
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import Any
+
+from linearizability.verdict import EXIT_CODES
+from telegraft.harness.faults.schedule import Schedule, draw_schedule
+from telegraft.harness.params.base import Params
+from telegraft.harness.report import page
+from telegraft.harness.report.summary import headline
+from telegraft.harness.run.display import Display
+from telegraft.harness.run.phases import C, Run
+from telegraft.harness.saved_runs.run_folder import RunFolder, create, replay_command, saving_evidence
+from telegraft.harness.saved_runs.saved_verdict import ReportError
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import result_of
+from telegraft.harness.verdict.remarks import HARNESS_RUN, Command
+from telegraft.harness.verdict.result import Result
+from telegraft.harness.workloads.history_file import HistoryFile
+from telegraft.harness.workloads.recorder import Recorder
+from telegraft.impl.runtime import event_loop
+from telegraft.impl.runtime.output import EXIT_INTERRUPTED
+
+RUN_CLASSES = {
+    "run": "telegraft.harness.chat.run:ChatRun",
+    "state-machine": "telegraft.harness.chat.plugin_run:PluginRun",
+    "day": "telegraft.harness.chat.day.run:DayRun",
+    "system": "telegraft.harness.system_runs.system_run:SystemRun",
+}
+"""By ``Params.kind``. They are named, so that a test of another system imports nothing of the chat."""
+
+
+@dataclass(frozen=True)
+class RunResult:
+    """A finished run."""
+
+    folder: RunFolder
+    result: Result
+    interrupted: bool
+
+    @property
+    def record(self) -> dict[str, Any]:
+        """The content of verdict.json."""
+        return self.result.record()
+
+    @property
+    def exit_code(self) -> int:
+        return EXIT_INTERRUPTED if self.interrupted else EXIT_CODES[self.result.verdict]
+
+
+def run_class(params: Params) -> type[Run[Any]]:
+    """Return the class that executes a run with these parameters."""
+    run: type[Run[Any]] = resolve_name(RUN_CLASSES[params.kind])
+    return run
+
+
+async def run(
+    params: Params,
+    out: Path,
+    display: Display,
+    kind: type[Run[Any]],
+    *,
+    report: bool = True,
+    schedule: Schedule | None = None,
+    command: Command = HARNESS_RUN,
+    deadline: float = math.inf,
+) -> RunResult:
+    """Execute a run in a new folder under ``out``. Raise ``OSError`` if the folder cannot be created.
+
+    ``kind`` comes from ``run_class``. A replay passes ``schedule``. The verdict's advice is for ``command``.
+    ``deadline`` is the Unix time at which the caller will interrupt the run.
+    """
+    event_loop.install()  # for the proxies and the clients
+    is_replay = schedule is not None
+    schedule = schedule or draw_schedule(params)  # 2. schedule
+    folder = create(out, params, schedule)  # 3. folder
+
+    with HistoryFile(folder.history) as stream:
+        recorder = Recorder(stream, lanes=params.clients)
+        running = kind(params, schedule, folder, recorder, display)
+        running.deadline = deadline
+        running.is_replay = is_replay
+        stream.on_failure = running.stop_recording
+
+        with running.resources:
+            async with running.supervised():
+                await run_phases(running)  # 4. to 6.
+                recorder.end()
+                history_check = await running.check()  # 7. the check of the history
+            result = conclude(running, history_check, command, report=report)  # 7. to 9.
+            with saving_evidence(folder.path):  # closing a log writes its end
+                running.resources.close()
+    display.close()
+    return result
+
+
+async def run_phases(running: Run[Any]) -> None:
+    """Execute the steps that need the nodes. A failure ends them and becomes a doubt; the history is still checked."""
+    await running.with_cluster(partial(_run_cluster, running))
+
+
+async def _run_cluster(running: Run[C], cluster: C) -> None:
+    async with running.started(cluster), running.watched(cluster):  # 4. cluster
+        await run_clients(running, cluster, running.client_params)
+
+
+async def run_clients(running: Run[C], cluster: C, params: Params) -> None:
+    """Set up the clients, let them work under faults, and read what they have written."""
+    async with running.clients(cluster, params) as clients:
+        await running.work(clients.workload, cluster)  # 5. workload under faults
+        await clients.final_reads()  # 6. final reads
+
+
+def conclude(running: Run[Any], history_check: HistoryCheck, command: Command, *, report: bool) -> RunResult:
+    """Decide the verdict, and write it and the report."""
+    folder = running.folder
+    params = running.params
+    findings = running.findings(history_check)  # 7. the other checks
+
+    # 8. verdict
+    replay = replay_command(folder, params, running.schedule)
+    result = result_of(
+        params, findings, command, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s
+    )
+    result.command_lines = running.command_lines()
+    result.headline = headline(result, command)
+    interrupted = findings.interrupted
+    if not folder.save_verdict(result.record()):
+        result.report_error = f"{folder.verdict.name} could not be written"
+        return RunResult(folder, result, interrupted)
+
+    # 9. report. It reads the verdict's file, and adds its own outcome to the result, so the file is written twice.
+    if report:
+        interrupted |= not write_report(folder, result, running.enter)
+        folder.save_verdict(result.record())
+    return RunResult(folder, result, interrupted)
+
+
+def write_report(folder: RunFolder, result: Result, enter: Callable[[str], None]) -> bool:
+    """Write report.html; returns False if that was interrupted. A report that could not be written is noted in the
+    result and does not change the verdict."""
+    try:
+        enter("writing the report")
+        result.report = str(page.write_report(folder.path))
+    except (ReportError, OSError) as error:
+        result.report_error = str(error)
+    except KeyboardInterrupt:
+        result.report_error = f"interrupted; to write it: telegraft harness report {shlex.quote(str(folder.path))}"
+        return False
+    return True
