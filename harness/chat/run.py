@@ -294,7 +294,7 @@ class ChatRun(Run[Cluster]):
             if self.params.sessions:
                 assert self.observer is not None
                 views = self.observer.views
-                serving = sorted(cluster.serving)
+                serving = users.workload.nodes  # those of the final reads
                 followers = [cluster.nodes[node_id] for node_id in serving if views[node_id].role == "follower"]
                 has_spare = len(serving) - 1 > len(cluster.nodes) // 2  # a majority remains during a pause
                 await users.close_accounts(CLOSED_ACCOUNTS, followers if has_spare else [])

@@ -1,11 +1,12 @@
 """What a run gives its checks, and how their findings reach its result."""
 
-from pkgutil import iter_modules
+from importlib import import_module
+from pkgutil import walk_packages
 
 import pytest
 
-from telegraft.harness import checks
-from telegraft.harness.checks.check import Check
+from telegraft.harness import checks, crash_images
+from telegraft.harness.checks.check import Check, ServiceCheck
 from telegraft.harness.checks.tests.support import (
     FAULT,
     VALID,
@@ -96,12 +97,13 @@ def test_verdict_on_a_toml_file_names_no_adapter(tmp_path, history, faults, succ
 
 
 def test_every_check_is_registered(tmp_path):
-    used = {
-        kind.__module__.rpartition(".")[2]
-        for system in (service(tmp_path), *map(Table, WORKLOADS))
-        for kind in checks_of(system)
-    }
-    assert {module.name for module in iter_modules(checks.__path__)} - used == {"check", "merge", "registry", "tests"}
+    found = [each for room in (checks, crash_images) for each in walk_packages(room.__path__, f"{room.__name__}.")]
+    modules = [import_module(module.name) for module in found if ".tests" not in module.name]
+    classes = {value for module in modules for value in vars(module).values() if isinstance(value, type)}
+    defined = {kind for kind in classes if issubclass(kind, Check)} - {Check, ServiceCheck}
+    used = {kind for system in (service(tmp_path), *map(Table, WORKLOADS)) for kind in checks_of(system)}
+
+    assert defined == used
 
 
 @pytest.mark.parametrize("tested", [("kill",), ("pause",), ("kill", "pause")])

@@ -37,7 +37,8 @@ def test_cluster_starts_and_survives_the_kill_of_a_node(name):
 
 
 def test_every_adapter_is_in_the_table_from_which_the_tests_start_them():
-    modules = [import_module(found.name) for found in pkgutil.walk_packages(adapters.__path__, f"{adapters.__name__}.")]
+    found = pkgutil.walk_packages(adapters.__path__, f"{adapters.__name__}.")
+    modules = [import_module(module.name) for module in found if ".tests" not in module.name]
     classes = {value for module in modules for value in vars(module).values() if isinstance(value, type)}
     defined = {each for each in classes if issubclass(each, System) and each is not System}
 
