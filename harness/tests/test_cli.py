@@ -11,7 +11,7 @@ import trio
 import typer
 from typer.testing import CliRunner
 
-from telegraft.harness import cli
+from telegraft.harness import cli, one_run
 from telegraft.harness.chat.day.params import DayParams
 from telegraft.harness.chat.day.run import DayRun
 from telegraft.harness.chat.demo import guest_chat
@@ -20,7 +20,6 @@ from telegraft.harness.chat.run import ChatRun
 from telegraft.harness.cli import register
 from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.params.base import DEFAULT_FAULTS
-from telegraft.harness.run import run_setup
 from telegraft.harness.saved_runs.run_folder import create
 from telegraft.model_checks.mutants.demo_bug_names import DEMONSTRATED
 
@@ -94,7 +93,7 @@ def test_a_replay_uses_the_run_kind_of_the_folder(
     asked: list[Any] = []
 
     def execute_run(*given: Any, **options: Any) -> int:
-        asked.append(((given[0], given[2]), run_setup.run_class(given[0])))
+        asked.append(((given[0], given[2]), one_run.run_class(given[0])))
         return 0
 
     monkeypatch.setattr(cli, "execute_run", execute_run)
@@ -146,7 +145,7 @@ def test_a_replay_runs_the_recorded_schedule(tmp_path: Path, monkeypatch: pytest
         def __init__(self, *_: Any) -> None:
             raise OSError("the disk is full")
 
-    monkeypatch.setattr(run_setup, "run_class", lambda params: Unwritable)
+    monkeypatch.setattr(one_run, "run_class", lambda params: Unwritable)
     params = ChatParams(seed=7, duration_s=12)
     recorded = create(tmp_path / "old", params, Schedule(7, 12.0, draw_schedule(params).faults[:1]))
     runner.invoke(app, ["harness", "replay", str(recorded.path), "--out", str(tmp_path)])

@@ -49,7 +49,8 @@ CALLS = {
     ),
     "log recovery": "from telegraft.harness.bench import storage; storage._recover_in_new_processes(Path('.'), 1)",
     "a run": (
-        "from telegraft.harness.systems import expected_verdicts as v; v.run_once('etcd', '', 1, 1.0, Path('out'))"
+        "from telegraft.harness.campaign.track_record import expected_verdicts as v; "
+        "v.run_once('etcd', '', 1, 1.0, Path('out'))"
     ),
 }
 """Code that starts a process and waits for it."""
