@@ -59,8 +59,7 @@ def replay_command(
 
 def recorded_result(run_dir: Path) -> Result | None:
     """Return the result of a saved run, or None. A run that was killed has none, and can still be replayed."""
-    from telegraft.harness.report import ReportError
-    from telegraft.harness.report.recorded_run import read_verdict
+    from telegraft.harness.saved_runs.saved_verdict import ReportError, read_verdict
 
     try:
         return read_verdict(run_dir)

@@ -21,8 +21,9 @@ def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
     Examples:
         telegraft harness report runs/latest
     """
-    from telegraft.harness.report import ReportError, write_report
+    from telegraft.harness.report.page import write_report
     from telegraft.harness.saved_runs.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
+    from telegraft.harness.saved_runs.saved_verdict import ReportError
 
     try:
         if is_simulated(run_dir):

@@ -7,9 +7,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import trio
 
-from telegraft.harness.check_list import checks_of
-from telegraft.harness.checks.history.read_values import WrittenValues
 from telegraft.harness.checks.setup.control import FIRST_UPDATES_PER_CLIENT, FIRST_UPDATES_S, PROBES, TEST, Control
+from telegraft.harness.checks.setup.read_values import WrittenValues
 from telegraft.harness.checks.tests.support import (
     VALID,
     MemoryStore,
@@ -21,7 +20,8 @@ from telegraft.harness.checks.tests.support import (
     record,
 )
 from telegraft.harness.run.tests.conclusion import idle_run
-from telegraft.harness.system_run import SystemRun
+from telegraft.harness.system_runs.check_list import checks_of
+from telegraft.harness.system_runs.system_run import SystemRun
 from telegraft.harness.systems import NotDone
 from telegraft.harness.systems.adapter_calls import SystemCaller
 from telegraft.harness.systems.service.tests.line_store import Store
@@ -302,5 +302,6 @@ async def test_checks_still_observe_the_nodes_after_a_failed_control(tmp_path):
     observer = Mock(at_early_end=AsyncMock())
     run._check_context.checks = {Control: observer}
     run._check_context.ends_early = True
-    await run._run_workload(SimpleNamespace(sites=SITES), run.params)
+    async with run._keyed_clients(SimpleNamespace(sites=SITES), run.params) as clients:
+        await clients.final_reads()
     observer.at_early_end.assert_awaited_once()

@@ -32,6 +32,7 @@ from telegraft.harness.cluster.tracer.durability.emptied_files import EmptiedFil
 from telegraft.harness.cluster.tracer.durability.ext4_journal import Commit, Ext4Journal
 from telegraft.harness.cluster.tracer.durability.first_start import Spared
 from telegraft.harness.cluster.tracer.durability.synced_pages import SyncedPages
+from telegraft.harness.cluster.tracer.durability.write_order import WriteOrder
 from telegraft.harness.cluster.tracer.files import file_tree, lost_files
 from telegraft.harness.cluster.tracer.files.file_tree import (
     BLOCK_BYTES,
@@ -41,8 +42,10 @@ from telegraft.harness.cluster.tracer.files.file_tree import (
     FileId,
     Rewrite,
     Tree,
+    regular_files,
 )
 from telegraft.harness.cluster.tracer.files.lost_files import Image
+from telegraft.harness.cluster.tracer.files.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from telegraft.harness.cluster.tracer.files.tree_watcher import ITSELF, Difference, Slot, TreeWatcher
 from telegraft.harness.cluster.tracer.messages import (
     CrashState,
@@ -53,9 +56,7 @@ from telegraft.harness.cluster.tracer.messages import (
     UnjudgedFile,
 )
 from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
-from telegraft.harness.cluster.tracer.system_calls.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from telegraft.harness.cluster.tracer.system_calls.sync_calls import Name
-from telegraft.harness.cluster.tracer.write_order import WriteOrder
 
 MAX_UNSYNCED_NAMES = 50_000
 MAX_REMOVED_BYTES = 32 * 2**20
@@ -881,10 +882,6 @@ def _updated(content: Content, updates: Iterable[Update]) -> Content:
     for update in updates:
         content = update.applied_to(content)
     return content
-
-
-def regular_files(tree: Tree) -> dict[FileId, Path]:
-    return {entry.file: path for path, entry in tree.items() if stat.S_ISREG(entry.mode)}
 
 
 def _data_files(tree: Tree) -> dict[FileId, Path]:
