@@ -561,8 +561,8 @@ def simulate_command(
         DEFAULT_SERVICE_SEEDS,
         simulate,
     )
-    from telegraft.harness.simulation.cluster.draw import THEMES
-    from telegraft.harness.simulation.cluster.plugin_clients import program_problem
+    from telegraft.harness.simulation.chat.plugin_clients import program_problem
+    from telegraft.harness.simulation.plans.draw import THEMES
     from telegraft.model_checks.mutants.node import BUGS
 
     if theme and theme not in THEMES:

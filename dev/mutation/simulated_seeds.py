@@ -31,7 +31,7 @@ def main(budget_s: float, seeds: list[int]) -> None:
     instrument_imports()
     from telegraft.harness.campaign.processes import NoResult
     from telegraft.harness.simulation.campaign.processes import DEFAULT_SANDBOX, run_in_child, warm_up
-    from telegraft.harness.simulation.cluster.draw import draw_plan
+    from telegraft.harness.simulation.plans.draw import draw_plan
 
     warm_up()
     gc.freeze()

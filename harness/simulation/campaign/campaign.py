@@ -34,11 +34,11 @@ from telegraft.harness.saved_runs.user_code import save_code
 from telegraft.harness.simulation.campaign.corpus import Corpus
 from telegraft.harness.simulation.campaign.counterexample import Counterexample
 from telegraft.harness.simulation.checks import repairs
-from telegraft.harness.simulation.checks.coverage import required_events
-from telegraft.harness.simulation.cluster.draw import CYCLE, draw_plan
 from telegraft.harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.code_coverage import CodeCoverage, coverage_of
+from telegraft.harness.simulation.plans.coverage import required_events
+from telegraft.harness.simulation.plans.draw import CYCLE, draw_plan
 from telegraft.harness.simulation.retired import RETIRED_CHECKS, RETIRED_WORKLOADS
 from telegraft.harness.simulation.service import coverage as service_coverage
 from telegraft.harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from telegraft.harness.randomness import substream
-from telegraft.harness.simulation.cluster.faults import FAULT_KINDS
+from telegraft.harness.simulation.chat.faults.kinds import FAULT_KINDS
 from telegraft.harness.simulation.cluster.moments import MOMENTS
 from telegraft.harness.simulation.cluster.outcome import Outcome
 from telegraft.harness.simulation.cluster.plan import Fault, Plan

@@ -52,7 +52,7 @@ def run_plans(plans: Iterable[Plan], jobs: int, sandbox: Sandbox = DEFAULT_SANDB
 
 def warm_up() -> None:
     """Run a small plan in the fork server, so that its children inherit loaded modules and filled caches."""
-    from telegraft.harness.simulation.cluster.run import run_plan
+    from telegraft.harness.simulation.plans.run import run_plan
 
     # Try the plan in a child first, because a bug in the code under test could hang the server.
     trial = run_in_child(Sandbox(cpu_limit_s=5.0), WARM_UP)
@@ -61,7 +61,7 @@ def warm_up() -> None:
 
 
 def warm_up_for_services() -> None:
-    import_module("telegraft.harness.simulation.cluster.run")
+    import_module("telegraft.harness.simulation.plans.run")
 
 
 FORK_SERVER = ForkServer(instrument_imports, warm_up, environment={"PYTHONOPTIMIZE": ""})
@@ -77,7 +77,7 @@ def run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome 
     Exceeding the CPU limit counts as a "busy-loop" failure. The process is killed early if standard input or one of the
     connections in ``callers`` closes.
     """
-    from telegraft.harness.simulation.cluster.run import run_plan, scratch_folder
+    from telegraft.harness.simulation.plans.run import run_plan, scratch_folder
 
     with scratch_folder() as scratch:
         stack = Path(scratch) / "stack.txt"

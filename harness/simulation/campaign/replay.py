@@ -46,8 +46,8 @@ from telegraft.harness.simulation.campaign.processes import Sandbox, run_plans
 from telegraft.harness.simulation.campaign.shrink import Shrinker
 from telegraft.harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
 from telegraft.harness.simulation.cluster.plan import Plan
-from telegraft.harness.simulation.cluster.run import run_plan
-from telegraft.harness.simulation.cluster.validation import check_plan
+from telegraft.harness.simulation.plans.run import run_plan
+from telegraft.harness.simulation.plans.validation import check_plan
 from telegraft.harness.simulation.service.loading import split_reference
 from telegraft.impl.cli.portable_paths import portable
 

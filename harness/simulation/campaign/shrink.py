@@ -17,7 +17,7 @@ from telegraft.harness.campaign.processes import Runner
 from telegraft.harness.campaign.shrink import BaseShrinker, without_chunks
 from telegraft.harness.simulation.cluster.outcome import Outcome
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.validation import check_plan
+from telegraft.harness.simulation.plans.validation import check_plan
 
 MIN_DURATION_S = 0.2
 

@@ -12,13 +12,14 @@ from typing import NoReturn
 
 import structlog
 
-from telegraft.harness.simulation.checks import timestamps
+from telegraft.harness.simulation.chat.checks import timestamps
+from telegraft.harness.simulation.chat.faults import second_bootstrap
+from telegraft.harness.simulation.chat.faults.service_errors import InjectedBug
+from telegraft.harness.simulation.chat.faults.state_damage import explains_alarm
 from telegraft.harness.simulation.cluster.internal_events import UnloggedSteps, note_log_line
 from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from telegraft.harness.simulation.cluster.outcome import Journal
-from telegraft.harness.simulation.faults import call_errors, file_damage, second_bootstrap, sockets, storage_outages
-from telegraft.harness.simulation.faults.service_errors import InjectedBug
-from telegraft.harness.simulation.faults.state_damage import explains_alarm
+from telegraft.harness.simulation.faults import call_errors, file_damage, sockets, storage_outages
 from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from telegraft.impl.node.alarms import LINK_STALLED
 from telegraft.impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES

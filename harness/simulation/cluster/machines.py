@@ -23,11 +23,11 @@ import trio
 
 from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.call_sites import CallSites
-from telegraft.harness.simulation.cluster.database_files import PLENTY_BYTES, DatabaseFiles
-from telegraft.harness.simulation.cluster.databases import NOT_IN_CLUSTERS, Databases
+from telegraft.harness.simulation.chat.database_files import PLENTY_BYTES, DatabaseFiles
+from telegraft.harness.simulation.chat.databases import NOT_IN_CLUSTERS, Databases
+from telegraft.harness.simulation.chat.state_machine_process import SimulatedProcess
 from telegraft.harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
 from telegraft.harness.simulation.cluster.fault_model import FaultModel
-from telegraft.harness.simulation.cluster.state_machine_process import SimulatedProcess
 from telegraft.harness.simulation.cluster.tls import client_context, tls_options, use_fixed_size_tickets
 from telegraft.harness.simulation.disk import SECTOR_TEAR_BYTES, TEAR_BYTES, SimulatedDisk
 from telegraft.harness.simulation.failing_disk import FailingDisk

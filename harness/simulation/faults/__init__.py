@@ -1,1 +1,1 @@
-"""The faults that a plan can name. ``telegraft.harness.simulation.cluster.faults`` lists them all."""
+"""The faults that a plan can name. ``telegraft.harness.simulation.chat.faults.kinds`` lists them all."""

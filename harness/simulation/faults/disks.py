@@ -7,6 +7,7 @@ from functools import partial
 
 import trio
 
+from telegraft.harness.simulation.chat.faults.state_damage import damage_running_state, damage_stopped_state
 from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess
 from telegraft.harness.simulation.faults import file_damage
 from telegraft.harness.simulation.faults.injection import (
@@ -16,7 +17,6 @@ from telegraft.harness.simulation.faults.injection import (
     Injection,
     stop_target,
 )
-from telegraft.harness.simulation.faults.state_damage import damage_running_state, damage_stopped_state
 from telegraft.harness.simulation.faults.storage_outages import move_directory
 from telegraft.impl.chat.node.data_directory import DATABASE
 

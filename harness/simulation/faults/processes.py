@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 import trio
 
+from telegraft.harness.simulation.chat.faults.second_bootstrap import bootstrap_again
 from telegraft.harness.simulation.cluster.machines import DATA_DIR, Machine
 from telegraft.harness.simulation.cluster.supervisor import EXIT_S
 from telegraft.harness.simulation.faults.injection import (
@@ -21,7 +22,6 @@ from telegraft.harness.simulation.faults.injection import (
     ids_of,
     stop_target,
 )
-from telegraft.harness.simulation.faults.second_bootstrap import bootstrap_again
 from telegraft.impl.raft import Core
 from telegraft.impl.raft.events import Effects, Event, Receive
 from telegraft.impl.storage.codec import first_sequence_of

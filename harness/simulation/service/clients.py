@@ -15,7 +15,7 @@ from msgspec import msgpack
 
 from telegraft.harness.message import joined
 from telegraft.harness.randomness import substream
-from telegraft.harness.simulation.checks.timestamps import MAX_ERROR_MS
+from telegraft.harness.simulation.chat.checks.timestamps import MAX_ERROR_MS
 from telegraft.harness.simulation.cluster.machines import START_MS
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan

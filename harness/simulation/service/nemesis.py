@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import trio
 
-from telegraft.harness.simulation.cluster.faults import FAULT_KINDS
+from telegraft.harness.simulation.chat.faults.kinds import FAULT_KINDS
 from telegraft.harness.simulation.cluster.machines import SimulatedCluster
-from telegraft.harness.simulation.cluster.nemesis import Nemesis
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.nemesis import Nemesis
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.harness.simulation.service.clients import ServiceClients
 from telegraft.harness.simulation.service.operators import SERVICE_ACTIONS, ServiceOperator

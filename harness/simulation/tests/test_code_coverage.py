@@ -5,8 +5,8 @@ from msgspec.structs import replace
 
 from telegraft.harness.simulation.campaign.processes import run_plans
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.harness.simulation.code_coverage import coverage_of
+from telegraft.harness.simulation.plans.run import run_plan
 
 pytestmark = pytest.mark.long
 

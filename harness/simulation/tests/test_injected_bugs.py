@@ -5,11 +5,11 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from telegraft.harness.simulation.cluster.draw import ADDED_SCENARIOS
+from telegraft.harness.simulation.chat.workloads.expiry import EXPIRED
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.plans.draw import ADDED_SCENARIOS
+from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.harness.simulation.themes.files import draw_expiry
-from telegraft.harness.simulation.workloads.expiry import EXPIRED
 from telegraft.impl.chat.commands import Done, RevokeJoinLink
 from telegraft.impl.chat.node import maintenance
 from telegraft.impl.chat.rules.dispatch import HANDLERS

@@ -6,12 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from telegraft.harness.simulation import nemesis
 from telegraft.harness.simulation.campaign.replay import load_plan
-from telegraft.harness.simulation.checks import client_conclusions, liveness
-from telegraft.harness.simulation.checks.subscriptions import SubscriptionChecks
-from telegraft.harness.simulation.cluster import nemesis, probes
-from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.chat import probes
+from telegraft.harness.simulation.chat.checks import client_conclusions
+from telegraft.harness.simulation.chat.checks.subscriptions import SubscriptionChecks
+from telegraft.harness.simulation.checks import liveness
 from telegraft.harness.simulation.cluster.supervisor import Supervisor
+from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.harness.simulation.retired import RETIRED_WORKLOADS
 from telegraft.impl.api import costs
 from telegraft.impl.api.auth import sessions

@@ -37,7 +37,7 @@ def test_modules_have_no_import_cycle(modules):
     graph = {name: set(imports_of(tree, modules)) for name, tree in modules.items()}
     order = list(TopologicalSorter(graph).static_order())  # raises CycleError
     assert order.index("telegraft.harness.simulation.cluster.machines") < order.index(
-        "telegraft.harness.simulation.cluster.run"
+        "telegraft.harness.simulation.plans.run"
     )
 
 

@@ -1,1 +1,1 @@
-"""The kinds of plan that seeds draw in turn. ``telegraft.harness.simulation.cluster.draw`` has their order."""
+"""The kinds of plan that seeds draw in turn. ``telegraft.harness.simulation.plans.draw`` has their order."""

@@ -9,14 +9,14 @@ from msgspec.structs import replace
 
 from telegraft.harness.chat.workloads.subscribers import Behavior
 from telegraft.harness.randomness import deck, substream
-from telegraft.harness.simulation.cluster.client_mix import LAGGING_SUBSCRIBER
+from telegraft.harness.simulation.chat.client_mix import LAGGING_SUBSCRIBER
+from telegraft.harness.simulation.chat.probes import all_probes
+from telegraft.harness.simulation.chat.workloads.api.catalog import ACTIONS
+from telegraft.harness.simulation.chat.workloads.api.cutoff import CUTOFF_S
+from telegraft.harness.simulation.chat.workloads.api.streams import STEP_S
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.probes import all_probes
 from telegraft.harness.simulation.cluster.small_limits import draw_limits
 from telegraft.harness.simulation.themes.common import BEHIND_PROXY, SLOW_RETRIES, draw_fault
-from telegraft.harness.simulation.workloads.api.catalog import ACTIONS
-from telegraft.harness.simulation.workloads.api.cutoff import CUTOFF_S
-from telegraft.harness.simulation.workloads.api.streams import STEP_S
 
 SLOW_TICKS = {"tick_ms": 250, "heartbeat_ticks": 2, "election_ticks": 5}
 """Makes waiting cheap on a single node."""

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from telegraft.harness.chat.workloads.revoked_subscribers import draw_behaviors
 from telegraft.harness.randomness import substream
-from telegraft.harness.simulation.cluster.client_mix import draw_mix
+from telegraft.harness.simulation.chat.client_mix import draw_mix
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.small_limits import draw_limits
 from telegraft.harness.simulation.faults import disks, network, processes

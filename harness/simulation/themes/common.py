@@ -8,9 +8,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from telegraft.harness.simulation.cluster.faults import GENERAL_KINDS
+from telegraft.harness.simulation.chat.faults.kinds import GENERAL_KINDS
+from telegraft.harness.simulation.chat.operators import OPERATOR_ACTIONS
 from telegraft.harness.simulation.cluster.moments import MOMENTS
-from telegraft.harness.simulation.cluster.operators import OPERATOR_ACTIONS
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
 

@@ -8,11 +8,11 @@ from msgspec.structs import replace
 
 from telegraft.harness.chat.workloads.scenarios import SCENARIOS
 from telegraft.harness.randomness import substream
+from telegraft.harness.simulation.chat.workloads.distance.requests import UNSUPPORTED_ROUND_TRIPS_S
+from telegraft.harness.simulation.chat.workloads.distance.user import STEP_BYTES
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.runtime.links import Link
 from telegraft.harness.simulation.themes.operations import CALM_MIX, CALM_RATE
-from telegraft.harness.simulation.workloads.distance.requests import UNSUPPORTED_ROUND_TRIPS_S
-from telegraft.harness.simulation.workloads.distance.user import STEP_BYTES
 
 ROUND_TRIPS_S = (0.002, 0.03, 0.08, 0.15, 0.15, 0.2, 0.2)
 MBIT_PER_S = (3.0, 5.0, 5.0, 20.0, 100.0)

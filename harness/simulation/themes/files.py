@@ -5,13 +5,13 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from telegraft.harness.chat.workloads.files import SMALL_QUOTA
+from telegraft.harness.simulation.chat.workloads.expiry import LIFETIME_HOURS
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.themes.api import SLOW_TICKS
 from telegraft.harness.simulation.themes.busy import draw_busy
 from telegraft.harness.simulation.themes.general import draw_mixed
 from telegraft.harness.simulation.themes.repair import draw_repair
 from telegraft.harness.simulation.themes.state import draw_database
-from telegraft.harness.simulation.workloads.expiry import LIFETIME_HOURS
 
 MAX_ACTIONS_PER_S = 15
 """Of all recorded clients together, which leaves the CPU time to the files."""

@@ -8,7 +8,7 @@ from random import Random
 from msgspec.structs import replace
 
 from telegraft.harness.randomness import substream
-from telegraft.harness.simulation.cluster.dense_actions import MISTAKES
+from telegraft.harness.simulation.chat.dense_actions import MISTAKES
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.themes import general
 from telegraft.harness.simulation.themes.common import SLOW_RETRIES

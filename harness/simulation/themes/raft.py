@@ -14,9 +14,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from telegraft.harness.randomness import deck, substream
+from telegraft.harness.simulation.chat.workloads.raft import old_messages, requests
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
-from telegraft.harness.simulation.workloads.raft import old_messages, requests
 from telegraft.impl.transport.tcp import CONNECT_TIMEOUT_S
 
 TIMING: dict[str, Any] = {"tick_ms": 12, "heartbeat_ticks": 4, "election_ticks": 9}

@@ -8,7 +8,7 @@ from random import Random
 from msgspec.structs import replace
 
 from telegraft.harness.randomness import substream
-from telegraft.harness.simulation.cluster.faults import GENERAL_KINDS
+from telegraft.harness.simulation.chat.faults.kinds import GENERAL_KINDS
 from telegraft.harness.simulation.cluster.moments import MOMENTS
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.small_limits import draw_limits

@@ -7,7 +7,7 @@ from typing import get_origin
 
 import pytest
 
-from telegraft.harness.simulation.checks.api_contract import conforms, resolved
+from telegraft.harness.simulation.chat.checks.api_contract import conforms, resolved
 from telegraft.impl.api import openapi
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.cross_site import UNSAFE_GET_PATHS

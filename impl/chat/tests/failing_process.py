@@ -2,7 +2,7 @@
 
 import signal
 
-from telegraft.harness.simulation.cluster.state_machine_process import SimulatedProcess
+from telegraft.harness.simulation.chat.state_machine_process import SimulatedProcess
 
 START_PAUSES = 2
 """A start takes as long as this many pauses of the node."""

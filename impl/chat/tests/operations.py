@@ -7,7 +7,7 @@ from itertools import islice
 
 import pytest
 
-from telegraft.harness.simulation.cluster.databases import FAILED_SYNC
+from telegraft.harness.simulation.chat.databases import FAILED_SYNC
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.recovery import applied_in
 from telegraft.impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget

@@ -16,8 +16,8 @@ import trio
 from msgspec import structs
 from structlog.testing import capture_logs
 
+from telegraft.harness.simulation.chat.http_transport import SmallTransport
 from telegraft.harness.simulation.cluster.environment import SimulatedThreads, SimulatedWorker
-from telegraft.harness.simulation.cluster.http_transport import SmallTransport
 from telegraft.harness.simulation.cluster.machines import (
     DATA_DIR,
     PEER_PORT,

@@ -18,8 +18,8 @@ from telegraft.harness.cli import register
 from telegraft.harness.simulation.campaign import campaign, cli, replay
 from telegraft.harness.simulation.campaign.processes import FORK_SERVER
 from telegraft.harness.simulation.campaign.tests.stand_ins import outcome_of
-from telegraft.harness.simulation.cluster.draw import draw_plan
 from telegraft.harness.simulation.cluster.plan import Plan
+from telegraft.harness.simulation.plans.draw import draw_plan
 from telegraft.harness.verify import checks
 
 app = typer.Typer(rich_markup_mode=None)

@@ -12,9 +12,9 @@ from telegraft.harness.simulation.campaign.campaign import Campaign, run_campaig
 from telegraft.harness.simulation.campaign.corpus import Corpus, vary
 from telegraft.harness.simulation.campaign.replay import load_campaign, load_plan
 from telegraft.harness.simulation.campaign.tests.stand_ins import outcome_of
-from telegraft.harness.simulation.cluster.draw import CYCLE, draw_plan
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.validation import check_plan
+from telegraft.harness.simulation.plans.draw import CYCLE, draw_plan
+from telegraft.harness.simulation.plans.validation import check_plan
 
 DEPTH = 7
 

@@ -15,7 +15,7 @@ from telegraft.harness.campaign.tests.support import wait_until
 from telegraft.harness.simulation.campaign.processes import WARM_UP, Sandbox, run_plans
 from telegraft.harness.simulation.campaign.tests.stand_ins import act
 from telegraft.harness.simulation.cluster.plan import Plan
-from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.plans.run import run_plan
 
 pytestmark = pytest.mark.long
 

@@ -15,8 +15,8 @@ from telegraft.harness.simulation.campaign.campaign import Summary
 from telegraft.harness.simulation.campaign.replay import load_campaign, load_plan
 from telegraft.harness.simulation.campaign.report import write_report
 from telegraft.harness.simulation.campaign.shrink import Shrinker
-from telegraft.harness.simulation.cluster.draw import draw_plan
-from telegraft.harness.simulation.cluster.workloads import WORKLOADS
+from telegraft.harness.simulation.chat.workloads.catalog import WORKLOADS
+from telegraft.harness.simulation.plans.draw import draw_plan
 from telegraft.harness.simulation.retired import REMAINDERS, RETIRED_WORKLOADS
 
 app = typer.Typer(rich_markup_mode=None)

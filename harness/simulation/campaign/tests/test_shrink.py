@@ -6,9 +6,9 @@ from msgspec.structs import replace
 from telegraft.harness.campaign.processes import NoResult
 from telegraft.harness.simulation.campaign.shrink import COUNTS, Shrinker
 from telegraft.harness.simulation.campaign.tests.stand_ins import outcome_of
-from telegraft.harness.simulation.cluster.draw import draw_plan
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.validation import check_plan
+from telegraft.harness.simulation.plans.draw import draw_plan
+from telegraft.harness.simulation.plans.validation import check_plan
 
 FAULTS = tuple(Fault("kill" if number in (5, 11) else "pause", number / 2, 1.0, seed=number) for number in range(16))
 LIMITS = {"max_inbox": 1, "wake_batch": 2, "queue_events": 3}

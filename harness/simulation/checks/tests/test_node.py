@@ -5,10 +5,10 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
-from telegraft.harness.simulation.checks.node.probes import is_probe
+from telegraft.harness.simulation.chat.checks.node_probes import is_probe
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock
 from telegraft.harness.simulation.themes.raft import TIMING
 from telegraft.impl.node.replication.admission_control import WriteQueue

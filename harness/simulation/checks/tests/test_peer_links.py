@@ -6,7 +6,7 @@ import pytest
 
 from telegraft.harness.simulation.cluster.outcome import CHECK_FAILED
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.impl.transport import tcp
 from telegraft.impl.transport.framing import FrameReader, Hello, PingHello
 

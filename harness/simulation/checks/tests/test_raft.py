@@ -7,7 +7,7 @@ import structlog
 from msgspec.structs import replace
 
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.impl.api import schemas
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.http.connection import Connection

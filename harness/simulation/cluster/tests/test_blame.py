@@ -10,16 +10,16 @@ from msgspec.structs import replace
 from telegraft.harness.saved_runs.run_folder import new_folder
 from telegraft.harness.simulation.campaign.campaign import Campaign, run_campaign
 from telegraft.harness.simulation.campaign.processes import Sandbox, run_plans
+from telegraft.harness.simulation.chat.clients import Clients
 from telegraft.harness.simulation.checks.node_logs import NodeLogs
 from telegraft.harness.simulation.checks.raft import RaftInvariants
 from telegraft.harness.simulation.cluster.blame import is_simulator_error
-from telegraft.harness.simulation.cluster.clients import Clients
 from telegraft.harness.simulation.cluster.internal_events import UnloggedSteps
 from telegraft.harness.simulation.cluster.machines import Machine
 from telegraft.harness.simulation.cluster.outcome import CHECK_FAILED
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.harness.simulation.cluster.supervisor import Supervisor
+from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.harness.simulation.runtime.socket_options import SocketOptions, UnsupportedOption
 from telegraft.harness.simulation.service.loading import BUILT_IN
 from telegraft.impl.node.requests.writes import Writes

@@ -10,11 +10,11 @@ import pytest
 import trio
 
 from telegraft.harness.simulation.call_sites import CallSites
-from telegraft.harness.simulation.cluster.faults import FAULT_KINDS
+from telegraft.harness.simulation.chat.faults.kinds import FAULT_KINDS
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.harness.simulation.disk import SimulatedDisk
 from telegraft.harness.simulation.failing_disk import ERRORS, FailingDisk, FailingFile
+from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
 from telegraft.impl.node.disk.disk_watchdog import WatchedWorker
 from telegraft.impl.node.disk.log_reader import LogReader

@@ -3,7 +3,7 @@
 import pytest
 
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.impl.storage.wal import Wal
 
 pytestmark = pytest.mark.long

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from telegraft.harness.simulation.campaign.shrink import Shrinker
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.run import run_plan
+from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.harness.simulation.service import coverage
 
 pytestmark = pytest.mark.long

@@ -6,8 +6,8 @@ from random import Random
 
 import trio
 
-from telegraft.harness.simulation.cluster.databases import ERRORS, Databases
-from telegraft.harness.simulation.cluster.state_machine_process import SimulatedProcess
+from telegraft.harness.simulation.chat.databases import ERRORS, Databases
+from telegraft.harness.simulation.chat.state_machine_process import SimulatedProcess
 from telegraft.impl.chat.search_index import SearchQuery
 from telegraft.impl.chat.tests.erased_words import marker, markers_in_index
 from telegraft.impl.http.header_formats import ID_MAX

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from telegraft.harness.simulation.cluster.claims import has_request, secret_on
+from telegraft.harness.simulation.chat.claims import has_request, secret_on
 from telegraft.impl.chat.commands import (
     Done,
     MayOperate,

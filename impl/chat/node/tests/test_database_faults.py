@@ -9,7 +9,7 @@ from itertools import cycle, islice
 import pytest
 import trio
 
-from telegraft.harness.simulation.cluster.databases import CORRUPT, FAILED_SYNC, FULL
+from telegraft.harness.simulation.chat.databases import CORRUPT, FAILED_SYNC, FULL
 from telegraft.harness.simulation.faults.file_damage import snapshots_of
 from telegraft.impl.chat.node.data_directory import DATABASE
 from telegraft.impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from telegraft.harness.simulation.cluster.databases import FULL
+from telegraft.harness.simulation.chat.databases import FULL
 from telegraft.harness.simulation.cluster.machines import SIMULATED_LIMITS
 from telegraft.impl.chat.commands import CHUNK_BYTES, ForgetTexts, RemoveFiles, Send, SendAbout
 from telegraft.impl.chat.node import maintenance

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from telegraft.harness.simulation.cluster.databases import FULL
+from telegraft.harness.simulation.chat.databases import FULL
 from telegraft.impl.chat import commands
 from telegraft.impl.chat.commands import (
     CHUNK_BYTES,

@@ -6,7 +6,7 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from telegraft.harness.simulation.cluster.claims import secret_on
+from telegraft.harness.simulation.chat.claims import secret_on
 from telegraft.impl.chat.commands import (
     RULES_V10,
     AskForSessions,

@@ -7,7 +7,7 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from telegraft.harness.simulation.cluster.databases import CORRUPT
+from telegraft.harness.simulation.chat.databases import CORRUPT
 from telegraft.impl.api.costs import SEARCH
 from telegraft.impl.api.quotas import Quotas
 from telegraft.impl.chat import search_index

@@ -11,7 +11,7 @@ from tempfile import mkdtemp
 import pytest
 import trio
 
-from telegraft.harness.simulation.cluster.claims import has_request, request_claim, secret_on
+from telegraft.harness.simulation.chat.claims import has_request, request_claim, secret_on
 from telegraft.harness.simulation.cluster.machines import DATA_DIR
 from telegraft.harness.simulation.disk import SimulatedDisk
 from telegraft.harness.simulation.faults.file_damage import damage_file

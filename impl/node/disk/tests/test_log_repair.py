@@ -13,7 +13,6 @@ import trio
 
 from telegraft.harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
-from telegraft.harness.simulation.cluster.run import run_plan
 from telegraft.harness.simulation.disk import PowerLost
 from telegraft.harness.simulation.faults.file_damage import (
     DirectoryCopy,
@@ -22,6 +21,7 @@ from telegraft.harness.simulation.faults.file_damage import (
     segments_of,
     snapshots_of,
 )
+from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.impl.node.disk.data_directory import open_directory
 from telegraft.impl.node.integrity.log_guard import LogGuard
 from telegraft.impl.node.tests.chatting import chatting

@@ -19,7 +19,7 @@ import trio.testing
 from hypothesis import example, given, settings
 from msgspec.structs import replace
 
-from telegraft.harness.simulation.cluster.run import scratch_folder
+from telegraft.harness.simulation.plans.run import scratch_folder
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
 from telegraft.impl.chat.commands import UseSession
 from telegraft.impl.chat.store.logical_state import NEVER_AN_ID

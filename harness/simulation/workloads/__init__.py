@@ -1,1 +1,0 @@
-"""The workloads of narrow plans. ``telegraft.harness.simulation.cluster.workloads`` lists them all."""
