@@ -33,7 +33,6 @@ from telegraft.harness.chat.workloads.chat import KINDS
 from telegraft.harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, CLIENT_ERRORS, Service
 from telegraft.harness.chat.workloads.files import SMALL_QUOTA
 from telegraft.harness.chat.workloads.scenarios import ADMIN
-from telegraft.harness.chat.workloads.subscribers import Behavior
 from telegraft.harness.chat.workloads.users import ChatUsers
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.ledger import Effect
@@ -50,6 +49,7 @@ from telegraft.harness.verdict.doubts import CheckIncomplete
 from telegraft.harness.verdict.violations import OtherViolation
 from telegraft.harness.workloads.recorded_calls import PINNED_WRITERS
 from telegraft.harness.workloads.recorder import Recorder
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 from telegraft.impl.chat.secrets import CLAIM_REQUEST_FILE
 from telegraft.impl.chat.store.logical_state import UnusableEntry
 from telegraft.impl.cli.connection_hints import cluster_view_instructions, connection_instructions

@@ -23,7 +23,6 @@ from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWOR
 from telegraft.harness.chat.workloads.subscribers import (
     CONNECTION_ERRORS,
     POLL_PAUSE_S,
-    Behavior,
     Subscriber,
     connect_to,
     describe_delivery,
@@ -31,6 +30,7 @@ from telegraft.harness.chat.workloads.subscribers import (
 from telegraft.harness.chat.workloads.subscription import Observer, SubscriptionEnded
 from telegraft.harness.chat.workloads.visitors import Visitor
 from telegraft.harness.randomness import substream
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.credentials import session_of
 from telegraft.impl.client.errors import OutcomeUnknown, RequestInvalid, RequestRejected

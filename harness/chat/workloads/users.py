@@ -22,12 +22,13 @@ from telegraft.harness.chat.workloads.read_markers import MarkerCaller, MarkerLo
 from telegraft.harness.chat.workloads.revoked_subscribers import subscribers_of
 from telegraft.harness.chat.workloads.scenarios import SCENARIOS, STEP_PAUSE_S, Scenarios
 from telegraft.harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
-from telegraft.harness.chat.workloads.subscribers import Behavior, Subscribers
+from telegraft.harness.chat.workloads.subscribers import Subscribers
 from telegraft.harness.chat.workloads.subscription import Observer, ignore
 from telegraft.harness.chat.workloads.visitors import Visitors
 from telegraft.harness.randomness import substream
 from telegraft.harness.workloads.recorded_calls import FINAL_READ_TIMEOUT_S, Caller, SetUpFailed
 from telegraft.harness.workloads.recorder import Recorder
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 from telegraft.impl.client.credentials import user_header
 from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejected
 from telegraft.impl.runtime.supervisor import TimeLimit

@@ -16,11 +16,11 @@ from pathlib import Path
 import msgspec
 
 from telegraft.harness.campaign.processes import ForkServer, NoResult, Results, call_in_child, run_in_processes
-from telegraft.harness.chat.workloads.subscribers import Behavior
 from telegraft.harness.simulation.cluster.outcome import Failure, Outcome
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.code_coverage import instrument_imports, reached_so_far
 from telegraft.harness.simulation.service.loading import BUILT_IN
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 
 WARM_UP = Plan(seed=5, duration_s=0.2, voters=2, auth="sessions", clients=1, subscribers=(Behavior(),))
 """Imports what most plans need. With this seed, that includes the transport of httpx2."""

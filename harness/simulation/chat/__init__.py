@@ -1,0 +1,1 @@
+"""Simulates the chat: its nodes, clients and operator. Start with ``simulation.py``."""

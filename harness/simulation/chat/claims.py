@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD
 from telegraft.harness.simulation.chat.checks.committed_log import CommittedLog
-from telegraft.harness.simulation.cluster.machines import DATA_DIR, Machine
+from telegraft.harness.simulation.chat.machines import ChatMachine
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
@@ -15,23 +16,23 @@ TIMEOUT_S = 10.0
 LOST_ADMINISTRATION = "lost-administration"
 
 
-def _has_file(machine: Machine, name: str) -> bool:
+def _has_file(machine: ChatMachine, name: str) -> bool:
     return name in machine.disk.list_directory(DATA_DIR)
 
 
-def has_request(machine: Machine) -> bool:
+def has_request(machine: ChatMachine) -> bool:
     """Return whether a node has yet to answer a request for a claim secret."""
     return _has_file(machine, CLAIM_REQUEST_FILE)
 
 
-def secret_on(machine: Machine) -> str:
+def secret_on(machine: ChatMachine) -> str:
     """Return the claim secret on a machine's disk, or "" if there is none."""
     if not _has_file(machine, CLAIM_FILE):
         return ""
     return machine.disk.read_file(DATA_DIR / CLAIM_FILE).decode().strip()
 
 
-async def first_claim(machines: list[Machine], log: CommittedLog, journal: Journal) -> str:
+async def first_claim(machines: list[ChatMachine], log: CommittedLog, journal: Journal) -> str:
     """Wait until every node has a secret with which the first administrator can be created, and return one."""
 
     def nodes_without_secret() -> list[int]:
@@ -44,12 +45,14 @@ async def first_claim(machines: list[Machine], log: CommittedLog, journal: Journ
     return secret_on(machines[-1])
 
 
-def request_claim(machine: Machine) -> None:
+def request_claim(machine: ChatMachine) -> None:
     """Ask a node for a new claim secret, as ``telegraft auth new-claim`` does."""
     machine.disk.open_file(DATA_DIR / CLAIM_REQUEST_FILE, create=True).close()
 
 
-async def recover_administrator(members: list[Machine], client: Client, log: CommittedLog, journal: Journal) -> None:
+async def recover_administrator(
+    members: list[ChatMachine], client: Client, log: CommittedLog, journal: Journal
+) -> None:
     """On a healthy cluster, check that a new claim secret resets an administrator's password."""
 
     def nodes_with_request() -> list[int]:

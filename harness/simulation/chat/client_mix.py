@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from telegraft.harness.chat.workloads.api_calls import ADDED_CALLS, DRAWN_CALLS, REVOKED, UNRECORDABLE
 from telegraft.harness.chat.workloads.chat import MIX
-from telegraft.harness.chat.workloads.subscribers import Behavior
 from telegraft.harness.randomness import substream
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 from telegraft.impl.api.openapi import OPERATIONS, template
 
 ACTIONS: Final[tuple[int, ...]] = (50, 24, 16, 16, 12, 12, 8, 8)

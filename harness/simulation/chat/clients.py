@@ -28,8 +28,9 @@ from telegraft.harness.simulation.chat.checks.committed_log import CommittedLog
 from telegraft.harness.simulation.chat.checks.subscriptions import SubscriptionChecks
 from telegraft.harness.simulation.chat.claims import first_claim, recover_administrator, request_claim
 from telegraft.harness.simulation.chat.http_transport import new_transport
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
 from telegraft.harness.simulation.chat.probes import send_probes
-from telegraft.harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
+from telegraft.harness.simulation.cluster.machines import START_MS, client_host
 from telegraft.harness.simulation.cluster.outcome import Event, Journal
 from telegraft.harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
 from telegraft.harness.simulation.runtime.scheduler import Process, wait_out
@@ -63,7 +64,7 @@ class Clients:
     service: Service
     workload: ChatWorkload | KeyedWorkload
 
-    def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, plan: Plan, cluster: ChatCluster, journal: Journal) -> None:
         self._plan = plan
         self._cluster = cluster
         self._journal = journal
@@ -118,7 +119,7 @@ class Clients:
     def _use_planned_timeouts(self) -> None:
         self._connect(self.service.urls, Timeouts(self._plan.attempt_timeout_s, self._plan.operation_timeout_s))
 
-    def _add_node(self, process: NodeProcess) -> None:
+    def _add_node(self, process: ChatProcess) -> None:
         if process.node_id not in self.service.urls:
             self._connect([*self.service.urls, process.node_id], self._timeouts_s)
 
@@ -178,7 +179,7 @@ class ChatClients(Clients):
 
     model = "chat"
 
-    def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal, log: CommittedLog) -> None:
+    def __init__(self, plan: Plan, cluster: ChatCluster, journal: Journal, log: CommittedLog) -> None:
         super().__init__(plan, cluster, journal)
         self._log = log
         self.subscriptions = SubscriptionChecks(cluster, log, journal, is_calm=plan.mode == "calm")
@@ -272,7 +273,7 @@ class ChatClients(Clients):
             members = [self._cluster.machines[node_id] for node_id in self.service.urls]
             await recover_administrator(members, self.service.client(0), self._log, self._journal)
 
-    def _dispensable_followers(self) -> list[NodeProcess]:
+    def _dispensable_followers(self) -> list[ChatProcess]:
         """Return the running followers, if the cluster is large enough to go on without one."""
         if len(self.service.urls) <= 2:
             return []

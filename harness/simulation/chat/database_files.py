@@ -23,9 +23,6 @@ BLOCK_BYTES = 4096
 OFF = 0
 NORMAL = 1
 
-PLENTY_BYTES = 2**40
-"""The free space that simulated nodes see, so that no run depends on the real disk."""
-
 
 class DatabaseFiles:
     """Tracks how durable the databases of one machine are. They are known by name, because their folder changes."""

@@ -16,13 +16,8 @@ from random import Random
 import httpx2
 import trio
 
-from telegraft.harness.simulation.chat.operators import (
-    MAX_MACHINES,
-    OPERATOR_ACTIONS,
-    Actions,
-    Operator,
-    note_action,
-)
+from telegraft.harness.simulation.chat.operators import OPERATOR_ACTIONS, Actions, Operator, note_action
+from telegraft.harness.simulation.cluster.machines import MAX_MACHINES
 from telegraft.harness.simulation.faults.injection import Injection
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.impl.client.connections import open_http

@@ -17,7 +17,8 @@ from msgspec import structs
 
 from telegraft.harness.simulation.chat.checks.operator_responses import OperatorResponses
 from telegraft.harness.simulation.chat.faults.kinds import FAULT_KINDS
-from telegraft.harness.simulation.cluster.machines import Machine, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster
+from telegraft.harness.simulation.cluster.machines import MAX_MACHINES, Machine
 from telegraft.harness.simulation.cluster.supervisor import Supervisor
 from telegraft.harness.simulation.faults.damaged_node import damaged_node
 from telegraft.harness.simulation.faults.injection import Injection
@@ -27,14 +28,12 @@ from telegraft.impl.cli.members import ClusterAdmin, member_of, members_except, 
 from telegraft.impl.client.operator import NodeApi, OperatorError
 from telegraft.impl.storage.incarnation_file import is_same_directory
 
-MAX_MACHINES = 7
-
 
 class Operator:
     """The administrator of a simulated cluster. Methods raise ``OperatorError``."""
 
     def __init__(
-        self, cluster: SimulatedCluster, supervisor: Supervisor, responses: OperatorResponses, http: httpx2.AsyncClient
+        self, cluster: ChatCluster, supervisor: Supervisor, responses: OperatorResponses, http: httpx2.AsyncClient
     ) -> None:
         self._cluster = cluster
         self._supervisor = supervisor

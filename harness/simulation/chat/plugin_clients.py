@@ -21,7 +21,7 @@ from telegraft.harness.chat.plugin_run import Digests, KeyValueCaller
 from telegraft.harness.chat.workloads.client_calls import Service
 from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.chat.clients import HEALTHY_TIMEOUTS_S, Clients
-from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.verdict.violations import NOT_DETERMINISTIC
@@ -108,16 +108,16 @@ class PluginClients(Clients):
     model = "kv"
     workload: KeyedWorkload
 
-    def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, plan: Plan, cluster: ChatCluster, journal: Journal) -> None:
         super().__init__(plan, cluster, journal)
         self.service = self._new_service()
         self.workload = KeyedWorkload(self._params, self.recorder, partial(CountingCaller, journal, self.service), MIX)
         self._digests = Digests(())
         cluster.options = cluster.options | {"state_machine": Path(plan.state_machine)}
-        self._plugins: dict[NodeProcess, PluginProcess] = {}
+        self._plugins: dict[ChatProcess, PluginProcess] = {}
         journal.observe(cluster.on_start, self._watch)
 
-    def _watch(self, process: NodeProcess) -> None:
+    def _watch(self, process: ChatProcess) -> None:
         """Remember a new node's state-machine process, and compare the effects of every batch that the node applies."""
         machine = process.node.raft.machine
         assert isinstance(machine, ChatStateMachine)
@@ -130,7 +130,7 @@ class PluginClients(Clients):
         # This observer runs first, so that no other check blames the nodes for a nondeterministic program.
         process.node.raft.on_applied.insert(0, self._journal.guarded(compare))
 
-    def _compare(self, process: NodeProcess, machine: ChatStateMachine, entries: Iterable[Entry]) -> None:
+    def _compare(self, process: ChatProcess, machine: ChatStateMachine, entries: Iterable[Entry]) -> None:
         """Compare the effects of a node's applied entries with those on the other nodes."""
         if process.has_ended:
             return

@@ -1,1 +1,1 @@
-"""The checks that observe a simulated cluster."""
+"""The checks that hold for any state machine. ``Simulation._observe_nodes`` creates them."""

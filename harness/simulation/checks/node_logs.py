@@ -5,21 +5,18 @@ from __future__ import annotations
 import logging
 import math
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import PurePath
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import structlog
 
-from telegraft.harness.simulation.chat.checks import timestamps
-from telegraft.harness.simulation.chat.faults import second_bootstrap
-from telegraft.harness.simulation.chat.faults.service_errors import InjectedBug
-from telegraft.harness.simulation.chat.faults.state_damage import explains_alarm
 from telegraft.harness.simulation.cluster.internal_events import UnloggedSteps, note_log_line
 from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.faults import call_errors, file_damage, sockets, storage_outages
+from telegraft.harness.simulation.faults.damaged_node import explains_alarm
 from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from telegraft.impl.node.alarms import LINK_STALLED
 from telegraft.impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
@@ -52,6 +49,10 @@ class NodeLogs:
 
     def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
         self.lines: list[str] = []
+        self.ignores: list[Callable[[NodeProcess, Mapping[str, Any]], bool]] = []
+        """Each returns whether a line, given by its fields, is neither recorded nor checked."""
+        self.injected_errors: tuple[type[Exception], ...] = ()
+        """The exceptions that faults raise in a node, and that it may therefore log."""
         self._cluster = cluster
         self._journal = journal
         self._configurations: dict[int, list[Configuration]] = {}  # all that any log has held, by index
@@ -110,7 +111,7 @@ class NodeLogs:
 
     def _check_line(self, process: NodeProcess, level: str, fields: structlog.typing.EventDict) -> None:
         """Record a line of a node's log, and fail the run if it reports an exception or an unexpected error."""
-        if second_bootstrap.explains(self._journal, process, fields):
+        if any(ignores(process, fields) for ignores in self.ignores):
             return
 
         message = fields.pop("event")
@@ -127,13 +128,14 @@ class NodeLogs:
             note_log_line(self._journal, process.node_id, message, texts)
 
         # Alarms are expected if the simulation has set a wrong clock or damaged the node's state.
-        if timestamps.explains_alarm(self._cluster, fields.get("alarm")):
+        machines = self._cluster.machines.values()
+        if fields.get("alarm") == "clock-skew" and any(machine.had_wrong_clock for machine in machines):
             return
         if explains_alarm(process, fields.get("alarm", "")):
             return
 
         error = sys.exception() if has_traceback else None
-        if isinstance(error, InjectedBug):
+        if isinstance(error, self.injected_errors):
             return
         if error is not None:
             cause = next(iter(leaf_exceptions(error)))

@@ -41,8 +41,7 @@ class PeerLinks:
         journal.observe(cluster.network.on_send, self._check_write)
 
     def _observe(self, process: NodeProcess) -> None:
-        assert process.server is not None
-        self._journal.observe(process.server.network.on_send, self._note_sent)
+        self._journal.observe(process.network.on_send, self._note_sent)
         self._journal.observe(process.node.raft.driver.on_step, partial(self._check_step, process))
 
     def _note_sent(self, message: WireMessage) -> None:

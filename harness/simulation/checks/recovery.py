@@ -2,13 +2,12 @@
 
 A missing sync shows only if the power fails soon after it, so there are many more of these trials than power losses.
 Each recovered copy is then damaged: a node must refuse it, report a loss, or recover the same content from it.
-The operator's tools must then repair the directory, and at the end tell a correct database from a changed one.
+The operator's tools must then repair the directory.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
 from contextlib import closing
 from contextvars import Context
 from dataclasses import replace
@@ -25,11 +24,10 @@ from telegraft.harness.simulation.cluster.supervisor import Supervisor
 from telegraft.harness.simulation.disk import SimulatedDisk
 from telegraft.harness.simulation.faults.file_damage import damage_file, segments_of
 from telegraft.harness.simulation.faults.injection import RARE_OPERATIONS
-from telegraft.impl.chat.recovery import verify
 from telegraft.impl.node.disk.data_directory import OpenDirectory, last_index, open_directory
 from telegraft.impl.raft import Core
 from telegraft.impl.raft.events import Effects, Event, Persisted
-from telegraft.impl.raft.messages import Base, Entry, HardState
+from telegraft.impl.raft.messages import Base, HardState
 from telegraft.impl.storage.codec import first_sequence_of
 from telegraft.impl.storage.errors import LogDamaged, SnapshotDamaged, SnapshotNeeded
 from telegraft.impl.storage.identity import IDENTITY_FILE, Identity
@@ -44,11 +42,9 @@ REPAIRS = 2
 
 REFUSED = "damaged directory refused"
 COVERAGE = (REFUSED,)
-VERIFIED = "database verified"
-"""A coverage event that is not required of runs with a user's state machine."""
 
 
-def _open(process: NodeProcess, disk: SimulatedDisk, applied_index: int = 0) -> OpenDirectory[Any]:
+def open_copy(process: NodeProcess, disk: SimulatedDisk, applied_index: int = 0) -> OpenDirectory[Any]:
     """Open a node's data directory on ``disk``. The result's ``machine`` is a buffer with the newest snapshot."""
 
     def read_snapshot(_identity: object, _base: object, _entries: object, read_blocks: Any) -> Any:
@@ -96,7 +92,7 @@ class RecoveryTrials:
         self._cluster = cluster
         self._raft = raft
         self._journal = journal
-        self._random = substream(cluster.seed, "recovery trials")
+        self.random = substream(cluster.seed, "recovery trials")
         journal.observe(cluster.on_start, self._observe)
         journal.observe(supervisor.on_disk_operation, self._before_disk_operation)
 
@@ -114,7 +110,7 @@ class RecoveryTrials:
     def _draw(self, process: NodeProcess) -> None:
         if process.machine.may_have_forgotten:
             return  # its real restarts are checked instead
-        if not process.has_ended and self._random.random() < TRIAL_RATE:
+        if not process.has_ended and self.random.random() < TRIAL_RATE:
             Context().run(self._try, process)  # an empty context keeps its messages out of the node's log
 
     def _try(self, process: NodeProcess) -> None:
@@ -123,11 +119,11 @@ class RecoveryTrials:
         Then damage one file of the copy, and check that the damage is either detected or harmless.
         """
         name = f"after a power loss now, node {process.node_id}"
-        disk = process.machine.disk.crash(self._random)
+        disk = process.machine.disk.crash(self.random)
         disk.capacity_bytes = None  # the original disk may be full
-        applied_index = process.node.raft.machine.applied_index if process.server else 0
+        applied_index = process.node.raft.machine.applied_index if process.has_recovered else 0
         try:
-            opened = _open(process, disk, applied_index)
+            opened = open_copy(process, disk, applied_index)
         except Exception as error:  # of any kind: it comes from the node's code, not from this check
             self._journal.fail("log-durability", f"{name} cannot start: {error}")
             return
@@ -138,7 +134,7 @@ class RecoveryTrials:
         self._raft.check_promises(
             process.machine, incarnation, name, opened.hard_state, last_index(opened.base, opened.entries)
         )
-        if process.server is not None:
+        if process.has_recovered:
             # A pin records which data directory a peer uses. Pins must be durable too.
             *peer_pins, _own_pin = process.node.raft.peer_verifier.known()
             lost_pins = set(peer_pins) - set(opened.pins.all)
@@ -149,7 +145,7 @@ class RecoveryTrials:
         # With a damaged file, the node must refuse to start, report a loss, or recover the same content.
         damage = self._damage(disk, opened)
         try:
-            damaged = _open(process, disk)
+            damaged = open_copy(process, disk)
         except (LogDamaged, SnapshotDamaged, SnapshotNeeded):
             self._journal.coverage[REFUSED] += 1
             if self._journal.coverage[REFUSED] <= REPAIRS:
@@ -175,51 +171,15 @@ class RecoveryTrials:
             self._journal.fail("wrong-repair", f"{name} loses its files or its identity when they are set aside")
 
         after_power_loss = disk.crash(substream(self._cluster.seed, "repair"))
-        with closing(_open(process, after_power_loss)) as new:
+        with closing(open_copy(process, after_power_loss)) as new:
             is_empty = not (new.hard_state.term or new.entries or new.newest or new.pins.all)
             has_new_identity = new.identity == moved.after and moved.after.incarnation != owner.incarnation
             if not is_empty or not has_new_identity:
                 self._journal.fail("wrong-repair", f"{name} does not start anew after its files are set aside")
 
-    async def check_verification(self, committed: Sequence[Entry]) -> None:
-        """Check the ``verify`` tool, which compares a database with the log, on the leader's database.
-
-        For one seed in three, the usernames are altered first, and the tool must report exactly that. Otherwise it
-        must find no problem.
-        """
-        machine = self._cluster.machines.get(self._cluster.leader_id())
-        if machine is None or machine.process is None:
-            return
-        process = machine.process
-        is_changed = self._cluster.seed % 5 in (1, 4)  # 5 is coprime with the cycle, so each theme gets both
-        scratch_path = self._random.choice((None, machine.database_dir / "verified"))
-
-        def compare(_: object) -> list[str]:
-            state = process.state_machine
-            disk = machine.disk.crash(self._random)
-            # An empty context keeps this recovery's messages out of the node's log.
-            with closing(Context().run(_open, process, disk)) as opened:
-                snapshot_blocks = [opened.machine.getvalue()] if opened.newest else None
-
-            # The change is rolled back, because the node keeps running on this database.
-            state.database.conn.execute("SAVEPOINT changed")
-            state.database.conn.execute("UPDATE users SET username = username || '?' WHERE ?", (is_changed,))
-            problems = verify(state.database.conn, state.origin, snapshot_blocks, committed, scratch_path)
-            state.database.conn.rollback()
-            return problems
-
-        problems = await process.node.raft.applier.between_batches(compare)
-        self._journal.coverage[VERIFIED] += 1
-        names_only_users = len(problems) == 1 and "users" in problems[0]
-        if is_changed and not names_only_users:
-            detail = f"the verification of a database with changed usernames reports {problems}"
-            self._journal.fail("wrong-verification", detail)
-        elif not is_changed and problems:
-            self._journal.fail("wrong-verification", f"the verification of a correct database reports {problems}")
-
     def _damage(self, disk: SimulatedDisk, opened: OpenDirectory[Any]) -> str:
         """Damage a random file of a data directory in a detectable way, and return a description of the damage."""
-        random = self._random
+        random = self.random
         names = disk.list_directory(DATA_DIR)
         segments = segments_of(disk)
         others = [DATA_DIR / name for name in (IDENTITY_FILE, PINS_FILE) if name in names]

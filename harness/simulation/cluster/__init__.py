@@ -1,1 +1,1 @@
-"""Runs one plan: a cluster of production nodes, its clients and its faults, in virtual time."""
+"""The simulated machines and their supervisor, and the types of a plan and its outcome. Start with ``machines.py``."""

@@ -1,7 +1,7 @@
 """Runs production nodes on simulated machines, in virtual time.
 
-A ``Machine`` has an address, a disk and a clock, and outlives the processes that run on it. Each process is a whole
-``NodeServer``, as ``telegraft node`` assembles it, with a simulated ``Environment``.
+A ``Machine`` has an address, a disk and a clock, and outlives the processes that run on it. Its subclass chooses the
+program, which gets a simulated ``Environment``: ``ChatMachine`` runs a chat node, and ``ServiceMachine`` a service.
 
 A process can be killed at any instant, even inside a disk operation. Its sockets close and its disk passes to the next
 process in one step; its tasks then unwind without effect. SQLite writes real files, so each process gets a copy of its
@@ -13,51 +13,53 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, MutableMapping
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, MutableMapping
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import trio
 
 from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.call_sites import CallSites
-from telegraft.harness.simulation.chat.database_files import PLENTY_BYTES, DatabaseFiles
-from telegraft.harness.simulation.chat.databases import NOT_IN_CLUSTERS, Databases
-from telegraft.harness.simulation.chat.state_machine_process import SimulatedProcess
 from telegraft.harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
 from telegraft.harness.simulation.cluster.fault_model import FaultModel
-from telegraft.harness.simulation.cluster.tls import client_context, tls_options, use_fixed_size_tickets
+from telegraft.harness.simulation.cluster.tls import client_context, tls_options
 from telegraft.harness.simulation.disk import SECTOR_TEAR_BYTES, TEAR_BYTES, SimulatedDisk
 from telegraft.harness.simulation.failing_disk import FailingDisk
 from telegraft.harness.simulation.runtime.links import Link
 from telegraft.harness.simulation.runtime.network import LinkConditions, Network, Route
 from telegraft.harness.simulation.runtime.scheduler import Process, VirtualClock
-from telegraft.impl.chat.node.data_directory import DATABASE
-from telegraft.impl.chat.node.node import ChatNode
-from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.cli.node_process import NodeServer
 from telegraft.impl.node.environment import Environment
+from telegraft.impl.node.node import Node
 from telegraft.impl.raft.configuration import initial_configuration
 from telegraft.impl.raft.messages import Base
-from telegraft.impl.runtime.config import NodeConfig, is_loopback
-from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
+from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.limits import Limits
 from telegraft.impl.storage.identity import FIRST_INCARNATION, Identity
 from telegraft.impl.storage.initialization import format_directory
 from telegraft.impl.storage.log_replacement import segment_names
+from telegraft.impl.transport.tcp import TcpNetwork
 
 CLUSTER_NAME = "simulated"
 DATA_DIR = Path("/data")
 HTTP_PORT = 8101
 PEER_PORT = 9101
+MAX_MACHINES = 7
 
 START_MS = 1_800_000_000_000
 """The Unix time at which every simulation starts."""
 
+MAX_CLOCK_ERROR_MS = 4000
+"""Below the smallest clock error that must be corrected, and above what the nodes tolerate."""
+
 SIMULATED_LIMITS = Limits(segment_bytes=16 * 1024, startup_check_bytes=0)
 """The limits of production, except for small log segments: simulated disks copy their files at a power loss. Nodes
 restart so often that only some plans check the database at each start."""
+
+PLENTY_BYTES = 2**40
+"""The free space that simulated nodes see, so that no run depends on the real disk."""
 
 OPEN_FILES = 2**20
 CHEAPEST_PASSWORD_COST = (1, 8)
@@ -73,8 +75,20 @@ def client_host(number: int) -> str:
     return f"127.0.2.{number + 1}"
 
 
+class RunningNode(Protocol):
+    """What a chat node and an embedded node have in common."""
+
+    @property
+    def raft(self) -> Node[Any]: ...
+
+
 class NodeProcess(Process):
     """One run of a node, from its start until it exits or is killed."""
+
+    node: RunningNode
+    """Set once ``has_recovered``."""
+    network: TcpNetwork
+    """The node's transport to its peers. Set once ``has_recovered``."""
 
     def __init__(self, machine: Machine) -> None:
         super().__init__(machine.cluster.clock, machine.host)
@@ -82,16 +96,22 @@ class NodeProcess(Process):
         self.node_id = machine.node_id
         self.disk: FailingDisk
         """Its view of the machine's disk."""
-        self.server: NodeServer | None = None
-        """None until the data directory is recovered."""
-        self.is_serving = False
-        """Whether both of its ports have begun to listen."""
+        self.has_recovered = False
+        """Whether the node has recovered its data directory."""
+        self.database_seed = 0
+        """Seeds the errors of its databases."""
         self.warned_s = -1.0
         """When it last logged a warning or an error."""
         self.signals = SimulatedSignals()
         self.ended = trio.Event()
-        self.companion: SimulatedProcess | None = None
-        """The process of its state machine, if that is a separate one."""
+
+    def announce(self, node: RunningNode, network: TcpNetwork) -> None:
+        """Record that the node has recovered its data directory, and tell the cluster's observers."""
+        self.node = node
+        self.network = network
+        self.has_recovered = True
+        for observe in self.machine.cluster.on_start:
+            observe(self)
 
     def start_task(self, function: Callable[[], Awaitable[None]]) -> None:
         """Run a task among the node's own, so that it pauses and ends with them. Do nothing unless they run."""
@@ -107,23 +127,13 @@ class NodeProcess(Process):
     @property
     def is_running(self) -> bool:
         """Whether the node's background tasks have started and are not ending. They may be paused."""
-        return not self.has_ended and self.server is not None and self.node.raft.driver.is_running
-
-    @property
-    def node(self) -> ChatNode:
-        assert self.server is not None
-        return self.server.node
-
-    @property
-    def state_machine(self) -> ChatStateMachine:
-        """The state machine itself, even if the node has only a proxy for it."""
-        machine = self.companion.server.machine if self.companion else self.node.raft.machine
-        assert isinstance(machine, ChatStateMachine)
-        return machine
+        return not self.has_ended and self.has_recovered and self.node.raft.driver.is_running
 
 
-class Machine:
+class Machine(ABC):
     """A host with a data directory, on which at most one node process runs at a time."""
+
+    process_class = NodeProcess
 
     def __init__(self, cluster: SimulatedCluster, node_id: int) -> None:
         self.cluster = cluster
@@ -141,10 +151,6 @@ class Machine:
         self.clock_offset_ms = 0
         """The error of the wall clock; see ``set_clock``."""
         self.had_wrong_clock = False
-        self.checks_database = False
-        """Whether its node checks the database at each start, whatever the cluster's limits say."""
-        self.trace_bytes = 0
-        """The size limit of the node's trace, which is a real file next to SQLite's; 0 for no trace."""
         self._random = substream(cluster.seed, "machine", node_id)
         self._timing = substream(cluster.seed, "disk latency", node_id, cluster.timing_seed)
         self._folders = 0
@@ -173,7 +179,6 @@ class Machine:
             base = Base(configuration=initial_configuration(self.cluster.initial_members))
 
         self.disk = SimulatedDisk(self._random.getrandbits(32))
-        self._database_files = DatabaseFiles()
         self.database_dir = self._new_folder()
         format_directory(
             self.disk,
@@ -205,35 +210,15 @@ class Machine:
         if error_ms:
             self.had_wrong_clock = True
 
-    def remove_database(self) -> None:
-        """Delete the stopped node's database, with the files that belong to it."""
-        for file in sorted(self.database_dir.glob(f"{DATABASE}*")):
-            file.unlink()
-
     def _new_folder(self) -> Path:
         self._folders += 1
         folder = self.cluster.folder / f"node-{self.node_id}-{self._folders}"
         folder.mkdir(parents=True)
         return folder
 
+    @abstractmethod
     def config(self) -> NodeConfig:
         """Return the configuration with which this machine's node starts."""
-        members = () if self.joins else self.cluster.initial_members
-        values = dict(
-            cluster=self.cluster.name,
-            node_id=self.node_id,
-            data_dir=DATA_DIR,
-            http=f"{self.host}:{HTTP_PORT}",
-            peer=self.peer_address,
-            peers={member: f"{node_host(member)}:{PEER_PORT}" for member in members},
-            peer_urls={member: self.cluster.machines[member].url for member in members},
-            **self.cluster.options,
-        )
-        values.setdefault("check_invariants", True)
-        values.setdefault("trust_user_header", not values.get("proxies") and is_loopback(str(values["http"])))
-        if self.trace_bytes:
-            values |= {"trace_file": self.database_dir / "trace.jsonl", "trace_limit_bytes": self.trace_bytes}
-        return NodeConfig.model_validate(values, context={})  # ignores the real environment variables
 
     def _environment(self, process: NodeProcess) -> Environment:
         """Return the simulated disk, clocks, threads, randomness and signals for a new node process."""
@@ -241,29 +226,11 @@ class Machine:
         call_sites = self.cluster.call_sites
         threads = SimulatedThreads(process, self._disk_latency_s, call_sites)
         process.disk = FailingDisk(self.disk, call_sites, self._random)
+        process.database_seed = self._random.getrandbits(64)
 
-        def is_database_full() -> bool:
-            return self.is_database_full and process.server is not None
-
-        def start_state_machine_process(database: Path) -> SimulatedProcess:
-            process.companion = SimulatedProcess(database, environment, lambda: self.cluster.kills_companion(process))
-            return process.companion
-
-        limits = self.cluster.limits
-        if self.checks_database:
-            limits = replace(limits, startup_check_bytes=DEFAULT_LIMITS.startup_check_bytes)
-
-        environment = Environment(
-            process=start_state_machine_process,
+        return Environment(
             disk=process.disk,
             database_dir=self.database_dir,
-            connect_database=Databases(
-                self.cluster.call_sites,
-                substream(self._random.getrandbits(64)),
-                is_database_full,
-                NOT_IN_CLUSTERS,
-                self._database_files,
-            ).connect,
             free_bytes=lambda _: PLENTY_BYTES,
             wall_clock_s=lambda: (START_MS + self.clock_offset_ms) / 1000 + clock.now,
             timer_s=clock.current_time,
@@ -278,10 +245,8 @@ class Machine:
             proc_dir=os.devnull,
             password_cost=CHEAPEST_PASSWORD_COST,
             signals=process.signals.receiver,
-            wrap_service=lambda node: self.cluster.wrap_service(process, node),
-            limits=limits,
+            limits=self.cluster.limits,
         )
-        return environment
 
     def _disk_latency_s(self) -> float:
         hang_s = max(self.disk_hangs_until_s - self.cluster.clock.now, 0.0)
@@ -290,7 +255,7 @@ class Machine:
     def start(self) -> None:
         """Power the machine on and start a node process, unless one is running."""
         if self.process is None:
-            self.process = NodeProcess(self)
+            self.process = self.process_class(self)
             self.cluster.network.power_on(self.host)
             self.cluster.nursery.start_soon(self._run, self.process, name=f"node {self.node_id}")
 
@@ -308,18 +273,9 @@ class Machine:
             self.kill()  # releases the sockets and the disk of the exited process
             self.cluster.on_exit(process, failure)
 
+    @abstractmethod
     async def _serve(self, process: NodeProcess) -> None:
-        """Recover the data directory, tell the observers, and run a chat node until it shuts down."""
-        server = NodeServer(self.config(), self._environment(process))
-        process.server = server
-        if server.https is not None:
-            use_fixed_size_tickets(server.https)
-        for observe in self.cluster.on_start:
-            observe(process)
-
-        async with trio.open_nursery() as nursery:
-            await nursery.start(server.run)
-            process.is_serving = True
+        """Recover the data directory, call ``process.announce``, and run the node until it shuts down."""
 
     def terminate(self) -> None:
         """Send SIGTERM, on which a node shuts down gracefully. A process that has no handler for it dies."""
@@ -359,7 +315,6 @@ class Machine:
             else:
                 tear_bytes = SECTOR_TEAR_BYTES
         self.disk = self.disk.crash(self._random, tear_bytes)
-        self._database_files.lose_power(self.database_dir, self._random)
 
 
 def _raise_failure(process: NodeProcess, failure: Exception | None) -> None:
@@ -372,9 +327,7 @@ class SimulatedCluster:
 
     nursery: trio.Nursery
     name = CLUSTER_NAME
-    machine_class = Machine
-    runs_chat = True
-    """Whether the nodes are the chat's. Embedded nodes have only ``raft``, ``config`` and ``status``."""
+    machine_class: type[Machine]
 
     def __init__(
         self,
@@ -413,10 +366,6 @@ class SimulatedCluster:
         """Called when a process ends without being killed, with the error that stopped it, if any."""
         self.explanations: list[Callable[[NodeProcess, str, MutableMapping[str, Any]], bool]] = []
         """Each returns whether an injected fault accounts for a logged error, given its message and fields."""
-        self.wrap_service: Callable[[NodeProcess, ChatNode], object] = lambda _, node: node
-        """Returns the chat service that the HTTP API of a new process calls."""
-        self.kills_companion: Callable[[NodeProcess], bool] = lambda _: False
-        """Decides whether a separate state-machine process dies before it responds to a request that changes it."""
 
         self.is_stopping = False
         self.had_sole_voter = voters == 1
@@ -455,14 +404,14 @@ class SimulatedCluster:
         return self.machines[node_id]
 
     @property
-    def nodes(self) -> dict[int, ChatNode]:
+    def nodes(self) -> Mapping[int, RunningNode]:
         """The nodes that are running, including paused ones."""
         return {process.node_id: process.node for process in self.processes()}
 
     def processes(self) -> Iterator[NodeProcess]:
         """Yield the running processes that have recovered their data directories."""
         for machine in self.machines.values():
-            if machine.process is not None and machine.process.server is not None:
+            if machine.process is not None and machine.process.has_recovered:
                 yield machine.process
 
     def leader_id(self) -> int:
@@ -473,7 +422,7 @@ class SimulatedCluster:
             return 0
         return max(leaders, key=lambda core: core.term).node_id
 
-    def leader(self) -> ChatNode | None:
+    def leader(self) -> RunningNode | None:
         return self.nodes.get(self.leader_id())
 
     def member_ids(self) -> list[int]:

@@ -123,7 +123,7 @@ class Moments:
 
     def _on_send(self, sock: Socket, _: bytes) -> None:
         process = sock.process
-        if self._waiting and isinstance(process, NodeProcess) and process.server is not None:
+        if self._waiting and isinstance(process, NodeProcess) and process.has_recovered:
             self._wake_first(process, lambda name: name == "forward" and self._has_forwarded(process))
 
     def _has_forwarded(self, process: NodeProcess) -> bool:

@@ -10,8 +10,8 @@ from typing import Any, Literal
 
 import msgspec
 
-from telegraft.harness.chat.workloads.subscribers import Behavior
 from telegraft.harness.simulation.runtime.links import Link
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 
 BURST_MARGIN_S = 0.15
 """The time by which a burst begins before its fault, and outlasts it."""

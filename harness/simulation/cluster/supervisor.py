@@ -14,12 +14,14 @@ import trio
 from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.runtime.scheduler import wait_out
-from telegraft.impl.cli.node_process import hand_over_timeout_s
 from telegraft.impl.runtime.output import leaf_exceptions
 from telegraft.impl.storage.errors import DiskFull, StorageFailed, is_out_of_space
 from telegraft.impl.storage.sync_marker import SYNC_MARKER_FILE
 
 RESTART_DELAY_S = 0.2
+
+HAND_OVER_ELECTION_TIMEOUTS = 7
+"""The longest that any kind of node may wait for a new leader when it shuts down."""
 
 EXIT_S = 1.0
 """The time in which a node must exit after a failed write or sync, or after the grace periods of a shutdown."""
@@ -98,7 +100,9 @@ class Supervisor:
     def terminate(self, process: NodeProcess) -> None:
         """Send SIGTERM, and require that the process exits in time."""
         self._terminated.append(process)
-        limit_s = hand_over_timeout_s(process.machine.config()) + self._cluster.limits.graceful_timeout_s + EXIT_S
+        config = process.machine.config()
+        hand_over_s = HAND_OVER_ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000
+        limit_s = hand_over_s + self._cluster.limits.graceful_timeout_s + EXIT_S
         self.require_exit(process, limit_s, "slow-shutdown", "SIGTERM")
         process.machine.terminate()
 
@@ -152,7 +156,7 @@ class Supervisor:
 
     def _check_cause_of_exit(self, process: NodeProcess, cause: BaseException) -> None:
         """Fail the run unless an injected fault explains the exception that stopped a process."""
-        has_no_room_to_start = process.server is None and _is_disk_full(cause)
+        has_no_room_to_start = not process.has_recovered and _is_disk_full(cause)
         is_injected_error = isinstance(cause, StorageFailed) and process in self._failed
         if has_no_room_to_start or is_injected_error:
             return

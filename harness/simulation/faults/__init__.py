@@ -1,1 +1,1 @@
-"""The faults that a plan can name. ``telegraft.harness.simulation.chat.faults.kinds`` lists them all."""
+"""The faults that need neither the chat's database nor its API. Start with ``injection.py``, which each one gets."""

@@ -50,7 +50,7 @@ def _note_error(injection: Injection, injected: InjectedError) -> None:
     injection.count()
 
     is_failure = injected.call.startswith("disk.") and injected.call not in OPTIONAL_CALLS
-    is_read = injected.call == "disk.read_at" and process.server is not None
+    is_read = injected.call == "disk.read_at" and process.has_recovered
     is_segment = injected.path is not None and injected.path.suffix == ".segment"
     if is_read and not is_segment:  # a compaction may overtake a read of the log, so ``checks.storage`` judges that one
         injection.supervisor.expect_failed_read(process, process.clock.now, cause)

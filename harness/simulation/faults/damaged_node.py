@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from weakref import WeakKeyDictionary
 
-from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from telegraft.harness.simulation.faults.injection import Injection
+
+ALARMS = ("state-diverged", "state-disputed", "state-rebuilding")
 
 _damaged: WeakKeyDictionary[SimulatedCluster, int] = WeakKeyDictionary()
 
@@ -19,3 +21,11 @@ def aim_at_damaged_node(injection: Injection) -> None:
 def damaged_node(cluster: SimulatedCluster) -> int:
     """Return the id of the node whose files may be damaged in this run, or 0."""
     return _damaged.get(cluster, 0)
+
+
+def explains_alarm(process: NodeProcess, alarm: str) -> bool:
+    """Return whether a wrong row explains an alarm. Only the damaged node may conclude that it has diverged."""
+    cluster = process.machine.cluster
+    if alarm != "state-disputed" and process.node_id != damaged_node(cluster):
+        return False
+    return alarm in ALARMS and cluster.has_wrong_row

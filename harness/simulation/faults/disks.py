@@ -7,18 +7,15 @@ from functools import partial
 
 import trio
 
-from telegraft.harness.simulation.chat.faults.state_damage import damage_running_state, damage_stopped_state
-from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess
+from telegraft.harness.simulation.cluster.machines import NodeProcess
 from telegraft.harness.simulation.faults import file_damage
 from telegraft.harness.simulation.faults.injection import (
     SYNCS,
     WRITES,
     FaultKinds,
     Injection,
-    stop_target,
 )
 from telegraft.harness.simulation.faults.storage_outages import move_directory
-from telegraft.impl.chat.node.data_directory import DATABASE
 
 
 async def _slow_disk(injection: Injection) -> None:
@@ -54,7 +51,7 @@ async def _full_disk(injection: Injection, choices: tuple[str, ...] = ("log", "d
     disk = injection.target.disk
     process = injection.target.process
     is_full_already = disk.capacity_bytes is not None or machine.is_database_full
-    if process is None or process.server is None or is_full_already:
+    if process is None or not process.has_recovered or is_full_already:
         return
 
     def has_effect() -> bool:
@@ -96,19 +93,6 @@ async def _disk_error(injection: Injection, names: tuple[str, ...]) -> None:
     await injection.sustain(f"{injection.target_name} fails its {failed_operation}")
 
 
-async def _lose_database(injection: Injection) -> None:
-    """Kill the target, and leave its database missing, empty or filled with random bytes."""
-    content = injection.random.choice((None, b"", injection.random.randbytes(4096)))
-
-    def stop(machine: Machine) -> None:
-        machine.kill()
-        machine.remove_database()
-        if content is not None:
-            (machine.database_dir / DATABASE).write_bytes(content)
-
-    await stop_target(injection, stop, f"is killed and its {DATABASE} is {'lost' if content is None else 'damaged'}")
-
-
 KINDS: FaultKinds = {
     "slow-disk": _slow_disk,
     "hung-disk": _hung_disk,
@@ -117,10 +101,7 @@ KINDS: FaultKinds = {
     "full-database": partial(_full_disk, choices=("database",)),
     "failed-write": partial(_disk_error, names=WRITES),
     "failed-sync": partial(_disk_error, names=SYNCS),
-    "lost-database": _lose_database,
     "damaged-log": file_damage.damage_log,
     "damaged-snapshot": file_damage.damage_snapshot,
     "rollback": file_damage.roll_back,
-    "flipped-database": damage_stopped_state,
-    "wrong-row": damage_running_state,
 }

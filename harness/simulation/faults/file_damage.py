@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -182,8 +182,11 @@ async def damage_log(injection: Injection) -> None:
         await injection.sustain(f"{injection.target_name} crashes, and {damage}")
 
 
-async def damage_snapshot(injection: Injection, *, loses_database: bool = False) -> None:
-    """Kill a node and damage its newest snapshot, if the other nodes can repair that."""
+async def damage_snapshot(injection: Injection, *, further_damage: Callable[[], str] | None = None) -> None:
+    """Kill a node and damage its newest snapshot, if the other nodes can repair that.
+
+    ``further_damage`` is called while the node is down, and describes what it has done.
+    """
     if not await choose_target(injection) or not snapshots_of(injection.target.disk):
         return
 
@@ -193,9 +196,8 @@ async def damage_snapshot(injection: Injection, *, loses_database: bool = False)
         target.note_damage(may_fence=False)
         target.damaged_snapshot = snapshots_of(target.disk)[-1]
         damage = damage_file(target.disk, target.damaged_snapshot, injection.random, may_remove=True)
-        if loses_database:
-            target.remove_database()
-            damage += ", and its database is lost"
+        if further_damage is not None:
+            damage += f", and {further_damage()}"
         await injection.sustain(f"{injection.target_name} is killed, and {damage}")
 
 
@@ -233,7 +235,7 @@ def _may_roll_back(injection: Injection) -> bool:
 
 def _is_known_to_all(injection: Injection) -> bool:
     """Return whether all other nodes are running and have recorded the target's current run and repair."""
-    nodes = injection.cluster.nodes
+    nodes = dict(injection.cluster.nodes)
     if len(nodes) < len(injection.cluster.machines):
         return False
     target = nodes.pop(injection.target.node_id).raft

@@ -10,7 +10,6 @@ from pathlib import Path
 import msgspec
 import trio
 
-from telegraft.harness.simulation.chat.faults.second_bootstrap import bootstrap_again
 from telegraft.harness.simulation.cluster.machines import DATA_DIR, Machine
 from telegraft.harness.simulation.cluster.supervisor import EXIT_S
 from telegraft.harness.simulation.faults.injection import (
@@ -128,7 +127,7 @@ async def _pause(injection: Injection) -> None:
 async def _out_of_memory(injection: Injection) -> None:
     """Raise ``MemoryError`` in the target's next turn with a peer's message, and require that the node exits."""
     process = injection.target.process
-    if process is None or process.server is None:
+    if process is None or not process.has_recovered:
         return
     driver = process.node.raft.driver
     error = MemoryError("injected")
@@ -191,7 +190,6 @@ KINDS: FaultKinds = {
     "terminate": _terminate,
     "pause": _pause,
     "out-of-memory": _out_of_memory,
-    "second-bootstrap": bootstrap_again,
     "wrong-clock": _wrong_clock,
     "clock-step": _clock_step,
 }

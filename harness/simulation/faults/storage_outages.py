@@ -27,7 +27,7 @@ async def move_directory(injection: Injection) -> None:
     """
     process = injection.target.process
     disk = injection.target.disk
-    if process is None or process.server is None or disk.hides_paths is not None:
+    if process is None or not process.has_recovered or disk.hides_paths is not None:
         return
 
     @injection.journal.guarded

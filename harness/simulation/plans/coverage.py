@@ -5,8 +5,7 @@ A module counts an event in ``Journal.coverage`` under a short phrase, and names
 
 from __future__ import annotations
 
-from telegraft.harness.simulation import nemesis
-from telegraft.harness.simulation.chat import clients, dense_actions, plugin_clients
+from telegraft.harness.simulation.chat import clients, dense_actions, nemesis, plugin_clients
 from telegraft.harness.simulation.chat.checks import (
     attempts,
     audits,
@@ -17,6 +16,7 @@ from telegraft.harness.simulation.chat.checks import (
     subscriptions,
     timestamps,
     traces,
+    verification,
 )
 from telegraft.harness.simulation.chat.client_mix import route_events
 from telegraft.harness.simulation.chat.faults.kinds import ADDED_KINDS, FAULT_KINDS, PLUGIN_KINDS
@@ -61,6 +61,6 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *repairs.COVERAGE,
         *dense_actions.COVERAGE,
         clients.FILES_READ,
-        recovery.VERIFIED,
+        verification.VERIFIED,
         plugin_clients.KILLED,
     )

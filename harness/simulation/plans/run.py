@@ -8,10 +8,10 @@ import time
 from contextlib import nullcontext
 from pathlib import Path
 
+from telegraft.harness.simulation.chat.simulation import ChatSimulation
 from telegraft.harness.simulation.cluster.outcome import Outcome
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.service.simulation import ServiceSimulation
-from telegraft.harness.simulation.simulation import Simulation
 from telegraft.model_checks.mutants import injected
 from telegraft.model_checks.mutants.node import BUGS
 
@@ -40,7 +40,7 @@ def run_plan(plan: Plan, out: Path | None = None, *, scratch: Path | None = None
         scratch_folder(scratch) as folder,
         injected(BUGS[plan.bug]) if plan.bug else nullcontext(),
     ):
-        kind = ServiceSimulation if plan.service else Simulation
+        kind = ServiceSimulation if plan.service else ChatSimulation
         simulation = kind(plan, Path(folder))
         try:
             simulation.run(out or Path(folder))

@@ -1,1 +1,4 @@
-"""Simulates an embedded state machine with its user's operations. See docs/embedding/simulation.md."""
+"""Simulates an embedded service with its user's operations. Start with ``simulation.py``.
+
+The user's guide is docs/embedding/simulation.md.
+"""

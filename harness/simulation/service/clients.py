@@ -15,8 +15,7 @@ from msgspec import msgpack
 
 from telegraft.harness.message import joined
 from telegraft.harness.randomness import substream
-from telegraft.harness.simulation.chat.checks.timestamps import MAX_ERROR_MS
-from telegraft.harness.simulation.cluster.machines import START_MS
+from telegraft.harness.simulation.cluster.machines import MAX_CLOCK_ERROR_MS, START_MS
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.runtime.scheduler import wait_out
@@ -189,7 +188,8 @@ class ServiceClients:
             await self._fail("wrong-context", f"{call} has version {context.version}, which no node runs", call)
         if not any(machine.had_wrong_clock for machine in self._first_machines.values()):
             logged_s = (context.time_ms - START_MS) / 1000
-            if not call.started_s - MAX_ERROR_MS / 1000 <= logged_s <= trio.current_time() + MAX_ERROR_MS / 1000:
+            error_s = MAX_CLOCK_ERROR_MS / 1000
+            if not call.started_s - error_s <= logged_s <= trio.current_time() + error_s:
                 await self._fail("wrong-context", f"{call} is dated {logged_s:g} s, and no clock was wrong", call)
 
         self.acknowledged_index = max(self.acknowledged_index, execution.index)

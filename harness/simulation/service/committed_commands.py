@@ -20,8 +20,8 @@ from telegraft.harness.simulation.service.diagnosis import Diagnosis, user_trace
 from telegraft.harness.simulation.service.instance import Instance, Result, Step
 from telegraft.harness.simulation.service.reference import Reference, reduce_steps
 from telegraft.impl.embedded.machine import Context
+from telegraft.impl.embedded.member import EmbeddedMember
 from telegraft.impl.embedded.records import FIRST_VERSION, Command, Request, decode_entry
-from telegraft.impl.embedded.replica import Replica
 from telegraft.impl.raft.messages import NORMAL, Entry
 
 MAX_EVIDENCE = 12
@@ -138,11 +138,11 @@ class ObservedMachine:
         self.is_damaged = False
         self._applied: list[int] = []  # the indexes of the commands in the current batch
 
-    def observe(self, replica: Replica) -> None:
+    def observe(self, member: EmbeddedMember) -> None:
         """Check that the replica passes on exactly the commands that the log demands."""
-        self._replica = replica
-        replica.on_batch.append(self._begin_batch)
-        self._commands.journal.observe(self._process.node.raft.on_applied, self._check_batch)
+        self._replica = member.replica
+        self._replica.on_batch.append(self._begin_batch)
+        self._commands.journal.observe(member.raft.on_applied, self._check_batch)
 
     def _begin_batch(self, entries: Sequence[Entry]) -> None:
         if not self._is_judged:

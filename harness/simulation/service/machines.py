@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import TypeVar, cast
 
 from telegraft.harness.simulation.cluster.machines import (
     CLUSTER_NAME,
@@ -32,17 +32,6 @@ T = TypeVar("T")
 
 def peer_address(node_id: int) -> str:
     return f"{node_host(node_id)}:{PEER_PORT}"
-
-
-class _Server:
-    """The parts of a chat node's server that do not concern the chat, which are all that generic checks use."""
-
-    def __init__(self, member: EmbeddedMember) -> None:
-        self.node = self
-        self.network = member.network
-        self.raft = member.raft
-        self.config = member.config
-        self.status = member.raft.status
 
 
 class ServiceMachine(Machine):
@@ -83,10 +72,8 @@ class ServiceMachine(Machine):
         def on_start(member: EmbeddedMember) -> None:
             if process.has_ended:
                 return  # it was killed during its recovery
-            process.server = cast("Any", _Server(member))
-            machine.observe(member.replica)
-            for observe in self.cluster.on_start:
-                observe(process)
+            machine.observe(member)
+            process.announce(member, member.network)
 
         async with run_node(machine, config, self._environment(process), on_start=on_start) as node:
             with process.signals.receiver(signal.SIGTERM) as signals:
@@ -119,7 +106,6 @@ class ServiceCluster(SimulatedCluster):
     """A cluster of embedded nodes. Call ``install`` before it runs."""
 
     machine_class = ServiceMachine
-    runs_chat = False
 
     def install(self, commands: CommittedCommands, version: int, name: str = CLUSTER_NAME) -> None:
         """Choose the program of all machines."""

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import trio
 
-from telegraft.harness.simulation.chat.faults.kinds import FAULT_KINDS
-from telegraft.harness.simulation.cluster.machines import SimulatedCluster
-from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.faults.kinds import NODE_KINDS
 from telegraft.harness.simulation.nemesis import Nemesis
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.harness.simulation.service.clients import ServiceClients
@@ -16,7 +14,7 @@ from telegraft.harness.simulation.service.operators import SERVICE_ACTIONS, Serv
 
 
 class ServiceNemesis(Nemesis):
-    """Times and aims faults as for the chat, with an operator who needs no HTTP."""
+    """A nemesis whose operator calls the embedded nodes directly."""
 
     def __init__(self, plan: Plan, clients: ServiceClients) -> None:
         super().__init__(plan, clients.cluster, clients.journal)
@@ -27,9 +25,6 @@ class ServiceNemesis(Nemesis):
         self._unfinished: list[str] = []  # the kinds of the actions that run or wait
         self._turn = trio.StrictFIFOLock()
 
-    def _set_up_operator(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
-        """Leave out the chat's operator."""
-
     async def settle(self) -> None:
         await self._liveness.wait_until_settled(lambda: self._service_cluster.members)
         voters = list(self._cluster.fault_model.configuration.voters)
@@ -38,7 +33,7 @@ class ServiceNemesis(Nemesis):
 
     async def run_and_heal(self) -> None:
         """Inject each fault at its time. Then heal them, and wait for the operator and the cluster."""
-        await self._run_faults(None)
+        await self._run_faults()
         self.operator.has_faults = False
         self.operator.outage.close()
         for machine in self._cluster.machines.values():
@@ -57,7 +52,7 @@ class ServiceNemesis(Nemesis):
             self._unfinished.append(kind)
             self._cluster.nursery.start_soon(self._act, injection)  # the end of the faults does not cancel it
         else:
-            await FAULT_KINDS[kind](injection)
+            await NODE_KINDS[kind](injection)
 
     async def _act(self, injection: Injection) -> None:
         async with self._turn:

@@ -15,7 +15,7 @@ from typing import NamedTuple, TypeVar
 
 import trio
 
-from telegraft.harness.simulation.chat.operators import MAX_MACHINES
+from telegraft.harness.simulation.cluster.machines import MAX_MACHINES
 from telegraft.harness.simulation.faults.injection import Injection
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.harness.simulation.service import coverage

@@ -15,10 +15,9 @@ from msgspec.structs import replace
 
 from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.checks.repairs import AFTER_RESTORE
-from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.runtime.guard import forbid_escapes
-from telegraft.harness.simulation.runtime.scheduler import VirtualClock, wait_out
+from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.harness.simulation.service import coverage
 from telegraft.harness.simulation.service.clients import ServiceClients
 from telegraft.harness.simulation.service.committed_commands import CommittedCommands
@@ -30,7 +29,7 @@ from telegraft.harness.simulation.service.nemesis import ServiceNemesis
 from telegraft.harness.simulation.service.operators import Backup
 from telegraft.harness.simulation.service.other_process import check_in_other_process
 from telegraft.harness.simulation.service.replica_damage import check_damaged_replica
-from telegraft.harness.simulation.simulation import MAX_OVERTIME_S, Simulation, new_cluster
+from telegraft.harness.simulation.simulation import MAX_OVERTIME_S, Simulation
 
 HEALTHY_COMMANDS = 4
 """The commands on a healthy cluster, because the faults may have prevented all earlier ones."""
@@ -40,12 +39,10 @@ MAX_HEALTHY_S = 40.0
 
 
 class ServiceSimulation(Simulation):
-    """A simulation with the same machines, faults and checks of Raft, and a service in place of the chat."""
+    """A simulation of embedded nodes, which run a user's service or the built-in one."""
 
     def __init__(self, plan: Plan, folder: Path) -> None:
-        self.plan = plan
-        self.clock = VirtualClock()
-        self.journal = Journal(self.clock)
+        super().__init__(plan)
         self._folder = folder
 
     def run(self, out: Path) -> None:
@@ -63,7 +60,7 @@ class ServiceSimulation(Simulation):
         if self.journal.failure is not None:
             return
 
-        cluster = self._new_cluster(plan, "first")
+        cluster = self._new_cluster(ServiceCluster, plan, self._folder / "first")
         cluster.install(self._commands, service.version)
         self._clients = ServiceClients(plan, cluster, self.journal)
         self._put_under_test(cluster)
@@ -81,13 +78,7 @@ class ServiceSimulation(Simulation):
         """Give the clients' cluster its nemesis and its checks."""
         self._nemesis = ServiceNemesis(self.plan, self._clients)
         self.cluster = cluster
-        self.nemesis = self._nemesis
-        self._observe_nodes(self.plan, cluster)
-
-    def _new_cluster(self, plan: Plan, name: str) -> ServiceCluster:
-        cluster = new_cluster(ServiceCluster, plan, self.clock, self._folder / name)
-        cluster.network.on_send.append(self._digest_segment)
-        return cluster
+        self._observe_nodes(cluster, self._nemesis.supervisor)
 
     async def _main(self) -> None:
         with forbid_escapes(), self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):
@@ -136,7 +127,7 @@ class ServiceSimulation(Simulation):
     async def _restore(self, backup: Backup) -> None:
         """Move the clients to a new cluster, which must continue where the first has stopped."""
         plan = replace(self.plan, voters=self.plan.restored_voters, clock_errors_ms=())
-        cluster = self._new_cluster(plan, "restored")
+        cluster = self._new_cluster(ServiceCluster, plan, self._folder / "restored")
         cluster.install(self._commands, self._clients.cluster.version, "restored")
         self.journal.note("operator", "the operator restores the backup as a new cluster", *cluster.members)
         for node_id in cluster.members:

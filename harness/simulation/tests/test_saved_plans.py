@@ -6,12 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from telegraft.harness.simulation import nemesis
 from telegraft.harness.simulation.campaign.replay import load_plan
-from telegraft.harness.simulation.chat import probes
-from telegraft.harness.simulation.chat.checks import client_conclusions
+from telegraft.harness.simulation.chat import nemesis, probes
+from telegraft.harness.simulation.chat.checks import calm, client_conclusions
 from telegraft.harness.simulation.chat.checks.subscriptions import SubscriptionChecks
-from telegraft.harness.simulation.checks import liveness
 from telegraft.harness.simulation.cluster.supervisor import Supervisor
 from telegraft.harness.simulation.plans.run import run_plan
 from telegraft.harness.simulation.retired import RETIRED_WORKLOADS
@@ -40,7 +38,7 @@ BUGS = {
         "calm-request-failed",
     ),
     "checker_blamed_websocket_that_ended_with_its_session": (
-        liveness._ended_with_session,
+        calm._ended_with_session,
         'record["type"] == "info"',
         "False",
         "calm-request-failed",
@@ -76,7 +74,7 @@ BUGS = {
         "survived-disk-error",
     ),
     "operator_reused_broken_connections": (
-        nemesis.Nemesis._enroll_all,
+        nemesis.ChatNemesis._enroll_all,
         "await self._operator.responses.aclose()",
         "pass",
         "liveness",

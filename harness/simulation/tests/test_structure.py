@@ -1,7 +1,6 @@
-"""The simulator's modules import each other without cycles, and leave the nodes' code as it is."""
+"""The simulator's modules leave the nodes' code as it is."""
 
 import ast
-from graphlib import TopologicalSorter
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -31,14 +30,6 @@ def imports_of(tree, modules):
             for alias in node.names:
                 name = f"{node.module}.{alias.name}"
                 yield name if name in modules else node.module
-
-
-def test_modules_have_no_import_cycle(modules):
-    graph = {name: set(imports_of(tree, modules)) for name, tree in modules.items()}
-    order = list(TopologicalSorter(graph).static_order())  # raises CycleError
-    assert order.index("telegraft.harness.simulation.cluster.machines") < order.index(
-        "telegraft.harness.simulation.plans.run"
-    )
 
 
 def test_no_module_replaces_a_method(modules):

@@ -7,7 +7,6 @@ from random import Random
 
 from msgspec.structs import replace
 
-from telegraft.harness.chat.workloads.subscribers import Behavior
 from telegraft.harness.randomness import deck, substream
 from telegraft.harness.simulation.chat.client_mix import LAGGING_SUBSCRIBER
 from telegraft.harness.simulation.chat.probes import all_probes
@@ -17,6 +16,7 @@ from telegraft.harness.simulation.chat.workloads.api.streams import STEP_S
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.small_limits import draw_limits
 from telegraft.harness.simulation.themes.common import BEHIND_PROXY, SLOW_RETRIES, draw_fault
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 
 SLOW_TICKS = {"tick_ms": 250, "heartbeat_ticks": 2, "election_ticks": 5}
 """Makes waiting cheap on a single node."""

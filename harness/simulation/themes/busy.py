@@ -13,12 +13,13 @@ from msgspec.structs import replace
 from telegraft.harness.chat.workloads.revoked_subscribers import draw_behaviors
 from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.chat.client_mix import draw_mix
+from telegraft.harness.simulation.chat.faults.kinds import DISK_KINDS, PROCESS_KINDS
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.small_limits import draw_limits
-from telegraft.harness.simulation.faults import disks, network, processes
+from telegraft.harness.simulation.faults import network
 from telegraft.harness.simulation.themes.common import NO_RETRIES, SLOW_RETRIES, SLOW_TIMING_OPTIONS, draw_fault
 
-FAMILIES = (tuple(network.KINDS), tuple(processes.KINDS), tuple(disks.KINDS))
+FAMILIES = (tuple(network.KINDS), tuple(PROCESS_KINDS), tuple(DISK_KINDS))
 ACTIONS = ("transfer", "transfer", "change-role", "replace-disk", "backup", "restart")
 TRIGGERS = ("", "", "write", "forward", "read", "transaction", "vote", "new-leader", "snapshot-write")
 

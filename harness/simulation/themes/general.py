@@ -12,7 +12,8 @@ from msgspec.structs import replace
 from telegraft.harness.chat.workloads.revoked_subscribers import draw_behaviors
 from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.chat.client_mix import draw_clients
-from telegraft.harness.simulation.chat.operators import MAX_MACHINES, OPERATOR_ACTIONS
+from telegraft.harness.simulation.chat.operators import OPERATOR_ACTIONS
+from telegraft.harness.simulation.cluster.machines import MAX_MACHINES
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.cluster.small_limits import draw_limits
 from telegraft.harness.simulation.faults.processes import CLOCK_ERRORS_MS

@@ -12,8 +12,8 @@ from random import Random
 import pytest
 
 from telegraft.harness.chat.replay.specified_log import execute
-from telegraft.harness.simulation.chat.database_files import PLENTY_BYTES
 from telegraft.harness.simulation.chat.databases import CORRUPT, FAILED_SYNC, FULL, NO_MEMORY, Databases
+from telegraft.harness.simulation.cluster.machines import PLENTY_BYTES
 from telegraft.harness.simulation.plans.run import scratch_folder
 from telegraft.impl.chat.commands.batch_entry import is_batch_entry
 from telegraft.impl.chat.node.data_directory import DATABASE, is_disk_full

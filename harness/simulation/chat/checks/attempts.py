@@ -33,7 +33,7 @@ from telegraft.harness.simulation.chat.checks.committed_log import CommittedLog
 from telegraft.harness.simulation.chat.checks.http_layer import HttpLayerCheck
 from telegraft.harness.simulation.chat.checks.node_probes import is_probe
 from telegraft.harness.simulation.chat.http_transport import INTERCEPTOR, Send, uses_socket
-from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
 from telegraft.harness.simulation.cluster.outcome import Event, Journal
 from telegraft.harness.simulation.runtime.network import Socket
 from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS
@@ -93,7 +93,7 @@ class _Start(NamedTuple):
     """The moment from which a node's process could serve a request."""
 
     time_s: float
-    process: NodeProcess
+    process: ChatProcess
     applied_index: int
 
 
@@ -156,7 +156,7 @@ def _is_declared(operation: Operation, status: int, problem_type: str | None) ->
 class AttemptChecker:
     """Judges the requests that pass through the transports of ``new_transport``."""
 
-    def __init__(self, log: CommittedLog, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, log: CommittedLog, cluster: ChatCluster, journal: Journal) -> None:
         self._log = log
         self._cluster = cluster
         self._journal = journal
@@ -178,7 +178,7 @@ class AttemptChecker:
         """Judge the requests of the current task and of all that it starts from now on."""
         INTERCEPTOR.set(self._intercept)
 
-    def _observe(self, process: NodeProcess) -> None:
+    def _observe(self, process: ChatProcess) -> None:
         """Record that a node has started, and from now on each change of its term or leader."""
         raft = process.node.raft
         leaderships = self._leaderships[process.node_id]

@@ -15,7 +15,7 @@ from telegraft.harness.chat.replay.differences import contrast, shortened
 from telegraft.harness.chat.replay.specified_log import CommittedWrite, execute
 from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.chat.checks.committed_log import CommittedLog
-from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.model_checks.conformance.chat_lockstep import same, to_impl, to_spec
 from telegraft.spec.chat import ReadMessages
@@ -31,19 +31,19 @@ COVERAGE = (AFTER_INSTALL,)
 class Audits:
     """Audits a node after a share ``rate`` of its batches, and after the first that follows a snapshot's install."""
 
-    def __init__(self, rate: float, cluster: SimulatedCluster, log: CommittedLog, journal: Journal) -> None:
+    def __init__(self, rate: float, cluster: ChatCluster, log: CommittedLog, journal: Journal) -> None:
         self._rate = rate
         self._log = log
         self._journal = journal
         self._random = substream(cluster.seed, "audits")
         self._sessions: list[int] = []
         self._memberships: dict[tuple[int, int], None] = {}  # user and chat
-        self._restores: dict[NodeProcess, int] = {}  # at the last audit
+        self._restores: dict[ChatProcess, int] = {}  # at the last audit
         if rate and log.is_specified:
             journal.observe(log.on_write, self._note_write)
             journal.observe(cluster.on_start, self._observe)
 
-    def _observe(self, process: NodeProcess) -> None:
+    def _observe(self, process: ChatProcess) -> None:
         self._journal.observe(process.node.raft.on_applied, partial(self._audit, process))
 
     def _note_write(self, write: CommittedWrite) -> None:
@@ -63,7 +63,7 @@ class Audits:
             yield logins.get(user_id, 0), ReadMessages(user_id, chat_id, 0, PAGE_MESSAGES)
             yield logins.get(user_id, 0), FindOwnChat(user_id, chat_id)
 
-    def _audit(self, process: NodeProcess, *_batch: object) -> None:
+    def _audit(self, process: ChatProcess, *_batch: object) -> None:
         """After a node has applied a batch, sometimes compare its answers to queries with the specification.
 
         The first batch after a snapshot is always audited, because installing a snapshot can leave caches stale.
@@ -81,7 +81,7 @@ class Audits:
         self._journal.cover_if(AFTER_INSTALL, follows_install)
         self._compare_replies(process)
 
-    def _compare_replies(self, process: NodeProcess) -> None:
+    def _compare_replies(self, process: ChatProcess) -> None:
         """Run the audit's queries on a node's state machine, and fail if a reply differs from the specification's."""
         machine = process.node.raft.machine
         index = machine.applied_index

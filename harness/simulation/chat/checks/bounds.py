@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
-from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.runtime.network import Socket
 from telegraft.impl.raft import Core
@@ -37,14 +37,14 @@ COVERAGE = (
 class Bounds:
     """Observes the sockets, and the steps and applied batches of every node."""
 
-    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, cluster: ChatCluster, journal: Journal) -> None:
         self._cluster = cluster
         self._journal = journal
         self._sends: Counter[tuple[int, ...]] = Counter()  # by second, term, follower and first entry
         journal.observe(cluster.on_start, self._observe)
         journal.observe(cluster.network.on_send, self._count_refusal)
 
-    def _observe(self, process: NodeProcess) -> None:
+    def _observe(self, process: ChatProcess) -> None:
         self._journal.observe(process.node.raft.driver.on_step, partial(self._on_step, process))
         self._journal.observe(process.node.raft.on_applied, partial(self._on_applied, process))
 
@@ -54,7 +54,7 @@ class Bounds:
         if self._cluster.options.get("user_writes_per_s") == 0 and QUOTA_PROBLEM.search(data):
             self._journal.fail("queue-bound", "a node responds with 429, although its rate limits are disabled")
 
-    def _on_step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
+    def _on_step(self, process: ChatProcess, core: Core, event: Event, effects: Effects) -> None:
         coverage = self._journal.coverage
         for message in effects.send:
             if type(message) is AppendEntries and message.entries:
@@ -78,7 +78,7 @@ class Bounds:
             sent = f"node {append.source} sends entry {append.entries[0].index} to node {append.target}"
             self._journal.fail("message-storm", f"{sent} more than {MAX_RESENDS_PER_S} times in a second")
 
-    def _on_applied(self, process: NodeProcess, entries: Sequence[Entry], _replies: object) -> None:
+    def _on_applied(self, process: ChatProcess, entries: Sequence[Entry], _replies: object) -> None:
         raft = process.node.raft
         coverage = self._journal.coverage
         if entries[0].index <= raft.driver.core.log.evicted:

@@ -12,7 +12,7 @@ from typing import Any
 from telegraft.harness.chat.replay.differences import contrast, shortened
 from telegraft.harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, commands_in, execute
 from telegraft.harness.chat.replicas import PURGE_TIMEOUT_S, files_with_bytes, kept_bytes_error
-from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
 from telegraft.harness.simulation.cluster.outcome import Event, Journal
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.impl.raft import Core
@@ -25,7 +25,7 @@ from telegraft.spec.chat.file_types import File
 from telegraft.spec.chat.files import files_of
 
 
-def entries_between(process: NodeProcess, first: int, last: int) -> list[Entry]:
+def entries_between(process: ChatProcess, first: int, last: int) -> list[Entry]:
     """Return the entries from ``first`` to ``last`` that a node's log holds, in memory or on disk."""
     raft = process.node.raft
     log = raft.driver.core.log
@@ -45,7 +45,7 @@ def entries_between(process: NodeProcess, first: int, last: int) -> list[Entry]:
 class CommittedLog(SpecifiedLog):
     """The entries that any node has applied. Without ``is_specified``, nodes are compared only with each other."""
 
-    def __init__(self, cluster: SimulatedCluster, journal: Journal, *, is_specified: bool = True) -> None:
+    def __init__(self, cluster: ChatCluster, journal: Journal, *, is_specified: bool = True) -> None:
         super().__init__()
         self.is_specified = is_specified
         self.entries: list[Entry] = []
@@ -62,14 +62,14 @@ class CommittedLog(SpecifiedLog):
         self._replies: dict[int, tuple[int, Any]] = {}  # by index: the first node to apply it, and its reply
         self._specified_replies: dict[int, Any] = {}
         self._proposed_s: dict[tuple[int, int], float] = {}  # by index and term
-        self._positions: dict[NodeProcess, tuple[int, int]] = {}  # the last index, and the snapshots restored by then
+        self._positions: dict[ChatProcess, tuple[int, int]] = {}  # the last index, and the snapshots restored by then
         journal.observe(cluster.on_start, self._observe)
 
     def _fail(self, name: str, node_id: int, step: str, detail: str, writes: Sequence[CommittedWrite]) -> None:
         last = Event(self._cluster.clock.now, "node", f"node {node_id} {step}", (node_id,))
         self._journal.fail(name, f"node {node_id} {detail}", (*self.requests_for(writes), last))
 
-    def _observe(self, process: NodeProcess) -> None:
+    def _observe(self, process: ChatProcess) -> None:
         """Start following the entries that a newly started node proposes and applies."""
         raft = process.node.raft
         self._journal.observe(raft.on_applied, partial(self._check_applied, process))
@@ -87,7 +87,7 @@ class CommittedLog(SpecifiedLog):
         for accepted in effects.accepted:
             self._proposed_s[accepted.index, accepted.term] = self._cluster.clock.now
 
-    def _check_applied(self, process: NodeProcess, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
+    def _check_applied(self, process: ChatProcess, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
         """Check that a node applies entries once and in order, and that each entry and its reply are correct."""
         if process.has_ended or self._journal.failure:
             return
@@ -227,7 +227,7 @@ class CommittedLog(SpecifiedLog):
         return specified_state(state._replace(chat=chat.advance_time(state.chat, 0)))  # drops expired responses
 
 
-def _read_state(cluster: SimulatedCluster, node_id: int, machine: Any) -> tuple[int, LogicalState]:
+def _read_state(cluster: ChatCluster, node_id: int, machine: Any) -> tuple[int, LogicalState]:
     process = cluster.machines[node_id].process
     assert process is not None
     return machine.applied_index, implemented_state(process.state_machine)

@@ -19,7 +19,7 @@ import trio
 from telegraft.harness.chat.replay.differences import shortened
 from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS
 from telegraft.harness.simulation.chat.http_transport import INTERCEPTOR, Interceptor, Send, intercepted_by
-from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.runtime.links import Link
@@ -86,7 +86,7 @@ class _Exchange:
 
 
 class DistanceChecks:
-    def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, plan: Plan, cluster: ChatCluster, journal: Journal) -> None:
         self.peers = plan.peer_link or Link()
         self.clients = plan.client_link or Link()
         self._jitter_s = 2 * max(plan.latency_s)

@@ -20,7 +20,7 @@ from telegraft.harness.chat.replay.api_model import CHECKED_PASSWORDS, NEW_PASSW
 from telegraft.harness.simulation.chat.checks.api_contract import parameter_names
 from telegraft.harness.simulation.chat.checks.request_work import Call, RequestWork
 from telegraft.harness.simulation.chat.faults.service_errors import InjectedBug
-from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.runtime.network import Socket
 from telegraft.impl.api.auth.passwords import MAX_WAITING
@@ -51,7 +51,7 @@ class _Served:
 
     question: Question
     response: httpx2.Response
-    process: NodeProcess
+    process: ChatProcess
     begin_s: float
     work: list[Call]
 
@@ -74,7 +74,7 @@ class _Served:
 class HttpLayerCheck:
     """Observes the service of every node, and checks the responses that it is shown."""
 
-    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, cluster: ChatCluster, journal: Journal) -> None:
         self._cluster = cluster
         self._journal = journal
         self._work = RequestWork(cluster, journal)
@@ -93,7 +93,7 @@ class HttpLayerCheck:
         self, question: Question, response: httpx2.Response, body: Json, sock: Socket, begin_s: float
     ) -> Iterator[tuple[str, str]]:
         """Yield violated properties, each with a phrase that continues "node 1 ...". ``sock`` is the node's end."""
-        assert isinstance(sock.process, NodeProcess)
+        assert isinstance(sock.process, ChatProcess)
         work = self._work.take(sock, begin_s)
         served = _Served(question=question, response=response, process=sock.process, begin_s=begin_s, work=work)
         for share in body.get("outcomes") or [body]:

@@ -8,7 +8,8 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from telegraft.harness.simulation.cluster.machines import DATA_DIR, HTTP_PORT, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
+from telegraft.harness.simulation.cluster.machines import DATA_DIR, HTTP_PORT
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.faults.file_damage import segments_of, snapshots_of
@@ -25,7 +26,7 @@ RELEASE_S = 30.0
 """The time in which a node must notice that a subscriber has gone: two keep-alives or the longest poll."""
 
 
-def held_for_requests(process: NodeProcess) -> dict[str, int]:
+def held_for_requests(process: ChatProcess) -> dict[str, int]:
     """Count the resources that a node holds for requests in progress, by name. On an idle node, all must be 0."""
     assert process.server is not None
     raft = process.node.raft
@@ -69,7 +70,7 @@ def _exactly(name: str, value: float, expected: float) -> _Measurement:
     return _Measurement(name, value, expected, expected)
 
 
-def _measure_pending_work(process: NodeProcess) -> Iterator[_Measurement]:
+def _measure_pending_work(process: ChatProcess) -> Iterator[_Measurement]:
     raft = process.node.raft
     yield _exactly("backlog", raft.driver.catch_up.backlog, 0)
     yield _exactly("count of full disks", raft.statistics().disk_full, 0)
@@ -77,7 +78,7 @@ def _measure_pending_work(process: NodeProcess) -> Iterator[_Measurement]:
         yield _exactly("count of uncommitted writes", raft.machine.uncommitted, 0)
 
 
-def _measure_log(process: NodeProcess, segments: Sequence[bytes]) -> Iterator[_Measurement]:
+def _measure_log(process: ChatProcess, segments: Sequence[bytes]) -> Iterator[_Measurement]:
     """Yield a node's log statistics, each with its correct value. ``segments`` are the contents of its log files."""
     raft = process.node.raft
     log = raft.driver.core.log
@@ -94,7 +95,7 @@ def _measure_log(process: NodeProcess, segments: Sequence[bytes]) -> Iterator[_M
         yield _Measurement("last index of the oldest segment", header.last_index, log.base.index + 1, math.inf)
 
 
-def _count_safety_copies(process: NodeProcess) -> int:
+def _count_safety_copies(process: ChatProcess) -> int:
     """Count the safety copies in a node's files, except those that it has marked as a possible only copy."""
     machine = process.machine
     count = 0
@@ -117,13 +118,13 @@ def _last_index_in(segments: Sequence[bytes], entries: Sequence[Entry]) -> int:
 class IdleChecker:
     """Examines each member at the end of a run."""
 
-    def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, plan: Plan, cluster: ChatCluster, journal: Journal) -> None:
         self._cluster = cluster
         self._journal = journal
         self._backups = sum(fault.kind == "backup" for fault in plan.faults)
         self._erases = "max_erase_s" in plan.limits and cluster.machines[1].config().erase_hours > 0
 
-    def _measurements(self, process: NodeProcess, expired: Sequence[Entry]) -> Iterator[_Measurement]:
+    def _measurements(self, process: ChatProcess, expired: Sequence[Entry]) -> Iterator[_Measurement]:
         """Yield all measurements of an idle node. ``expired`` are the entries that its files must no longer hold."""
         disk = process.machine.disk
         segments = [disk.read_file(path) for path in segments_of(disk)]
@@ -136,7 +137,7 @@ class IdleChecker:
         # Searching the files is slow. It comes last because the caller stops at the first wrong value.
         yield _exactly("last index of the expired entries in files", _last_index_in(segments, expired), 0)
 
-    def _measure_snapshots(self, process: NodeProcess) -> Iterator[_Measurement]:
+    def _measure_snapshots(self, process: ChatProcess) -> Iterator[_Measurement]:
         """Yield a node's snapshot statistics, each with the range that its files and its options allow."""
         raft = process.node.raft
         disk = process.machine.disk
@@ -172,7 +173,7 @@ class IdleChecker:
             most_kept = config.keep_entries + config.snapshot_entries
             yield _Measurement("count of entries that the log keeps before the snapshot", kept, 0, most_kept)
 
-    def _idle_violation(self, process: NodeProcess, expired: Sequence[Entry]) -> tuple[str, str] | None:
+    def _idle_violation(self, process: ChatProcess, expired: Sequence[Entry]) -> tuple[str, str] | None:
         """Return the name and description of a property that a supposedly idle node violates now, or None."""
         held = [f"{name}: {count}" for name, count in held_for_requests(process).items() if count]
         if held:

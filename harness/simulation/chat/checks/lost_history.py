@@ -11,8 +11,9 @@ from random import Random
 
 import trio
 
+from telegraft.harness.simulation.chat.checks.serving import check_serving
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatMachine
 from telegraft.harness.simulation.checks.liveness import Liveness
-from telegraft.harness.simulation.cluster.machines import Machine, SimulatedCluster
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.faults.file_damage import DirectoryCopy
 from telegraft.harness.simulation.runtime.scheduler import wait_out
@@ -23,7 +24,7 @@ CONTAINED = "lost history contained"
 COVERAGE = (CONTAINED,)
 
 
-async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random: Random) -> None:
+async def check_lost_history(cluster: ChatCluster, journal: Journal, random: Random) -> None:
     """Make two of three voters lose committed entries, and check that the third raises an alarm and keeps them.
 
     ``holder`` and ``forgetful`` commit entries while ``absent`` is down. Then the disk of ``forgetful`` is rolled back,
@@ -39,15 +40,15 @@ async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random
     liveness = Liveness(cluster, journal)
     cluster.on_start.clear()  # the other checks would report the loss that this one causes
 
-    def run_only(*machines: Machine) -> None:
+    def run_only(*machines: ChatMachine) -> None:
         for machine in cluster.machines.values():
             machine.kill()
         for machine in machines:
             machine.start()
 
-    async def write_on(machine: Machine) -> None:
+    async def write_on(machine: ChatMachine) -> None:
         writes = random.choice((1, 3, 12))
-        await liveness.check_serving([machine.node_id] * writes, "liveness")
+        await check_serving(cluster, journal, [machine.node_id] * writes, "liveness")
 
     async def require(condition: Callable[[], bool], problem: str) -> None:
         if await wait_out(lambda: not condition(), liveness.limit_s):
@@ -89,5 +90,5 @@ async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random
     run_only(holder, forgetful, absent)
     await require(is_reported, "but after a restart the cluster's health does not show it")
     await require(lambda: log_end() == original_log_end, "and its log has changed")
-    await liveness.check_serving([forgetful.node_id, absent.node_id], "liveness")
+    await check_serving(cluster, journal, [forgetful.node_id, absent.node_id], "liveness")
     journal.coverage[CONTAINED] += 1

@@ -10,7 +10,7 @@ from random import Random
 
 from telegraft.harness.chat.replay.specified_log import CommittedWrite
 from telegraft.harness.simulation.chat.checks.committed_log import CommittedLog
-from telegraft.harness.simulation.cluster.machines import NodeProcess
+from telegraft.harness.simulation.chat.machines import ChatProcess
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.impl.chat.commands import MoveMarker, Send, Write, WriteInSession
 from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
@@ -50,7 +50,7 @@ class Probes:
         self._txn_ids[probe] = send.txn_id
         return probe
 
-    def check_outcome(self, process: NodeProcess, probe: Write, outcome: object) -> None:
+    def check_outcome(self, process: ChatProcess, probe: Write, outcome: object) -> None:
         txn_id = self._txn_ids.pop(probe)
         if isinstance(outcome, OutcomeUnknown) or process.has_ended or not self._log.is_specified:
             return

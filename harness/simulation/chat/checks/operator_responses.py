@@ -17,8 +17,9 @@ import msgspec
 import trio
 
 from telegraft.harness.simulation.chat.checks.committed_log import entries_between
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
 from telegraft.harness.simulation.checks.repairs import Repairs
-from telegraft.harness.simulation.cluster.machines import CLUSTER_NAME, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.cluster.machines import CLUSTER_NAME
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.store.database import IN_MEMORY, Origin
@@ -88,7 +89,7 @@ def _true_members(core: Core, config: NodeConfig) -> list[Json]:
     return members
 
 
-def _true_state(process: NodeProcess, core: Core) -> Json:
+def _true_state(process: ChatProcess, core: Core) -> Json:
     """Return the fields of a node's status and, on a leader, of its view of the cluster, as the API encodes them."""
     return {
         "node_id": core.node_id,
@@ -137,7 +138,7 @@ def _requested_change(request: httpx2.Request) -> _Change:
 class OperatorResponses(httpx2.AsyncBaseTransport):
     """The operator's HTTP transport. It follows the committed log, and checks each response that passes through."""
 
-    def __init__(self, cluster: SimulatedCluster, journal: Journal, inner: httpx2.AsyncBaseTransport) -> None:
+    def __init__(self, cluster: ChatCluster, journal: Journal, inner: httpx2.AsyncBaseTransport) -> None:
         self._cluster = cluster
         self._journal = journal
         self._inner = inner
@@ -156,12 +157,12 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         cluster.fault_model.requested_voters = self.possible_voters
         journal.observe(cluster.on_start, self._observe)
 
-    def _observe(self, process: NodeProcess) -> None:
+    def _observe(self, process: ChatProcess) -> None:
         driver = process.node.raft.driver
         self._journal.observe(driver.on_step, lambda core, *_: self._step(process, core))
         self._step(process, driver.core)
 
-    def _step(self, process: NodeProcess, core: Core) -> None:
+    def _step(self, process: ChatProcess, core: Core) -> None:
         if self._watches:
             state = _true_state(process, core)
             for states in self._watches.values():

@@ -16,7 +16,8 @@ from trio.lowlevel import Task, current_task
 
 from telegraft.harness.chat.workloads import push
 from telegraft.harness.simulation.chat.faults.service_errors import disturbed
-from telegraft.harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
+from telegraft.harness.simulation.cluster.machines import HTTP_PORT
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.runtime.network import Socket
 from telegraft.impl.api.endpoints.files import FileEndpoints
@@ -40,7 +41,7 @@ class Call:
 class RequestWork:
     """The calls of all requests that have not been checked yet."""
 
-    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, cluster: ChatCluster, journal: Journal) -> None:
         self.looked_up_s: dict[tuple[object, int], float] = {}
         """When a process last looked up a session, by process and session id."""
         self._by_task: defaultdict[Task, list[Call]] = defaultdict(list)
@@ -68,7 +69,7 @@ class _ServiceProxy:
 
     push_settings = push.API_SETTINGS
 
-    def __init__(self, work: RequestWork, process: NodeProcess, node: ChatNode) -> None:
+    def __init__(self, work: RequestWork, process: ChatProcess, node: ChatNode) -> None:
         self._work = work
         self._process = process
         self._node = node

@@ -29,7 +29,8 @@ from telegraft.harness.randomness import substream
 from telegraft.harness.simulation.chat.checks.committed_log import CommittedLog
 from telegraft.harness.simulation.chat.checks.idle import RELEASE_S
 from telegraft.harness.simulation.chat.faults.service_errors import is_delaying
-from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatMachine, ChatProcess
+from telegraft.harness.simulation.cluster.machines import client_host
 from telegraft.harness.simulation.cluster.outcome import Event, Journal
 from telegraft.harness.simulation.runtime.network import Socket
 from telegraft.harness.simulation.runtime.scheduler import wait_out
@@ -78,8 +79,8 @@ class _Watch:
     """What is known about one open subscription."""
 
     subscription: Subscription
-    machine: Machine | None  # None for the client library, which changes nodes
-    process: NodeProcess | None
+    machine: ChatMachine | None  # None for the client library, which changes nodes
+    process: ChatProcess | None
     first_index: int  # the highest log index that any node had applied before the request
     position: int
     requested_s: float
@@ -126,7 +127,7 @@ class _Leaderless:
     The node checks for a leader only every ``IDLE_CHECK_S``, so it can miss a leader that it had only briefly.
     """
 
-    def __init__(self, process: NodeProcess, journal: Journal) -> None:
+    def __init__(self, process: ChatProcess, journal: Journal) -> None:
         self._clock = process.clock
         self._limit_s = process.node.raft.limits.leaderless_s
         self._leader_id = 0
@@ -170,22 +171,22 @@ class _Leaderless:
 class SubscriptionChecks:
     """The observer of all subscriptions of a run."""
 
-    def __init__(self, cluster: SimulatedCluster, log: CommittedLog, journal: Journal, *, is_calm: bool) -> None:
+    def __init__(self, cluster: ChatCluster, log: CommittedLog, journal: Journal, *, is_calm: bool) -> None:
         self._cluster = cluster
         self._log = log
         self._journal = journal
         self._is_calm = is_calm
         self._tick_s: float = max(TICK_S, cluster.options.get("tick_ms", 0) / 1000)
-        self._leaderless: dict[NodeProcess, _Leaderless] = {}
+        self._leaderless: dict[ChatProcess, _Leaderless] = {}
         self._watches: dict[Subscription, _Watch] = {}
-        self._applied: dict[NodeProcess, int] = {}
+        self._applied: dict[ChatProcess, int] = {}
         self._slow_until_s = 0.0  # when the last segment on a slow link will have arrived
         self.observe = journal.guarded(self._observe)
         """The ``Observer`` for every ``Subscription``."""
         journal.observe(cluster.network.on_send, self._observe_segment)
         journal.observe(cluster.on_start, self._observe_node)
 
-    def _observe_node(self, process: NodeProcess) -> None:
+    def _observe_node(self, process: ChatProcess) -> None:
         self._applied[process] = 0
         self._leaderless[process] = _Leaderless(process, self._journal)
         self._journal.observe(
@@ -522,7 +523,7 @@ class SubscriptionChecks:
             self._sample_node(watch, process)
             self._check_timeliness(watch, process)
 
-    def _sample_node(self, watch: _Watch, process: NodeProcess) -> None:
+    def _sample_node(self, watch: _Watch, process: ChatProcess) -> None:
         """Record when a subscription's node last had a leader, what it has applied, and any restored snapshot."""
         raft = process.node.raft
         # Time without a leader counts only while the node is running and the stream has begun.
@@ -537,7 +538,7 @@ class SubscriptionChecks:
             watch.restores = restores
             self._journal.coverage["subscriber served across a snapshot"] += 1
 
-    def _check_timeliness(self, watch: _Watch, process: NodeProcess) -> None:
+    def _check_timeliness(self, watch: _Watch, process: ChatProcess) -> None:
         """Fail the run if a node has had something to send to a subscriber for too long, without a valid excuse."""
         is_excused = self._is_excused(watch, process)
         self._check_expiry(watch, process, is_excused=is_excused)
@@ -556,7 +557,7 @@ class SubscriptionChecks:
         elif now - watch.owed_since_s > PATIENCE_TICKS * self._tick_s + 4 * max_latency_s:
             self._fail(watch, "late-delivery", f"is still waiting for {owed}")
 
-    def _check_expiry(self, watch: _Watch, process: NodeProcess, *, is_excused: bool) -> None:
+    def _check_expiry(self, watch: _Watch, process: ChatProcess, *, is_excused: bool) -> None:
         """Check that a stream ends soon after its session has expired, however busy it is."""
         token = watch.subscription.client.token
         index = self._applied[process]
@@ -570,7 +571,7 @@ class SubscriptionChecks:
         if now - watch.expired_s > self._cluster.limits.session_recheck_s + 2 * IDLE_CHECK_S:
             self._fail(watch, "late-delivery", f"is served {now - watch.expired_s:.1f} s after its session has expired")
 
-    def _is_excused(self, watch: _Watch, process: NodeProcess) -> bool:
+    def _is_excused(self, watch: _Watch, process: ChatProcess) -> bool:
         """Return whether the network, the client or the node's other work may delay a correct delivery now."""
         network = self._cluster.network
         now = self._cluster.clock.now
@@ -586,21 +587,21 @@ class SubscriptionChecks:
             return True
         return not watch.has_begun and self._may_not_have_begun(process)
 
-    def _is_paced(self, watch: _Watch, process: NodeProcess) -> bool:
+    def _is_paced(self, watch: _Watch, process: ChatProcess) -> bool:
         """Return whether a read of the subscriber's user waits for its turn or for the rate limit."""
         assert process.server is not None
         quota = process.server.quotas.reads
         keys = (quota_key(watch.user_id, has_token=True), quota_key(watch.user_id, has_token=False))
         return any(map(quota.is_waiting, keys))
 
-    def _may_not_have_begun(self, process: NodeProcess) -> bool:
+    def _may_not_have_begun(self, process: ChatProcess) -> bool:
         """Return whether a request to subscribe may still be waiting, for the leader or for a connection slot."""
         if process.node.raft.requests.open or not process.node.subscriptions.has_subscribers():
             return True
         connections = self._cluster.network.connections_of(client_host(0))
         return any(sock.unread_bytes and sock.route[1] == process.host for sock in connections)
 
-    def _pending_delivery(self, watch: _Watch, process: NodeProcess) -> str:
+    def _pending_delivery(self, watch: _Watch, process: ChatProcess) -> str:
         """Describe what a node should send to a subscriber now, or return "" if nothing is due.
 
         The description continues the sentence "the subscriber is still waiting for ...".

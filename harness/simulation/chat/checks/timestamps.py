@@ -6,7 +6,8 @@ import trio
 
 from telegraft.harness.chat.replay.specified_log import CommittedWrite
 from telegraft.harness.simulation.chat.checks.committed_log import CommittedLog
-from telegraft.harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
+from telegraft.harness.simulation.cluster.machines import MAX_CLOCK_ERROR_MS, START_MS
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.impl.chat.commands import UseSession
 from telegraft.impl.chat.snowflake import EPOCH_MS
@@ -16,9 +17,6 @@ from telegraft.impl.raft import Core
 from telegraft.spec import chat
 from telegraft.spec.chat.account_types import CorrectClock
 
-MAX_ERROR_MS = 4000
-"""Below the smallest clock error that must be corrected, and above what the nodes tolerate."""
-
 RECOVERY_S = 10.0
 RETRY_S = 0.2
 
@@ -26,19 +24,14 @@ CORRECTED = "clock correction committed"
 COVERAGE = (CORRECTED,)
 
 
-def explains_alarm(cluster: SimulatedCluster, alarm: object) -> bool:
-    """Return whether an alarm is about clocks, and some clock was wrong."""
-    return alarm == "clock-skew" and _count_wrong_clocks(cluster) > 0
-
-
-def _count_wrong_clocks(cluster: SimulatedCluster) -> int:
+def _count_wrong_clocks(cluster: ChatCluster) -> int:
     return sum(machine.had_wrong_clock for machine in cluster.machines.values())
 
 
 class Timestamps:
     """Compares the time of each committed write with the true time at which it was proposed."""
 
-    def __init__(self, cluster: SimulatedCluster, log: CommittedLog, journal: Journal) -> None:
+    def __init__(self, cluster: ChatCluster, log: CommittedLog, journal: Journal) -> None:
         self._cluster = cluster
         self._log = log
         self._journal = journal
@@ -46,7 +39,7 @@ class Timestamps:
         journal.observe(log.on_write, self._check_write)
         journal.observe(cluster.on_start, self._observe)
 
-    def _observe(self, process: NodeProcess) -> None:
+    def _observe(self, process: ChatProcess) -> None:
         self._journal.observe(process.node.raft.driver.on_step, self._note_voters)
 
     def _note_voters(self, core: Core, *_: object) -> None:
@@ -75,7 +68,7 @@ class Timestamps:
         if wrong_clocks > tolerated:
             return
         error_ms = self._error_ms(write)
-        if error_ms > MAX_ERROR_MS:
+        if error_ms > MAX_CLOCK_ERROR_MS:
             self._journal.fail("wrong-timestamp", f"{write} is dated {error_ms // 1000} s ahead of the other clocks")
 
     def correct_clocks(self) -> None:
@@ -110,6 +103,6 @@ class Timestamps:
             return "a write fails"
 
         error_ms = self._error_ms(self._log.writes[-1])
-        if abs(error_ms) > MAX_ERROR_MS:
+        if abs(error_ms) > MAX_CLOCK_ERROR_MS:
             return f"a write is dated {error_ms // 1000:+} s off"
         return ""

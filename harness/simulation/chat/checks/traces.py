@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from itertools import groupby
 
-from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatMachine, ChatProcess
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.impl.raft.step_record import RecordedEnd
 from telegraft.model_checks.conformance.traces.reader import TraceFile
@@ -20,13 +20,15 @@ COVERAGE = (CHECKED,)
 class Traces:
     """Notes the time of each step of the processes that record a trace."""
 
-    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, cluster: ChatCluster, journal: Journal) -> None:
         self._cluster = cluster
         self._journal = journal
-        self._steps_s: dict[tuple[Machine, int], dict[str, list[float]]] = defaultdict(dict)  # by disk, then by run id
+        self._steps_s: dict[tuple[ChatMachine, int], dict[str, list[float]]] = defaultdict(
+            dict
+        )  # by disk, then by run id
         journal.observe(cluster.on_start, self._observe)
 
-    def _observe(self, process: NodeProcess) -> None:
+    def _observe(self, process: ChatProcess) -> None:
         """If a newly started node writes a trace file, record the time of each of its Raft steps for comparison."""
         raft = process.node.raft
         machine = process.machine
@@ -49,7 +51,7 @@ class Traces:
             if problem := self._problem(machine, runs):
                 self._journal.fail("wrong-trace", f"the trace of node {machine.node_id} {problem}")
 
-    def _problem(self, machine: Machine, runs: dict[str, list[float]]) -> str:
+    def _problem(self, machine: ChatMachine, runs: dict[str, list[float]]) -> str:
         """Describe what is wrong with a machine's trace file, or return "" if nothing is.
 
         ``runs`` maps the run id of each process that wrote to the file to the times of its Raft steps.

@@ -7,6 +7,7 @@ import sqlite3
 import trio
 
 from telegraft.harness.simulation.call_sites import InjectedError
+from telegraft.harness.simulation.chat.machines import chat_target
 from telegraft.harness.simulation.cluster.machines import NodeProcess
 from telegraft.harness.simulation.cluster.supervisor import EXIT_S
 from telegraft.harness.simulation.faults.injection import FaultKinds, Injection
@@ -22,7 +23,7 @@ def _stems_from(error: BaseException | None, injected: InjectedError) -> bool:
 
 
 async def _fail_call(injection: Injection) -> None:
-    process = injection.target.process
+    process = chat_target(injection).process
     if process is None or process.server is None or process.companion is not None:
         return
 

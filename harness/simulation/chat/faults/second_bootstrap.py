@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from telegraft.harness.simulation.cluster.machines import HTTP_PORT, Machine, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatMachine, ChatProcess, chat_target
+from telegraft.harness.simulation.cluster.machines import HTTP_PORT
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.faults.injection import Injection
 from telegraft.impl.raft import Core
@@ -23,18 +24,18 @@ from telegraft.impl.runtime.config import NodeConfig
 
 STARTED = "stray node started"
 
-_DIRECTORIES: WeakKeyDictionary[SimulatedCluster, list[str]] = WeakKeyDictionary()
+_DIRECTORIES: WeakKeyDictionary[ChatCluster, list[str]] = WeakKeyDictionary()
 """The directory ids of each run's stray nodes. Those that run at the same time may form a cluster of their own."""
 
 
-class StrayMachine(Machine):
+class StrayMachine(ChatMachine):
     """A machine outside of the cluster under test. No other check observes it."""
 
     def config(self) -> NodeConfig:
         return super().config().model_copy(update={"http": f"{self.host}:{HTTP_PORT + 1}", "state_machine": None})
 
 
-def explains(journal: Journal, process: NodeProcess, line: Mapping[str, Any]) -> bool:
+def explains(journal: Journal, process: ChatProcess, line: Mapping[str, Any]) -> bool:
     """Return whether a log line comes from a stray node, or is the expected complaint about one."""
     if isinstance(process.machine, StrayMachine):
         return not line.get("exc_info")
@@ -44,16 +45,16 @@ def explains(journal: Journal, process: NodeProcess, line: Mapping[str, Any]) ->
 
 def _stray_machine(injection: Injection, members: tuple[int, ...]) -> StrayMachine:
     """Return a machine with the target's address that belongs to a second cluster on the same network."""
-    real = injection.cluster
+    real = chat_target(injection).cluster
     folder = Path(tempfile.mkdtemp(dir=real.folder))
     options = real.options | {"chat_process": "none"}
-    other = SimulatedCluster(
+    other = ChatCluster(
         real.clock, folder, 0, seed=injection.random.getrandbits(64), options=options, limits=real.limits
     )
     other.network = real.network
     other.nursery = real.nursery
     other.initial_members = members
-    other.machines = real.machines  # ``Machine.config`` looks up the peers' URLs here
+    other.machines = real.machines  # ``ChatMachine.config`` looks up the peers' URLs here
     other.on_exit = lambda *_: None  # the stray node may fail when another fault powers off the shared host
     return StrayMachine(other, injection.target.node_id)
 
@@ -72,16 +73,16 @@ async def bootstrap_again(injection: Injection) -> None:
     peers = injection.random.choice(((), injection.cluster.initial_members))
     members = tuple(sorted({injection.target.node_id, *peers}))
     stray = _stray_machine(injection, members)
-    stray_directories = _DIRECTORIES.setdefault(injection.cluster, [])
+    stray_directories = _DIRECTORIES.setdefault(chat_target(injection).cluster, [])
 
-    def check_step(process: NodeProcess, _core: Core, event: Event, _effects: Effects) -> None:
+    def check_step(process: ChatProcess, _core: Core, event: Event, _effects: Effects) -> None:
         """Fail the run if the stray node accepts a Raft message from a node of the real cluster."""
         known_peers = process.node.raft.peer_verifier.known()
         stray_ids = [peer.node_id for peer in known_peers if peer.directory_id in stray_directories]
         if isinstance(event, Receive) and event.message.source not in stray_ids:
             journal.fail("mixed-clusters", f"the new {target_name} takes a message from node {event.message.source}")
 
-    def observe(process: NodeProcess) -> None:
+    def observe(process: ChatProcess) -> None:
         journal.observe(process.node.raft.driver.on_step, partial(check_step, process))
         stray_directories.append(process.node.raft.peer_verifier.directory_id)
 

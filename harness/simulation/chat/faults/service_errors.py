@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from telegraft.harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatProcess
 from telegraft.impl.chat.commands import is_write
 from telegraft.impl.node import reasons
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
@@ -21,8 +21,8 @@ from telegraft.impl.node.service import NotDone, OutcomeUnknown
 Effect: TypeAlias = Literal["", "refuse", "lose reply", "raise"] | float
 """What happens to a call. A number delays its reply by that many seconds, but not past its timeout."""
 
-_choosers: WeakKeyDictionary[SimulatedCluster, list[Callable[[Any], Effect]]] = WeakKeyDictionary()
-_delayed_until_s: WeakKeyDictionary[NodeProcess, float] = WeakKeyDictionary()
+_choosers: WeakKeyDictionary[ChatCluster, list[Callable[[Any], Effect]]] = WeakKeyDictionary()
+_delayed_until_s: WeakKeyDictionary[ChatProcess, float] = WeakKeyDictionary()
 
 
 class InjectedBug(Exception):
@@ -30,7 +30,7 @@ class InjectedBug(Exception):
 
 
 @contextmanager
-def disturbing(cluster: SimulatedCluster, choose: Callable[[Any], Effect]) -> Iterator[None]:
+def disturbing(cluster: ChatCluster, choose: Callable[[Any], Effect]) -> Iterator[None]:
     """During the block, pass the first command of every call on every node to ``choose``."""
     choosers = _choosers.setdefault(cluster, [])
     choosers.append(choose)
@@ -41,7 +41,7 @@ def disturbing(cluster: SimulatedCluster, choose: Callable[[Any], Effect]) -> It
 
 
 def disturbed(
-    process: NodeProcess, command: Any, method: Callable[..., Awaitable[Any]], request: Any, options: Mapping[str, Any]
+    process: ChatProcess, command: Any, method: Callable[..., Awaitable[Any]], request: Any, options: Mapping[str, Any]
 ) -> Awaitable[Any]:
     """Call a method of the service with ``request``, whose first command is ``command``."""
     for choose in _choosers.get(process.machine.cluster, ()):
@@ -50,12 +50,12 @@ def disturbed(
     return method(request, **options)
 
 
-def is_delaying(process: NodeProcess) -> bool:
+def is_delaying(process: ChatProcess) -> bool:
     """Return whether the reply to a call is being held back on this node."""
     return process.clock.now <= _delayed_until_s.get(process, -1.0)
 
 
-async def _call_with(effect: Effect, process: NodeProcess, command: Any, call: partial[Awaitable[Any]]) -> Any:
+async def _call_with(effect: Effect, process: ChatProcess, command: Any, call: partial[Awaitable[Any]]) -> Any:
     if effect == "raise":
         raise InjectedBug
     if isinstance(effect, float):

@@ -15,11 +15,11 @@ from random import Random
 
 import trio
 
-from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatMachine, ChatProcess, chat_target
 from telegraft.harness.simulation.cluster.outcome import Journal
-from telegraft.harness.simulation.faults.damaged_node import aim_at_damaged_node, damaged_node
-from telegraft.harness.simulation.faults.file_damage import lacks_intact_snapshot
-from telegraft.harness.simulation.faults.injection import Injection
+from telegraft.harness.simulation.faults.damaged_node import ALARMS, aim_at_damaged_node, damaged_node
+from telegraft.harness.simulation.faults.file_damage import damage_snapshot, lacks_intact_snapshot
+from telegraft.harness.simulation.faults.injection import Injection, stop_target
 from telegraft.harness.simulation.runtime.scheduler import POLL_S, wait_out
 from telegraft.impl.chat.node.data_directory import DATABASE
 from telegraft.impl.storage.errors import SnapshotDamaged
@@ -29,8 +29,6 @@ WRONG_ROW = "a row that no entry has written"
 
 REPAIR_S = 20.0
 """The time in which a healthy cluster must compare its states and rebuild the odd one."""
-
-ALARMS = ("state-diverged", "state-disputed", "state-rebuilding")
 
 LOST_VOTERS = {"change-role": 1, "replace-disk": 1, "concurrent-changes": 7, "change-voters": 7, "abandoned-action": 1}
 """The most voters that each operator action takes away."""
@@ -60,7 +58,7 @@ def flip_bit(database: Path, random: Random) -> str:
     return str(name)
 
 
-def _has_intact_snapshot(machine: Machine) -> bool:
+def _has_intact_snapshot(machine: ChatMachine) -> bool:
     """Return whether a running node has an intact snapshot or a complete log, against which to check its database."""
     raft = machine.cluster.nodes[machine.node_id].raft
     if raft.snapshots.newest is None:
@@ -72,11 +70,35 @@ def _has_intact_snapshot(machine: Machine) -> bool:
     return True
 
 
+async def lose_database(injection: Injection) -> None:
+    """Kill the target, and leave its database missing, empty or filled with random bytes."""
+    content = injection.random.choice((None, b"", injection.random.randbytes(4096)))
+
+    def stop(_: object) -> None:
+        machine = chat_target(injection)
+        machine.kill()
+        machine.remove_database()
+        if content is not None:
+            (machine.database_dir / DATABASE).write_bytes(content)
+
+    await stop_target(injection, stop, f"is killed and its {DATABASE} is {'lost' if content is None else 'damaged'}")
+
+
+async def lose_state(injection: Injection) -> None:
+    """Kill a node, damage its newest snapshot and remove its database, if the other nodes can repair that."""
+
+    def remove_database() -> str:
+        chat_target(injection).remove_database()
+        return "its database is lost"
+
+    await damage_snapshot(injection, further_damage=remove_database)
+
+
 async def damage_stopped_state(injection: Injection) -> None:
     """Kill a node and flip a bit in its database, which it must notice when it starts."""
     aim_at_damaged_node(injection)
     cluster = injection.cluster
-    target = injection.target
+    target = chat_target(injection)
     if target.node_id not in cluster.nodes or target.config().state_machine is not None:
         return  # a node with a plug-in does not replay its log to check its database
     if not _has_intact_snapshot(target):
@@ -97,7 +119,7 @@ async def damage_running_state(injection: Injection) -> None:
 
     # A peer under repair cannot help to outvote the target.
     model = injection.cluster.fault_model
-    while model.impaired() - {injection.target.node_id} or not _add_wrong_row(injection.target.process):
+    while model.impaired() - {injection.target.node_id} or not _add_wrong_row(chat_target(injection).process):
         await trio.sleep(POLL_S)
         if injection.cluster.fewest_voters < 2:
             return  # an operator action may have removed voters meanwhile
@@ -106,7 +128,7 @@ async def damage_running_state(injection: Injection) -> None:
     await injection.sustain(f"the {DATABASE} of {injection.target_name} gets {WRONG_ROW}")
 
 
-def _database_of(process: NodeProcess | None) -> sqlite3.Connection | None:
+def _database_of(process: ChatProcess | None) -> sqlite3.Connection | None:
     """Return the connection to a process's database, or None if it is not open."""
     if process is None or process.server is None:
         return None
@@ -121,7 +143,7 @@ def _database_of(process: NodeProcess | None) -> sqlite3.Connection | None:
     return connection
 
 
-def _add_wrong_row(process: NodeProcess | None) -> bool:
+def _add_wrong_row(process: ChatProcess | None) -> bool:
     """Insert ``WRONG_ROW`` into a node's database. Return False if the database is closed or full."""
     connection = _database_of(process)
     if process is None or connection is None or process.machine.is_database_full:
@@ -135,32 +157,24 @@ def _add_wrong_row(process: NodeProcess | None) -> bool:
     return True
 
 
-def _has_wrong_row(process: NodeProcess | None) -> bool:
+def _has_wrong_row(process: ChatProcess | None) -> bool:
     connection = _database_of(process)
     select = "SELECT 1 FROM closed_names WHERE name = ?"
     return connection is not None and bool(connection.execute(select, (WRONG_ROW,)).fetchall())
 
 
-def explains_alarm(process: NodeProcess, alarm: str) -> bool:
-    """Return whether a wrong row explains an alarm. Only the damaged node may conclude that it has diverged."""
-    cluster = process.machine.cluster
-    if alarm != "state-disputed" and process.node_id != damaged_node(cluster):
-        return False
-    return alarm in ALARMS and cluster.has_wrong_row
-
-
 class StateDamage:
     """Checks that a wrong row reaches no other node, and that its node is rebuilt."""
 
-    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, cluster: ChatCluster, journal: Journal) -> None:
         self._cluster = cluster
         self._journal = journal
         journal.observe(cluster.on_start, self._observe)
 
-    def _observe(self, process: NodeProcess) -> None:
+    def _observe(self, process: ChatProcess) -> None:
         self._journal.observe(process.node.raft.on_applied, partial(self._check, process))
 
-    def _check(self, process: NodeProcess, *_batch: object) -> None:
+    def _check(self, process: ChatProcess, *_batch: object) -> None:
         if not self._cluster.has_wrong_row or process.has_ended or process.node_id == damaged_node(self._cluster):
             return
         if not process.machine.is_database_full and _has_wrong_row(process):
@@ -189,7 +203,7 @@ class StateDamage:
         if problem := await wait_out(self._advance_repair, REPAIR_S):
             self._journal.fail("damage-remains", f"{REPAIR_S:g} s after the last fault, {problem}")
 
-    def _remove_disputed_database(self, machine: Machine) -> None:
+    def _remove_disputed_database(self, machine: ChatMachine) -> None:
         self._journal.note("operator", f"the operator removes the disputed {DATABASE}", machine.node_id)
         machine.kill()
         machine.remove_database()

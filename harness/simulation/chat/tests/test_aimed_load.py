@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from telegraft.harness.chat.workloads.subscribers import Behavior
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.plans.run import run_plan
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
 from telegraft.model_checks.mutants import Bug, injected, wrap

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from telegraft.harness.simulation.chat.http_transport import SmallTransport
-from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster
 from telegraft.harness.simulation.runtime.guard import forbid_escapes
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
 from telegraft.impl.chat.commands import CreateUser, Rejected
@@ -13,7 +13,7 @@ from telegraft.impl.client.connections import open_http
 
 def simulate(folder, test, voters=1, **options):
     """Run ``test(cluster)`` once the cluster has a leader, and return its result."""
-    cluster = SimulatedCluster(VirtualClock(), folder, voters, **options)
+    cluster = ChatCluster(VirtualClock(), folder, voters, **options)
 
     async def main():
         with forbid_escapes(), trio.fail_after(60):

@@ -6,12 +6,12 @@ from contextlib import suppress
 import pytest
 import trio
 
+from telegraft.harness.simulation.chat.checks.calm import CalmChecks
 from telegraft.harness.simulation.chat.dense_actions import ALL_ACTIONS
 from telegraft.harness.simulation.chat.faults.kinds import FAULT_KINDS
-from telegraft.harness.simulation.chat.operators import MAX_MACHINES
+from telegraft.harness.simulation.chat.machines import ChatCluster
 from telegraft.harness.simulation.checks import recovery
-from telegraft.harness.simulation.checks.liveness import CalmChecks
-from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.cluster.machines import MAX_MACHINES
 from telegraft.harness.simulation.cluster.moments import MOMENTS
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
@@ -154,7 +154,7 @@ def test_a_check_fails_on_its_bug(case, monkeypatch):
 def test_a_calm_run_fails_if_a_client_operation_does(outcome, tmp_path):
     clock = VirtualClock()
     journal = Journal(clock)
-    checks = CalmChecks(SimulatedCluster(clock, tmp_path, 1), journal)
+    checks = CalmChecks(ChatCluster(clock, tmp_path, 1), journal)
     checks.check_history(b'{"type":"ok","f":"send","value":{}}\n', ())
     assert journal.failure is None
     checks.check_history(
@@ -169,7 +169,7 @@ def test_calm_run_allows_an_unanswered_or_rejected_send_only_if_its_session_has_
     history = json.dumps({"type": outcome, "f": "send", "value": value}).encode()
     clock = VirtualClock()
     journal = Journal(clock)
-    checks = CalmChecks(SimulatedCluster(clock, tmp_path, 1), journal)
+    checks = CalmChecks(ChatCluster(clock, tmp_path, 1), journal)
 
     checks.check_history(history, revoked_transactions={"a"})
     assert journal.failure is None

@@ -5,12 +5,12 @@ import os
 import pytest
 from msgspec.structs import replace
 
-from telegraft.harness.chat.workloads.subscribers import Behavior
 from telegraft.harness.simulation.chat.plugin_clients import COVERAGE, program_problem
+from telegraft.harness.simulation.chat.simulation import ChatSimulation
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.plans.draw import draw_plan
 from telegraft.harness.simulation.plans.run import run_plan
-from telegraft.harness.simulation.simulation import Simulation
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 from telegraft.impl.chat.tests.custom import KV
 from telegraft.impl.runtime.supervisor import children_of
 
@@ -40,7 +40,7 @@ def test_the_example_passes_under_faults_through_all_routes_and_repeats(tmp_path
     options = {"snapshot_entries": 12, "keep_entries": 0}
     plan = replace(PLAN, duration_s=5.1, rate_per_client=8.0, faults=faults, options=options)
     plan = replace(plan, audit_rate=1.0, subscribers=(Behavior(node=1),))  # like the load, these apply only to the chat
-    simulation, sent = Simulation(plan, tmp_path), bytearray()
+    simulation, sent = ChatSimulation(plan, tmp_path), bytearray()
     simulation.cluster.network.on_send.append(lambda _, data: sent.extend(data))
     simulation.run(tmp_path)
     assert simulation.journal.failure is None

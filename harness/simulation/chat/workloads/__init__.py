@@ -1,1 +1,1 @@
-"""The workloads of narrow plans. ``telegraft.harness.simulation.chat.workloads.catalog`` lists them all."""
+"""The workloads of narrow plans. ``catalog.py`` lists them all."""

@@ -12,7 +12,7 @@ from random import Random
 
 from telegraft.harness.simulation.chat.checks.committed_log import CommittedLog
 from telegraft.harness.simulation.chat.clients import Clients
-from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.cluster.supervisor import Supervisor
@@ -26,7 +26,7 @@ class Workload:
     """How much it does. Fewer steps must repeat the beginning of more, so that a failure can be shrunk."""
     random: Random
     plan: Plan
-    cluster: SimulatedCluster
+    cluster: ChatCluster
     supervisor: Supervisor
     clients: Clients
     log: CommittedLog

@@ -14,7 +14,7 @@ from telegraft.harness.simulation.chat.checks.attempts import AttemptChecker
 from telegraft.harness.simulation.chat.checks.client_conclusions import checked_client_class
 from telegraft.harness.simulation.chat.checks.committed_log import CommittedLog
 from telegraft.harness.simulation.chat.http_transport import new_transport
-from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
@@ -100,7 +100,7 @@ async def read_from_a_follower(client, http, cluster):
 def run(tmp_path, *replacements, voters=1, script=script, seed=0):
     clock = VirtualClock()
     journal, plan = Journal(clock), Plan(seed=seed, duration_s=0)
-    cluster = SimulatedCluster(clock, tmp_path, voters, limits=replace(DEFAULT_LIMITS, request_timeout_s=0.2))
+    cluster = ChatCluster(clock, tmp_path, voters, limits=replace(DEFAULT_LIMITS, request_timeout_s=0.2))
     log = CommittedLog(cluster, journal)
     attempts = AttemptChecker(log, cluster, journal)
 

@@ -4,9 +4,9 @@ import msgspec
 import pytest
 import trio
 
-from telegraft.harness.chat.workloads.subscribers import Behavior
 from telegraft.harness.simulation.cluster.plan import Fault, Plan
 from telegraft.harness.simulation.plans.run import run_plan
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 from telegraft.impl.api import schemas
 from telegraft.impl.chat.commands import ReadMessages, in_session
 from telegraft.impl.chat.node.node import ChatNode

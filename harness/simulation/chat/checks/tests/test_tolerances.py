@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 import trio
 
-from telegraft.harness.simulation.chat.checks import distance
+from telegraft.harness.simulation.chat.checks import distance, serving
 from telegraft.harness.simulation.chat.checks.bounds import Bounds
 from telegraft.harness.simulation.chat.checks.timestamps import Timestamps
 from telegraft.harness.simulation.checks import liveness, storage
@@ -185,7 +185,7 @@ async def test_request_on_fast_links_must_be_prompt(journal, autojump_clock, mon
     monkeypatch.setattr(liveness, "replace", MagicMock())
     cluster = MagicMock()
     cluster.network.longest_round_trip_s.return_value = 0
-    await liveness.check_latency(cluster, journal)
+    await serving.check_latency(cluster, journal)
     assert journal.fail.called == fails
 
 

@@ -10,8 +10,8 @@ import httpx2
 import trio
 
 from telegraft.harness.simulation.chat.checks.distance import FAILOVER, REQUEST
+from telegraft.harness.simulation.chat.machines import ChatMachine
 from telegraft.harness.simulation.chat.workloads.distance.user import DistantUser, background
-from telegraft.harness.simulation.cluster.machines import Machine
 from telegraft.harness.simulation.runtime.network import SMALL_PACKET_BYTES, Route
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.impl.node.alarms import LINK_STALLED
@@ -53,14 +53,14 @@ def _dropping(user: DistantUser, routes: Sequence[Route], links: str) -> Iterato
     journal.note("heal", f"{links} pass large writes again")
 
 
-async def _send_large(user: DistantUser, machine: Machine) -> None:
+async def _send_large(user: DistantUser, machine: ChatMachine) -> None:
     """Make one attempt, whose outcome does not matter."""
     txn_id = f"large-{user.workload.random.getrandbits(32)}"
     with suppress(httpx2.HTTPError):
         await user.http.put(f"{machine.url}/v1/chats/{user.chat_id}/messages/{txn_id}", json={"text": LARGE_TEXT})
 
 
-async def _replace_leader(user: DistantUser, leader: Machine, routes: Sequence[Route]) -> None:
+async def _replace_leader(user: DistantUser, leader: ChatMachine, routes: Sequence[Route]) -> None:
     """The other nodes must serve again soon, and keep their new leader. The old one must say what is wrong."""
     others = [node_id for node_id in user.at if node_id != leader.node_id]
     async with background() as nursery:

@@ -13,9 +13,9 @@ from typing import Any
 import trio
 
 from telegraft.harness.simulation.chat.checks.distance import CATCH_UP, REQUEST
+from telegraft.harness.simulation.chat.machines import ChatMachine
 from telegraft.harness.simulation.chat.workloads.distance.files import upload_whole
 from telegraft.harness.simulation.chat.workloads.distance.user import STEP_BYTES, DistantUser, background
-from telegraft.harness.simulation.cluster.machines import Machine
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.impl.node.node import Node
 
@@ -53,13 +53,13 @@ async def catch_up(user: DistantUser) -> None:
         await user.write_and_read(returning.node_id, REQUEST)
 
 
-def _take_down(user: DistantUser, machine: Machine, outage: ExitStack) -> None:
+def _take_down(user: DistantUser, machine: ChatMachine, outage: ExitStack) -> None:
     user.workload.journal.note("fault", f"node {machine.node_id} is killed", machine.node_id)
     outage.enter_context(user.workload.supervisor.holding(machine))
     machine.kill()
 
 
-async def _make_needed(user: DistantUser, returning: Machine, others: list[Machine], outage: ExitStack) -> None:
+async def _make_needed(user: DistantUser, returning: ChatMachine, others: list[ChatMachine], outage: ExitStack) -> None:
     """Once the leader can have heard from the returning node, leave it only a bare majority."""
     await wait_out(lambda: returning.node_id not in user.cluster.nodes, math.inf)
     core = user.cluster.nodes[returning.node_id].raft.driver.core
@@ -69,20 +69,20 @@ async def _make_needed(user: DistantUser, returning: Machine, others: list[Machi
         _take_down(user, machine, outage)
 
 
-async def _back_up(user: DistantUser, leader: Machine) -> None:
+async def _back_up(user: DistantUser, leader: ChatMachine) -> None:
     user.workload.journal.note("operator", f"the operator takes a backup from node {leader.node_id}", leader.node_id)
     response = await user.http.get(f"{leader.url}/v1/cluster/snapshot?fresh=true", timeout=None)
     if response.is_error:
         user.checks.fail("distant-request-failed", f"a backup from node {leader.node_id} fails: {response.text}")
 
 
-async def _keep_backing_up(user: DistantUser, leader: Machine) -> None:
+async def _keep_backing_up(user: DistantUser, leader: ChatMachine) -> None:
     while True:
         await trio.sleep(BACKUP_PAUSE_S)
         await _back_up(user, leader)
 
 
-async def _check_transfer(user: DistantUser, leader: Machine, returning: Machine, size_bytes: int) -> None:
+async def _check_transfer(user: DistantUser, leader: ChatMachine, returning: ChatMachine, size_bytes: int) -> None:
     """Wait until a node that has just started has caught up, and check the time and the bytes that this takes."""
     cluster = user.cluster
     leading = cluster.nodes[leader.node_id].raft

@@ -20,8 +20,8 @@ from telegraft.harness.simulation.chat.checks.distance import (
 )
 from telegraft.harness.simulation.chat.clients import ChatClients
 from telegraft.harness.simulation.chat.http_transport import new_transport
+from telegraft.harness.simulation.chat.machines import ChatMachine
 from telegraft.harness.simulation.chat.workloads.workload import Workload
-from telegraft.harness.simulation.cluster.machines import Machine
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.connections import open_http
 from telegraft.impl.client.operator import REQUEST_TIMEOUT_S
@@ -63,7 +63,7 @@ class DistantUser:
             with self.checks.within(FIRST_REQUEST, f"the first read at node {node_id}"):
                 await client.read(self.chat_id)
 
-    def followers(self) -> list[Machine]:
+    def followers(self) -> list[ChatMachine]:
         """Return the followers in random order, except that a distant node comes first."""
         followers = [each for each in self.cluster.machines.values() if each.node_id != self.cluster.leader_id()]
         self.workload.random.shuffle(followers)
@@ -81,7 +81,7 @@ class DistantUser:
             await trio.sleep(PAUSE_S)
             await self.write_and_read(self.workload.random.choice(node_ids), MESSAGE_BESIDE_BULK)
 
-    async def watch_readiness(self, machine: Machine) -> None:
+    async def watch_readiness(self, machine: ChatMachine) -> None:
         """Until canceled, compare what a node says about itself with the outcomes of its reads."""
         while True:
             await trio.sleep(PAUSE_S)

@@ -7,8 +7,8 @@ from functools import partial
 
 import trio
 
+from telegraft.harness.simulation.chat.machines import ChatProcess
 from telegraft.harness.simulation.chat.workloads.workload import Workload
-from telegraft.harness.simulation.cluster.machines import NodeProcess
 from telegraft.impl.raft import Core
 from telegraft.impl.raft.events import Effects, Event
 from telegraft.impl.raft.messages import Message
@@ -23,17 +23,17 @@ async def repeat_old_messages(workload: Workload) -> None:
     random = workload.random
     sent: defaultdict[tuple[int, int], dict[type, deque[Message]]] = defaultdict(dict)  # by id and incarnation
 
-    def messages_of(process: NodeProcess) -> dict[type, deque[Message]]:
+    def messages_of(process: ChatProcess) -> dict[type, deque[Message]]:
         return sent[process.node_id, process.node.raft.identity.incarnation]
 
     def record(by_kind: dict[type, deque[Message]], _core: Core, _event: Event, effects: Effects) -> None:
         for message in effects.send:
             by_kind.setdefault(type(message), deque(maxlen=KEPT_PER_KIND)).append(message)
 
-    def observe(process: NodeProcess) -> None:
+    def observe(process: ChatProcess) -> None:
         workload.journal.observe(process.node.raft.driver.on_step, partial(record, messages_of(process)))
 
-    async def repeat(process: NodeProcess, message: Message) -> None:
+    async def repeat(process: ChatProcess, message: Message) -> None:
         assert process.server is not None
         process.server.network.send(message)
         workload.journal.coverage["old Raft message repeated"] += 1

@@ -14,8 +14,8 @@ from typing import cast
 import trio
 
 from telegraft.harness.simulation.chat.checks.node_probes import MARKER, Probes
+from telegraft.harness.simulation.chat.machines import ChatProcess
 from telegraft.harness.simulation.chat.workloads.workload import Workload, WorkloadKinds
-from telegraft.harness.simulation.cluster.machines import NodeProcess
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.impl.chat.commands import FindSession, ListMembers, UseSession
 from telegraft.impl.chat.node.node import ChatNode
@@ -78,7 +78,7 @@ class _Callers:
         self._is_running = False
         await wait_out(lambda: self._open, max(TIMEOUTS_S))
 
-    def _watch_alarms(self, process: NodeProcess) -> None:
+    def _watch_alarms(self, process: ChatProcess) -> None:
         """Ask a node for everything whenever it leaves or enters service."""
 
         def ask() -> None:
@@ -88,11 +88,11 @@ class _Callers:
 
         self._workload.journal.observe(process.node.raft.alarms.on_change, ask)
 
-    def _start(self, process: NodeProcess, kind: str, count: int) -> None:
+    def _start(self, process: ChatProcess, kind: str, count: int) -> None:
         for _ in range(count):
             process.start_task(partial(self._call, process, kind, Random(self._workload.random.getrandbits(32))))
 
-    async def _call(self, process: NodeProcess, kind: str, random: Random) -> None:
+    async def _call(self, process: ChatProcess, kind: str, random: Random) -> None:
         patience_s = random.choice(PATIENCE_S) if random.random() < 0.2 else math.inf
         self._open += 1
         try:
@@ -101,7 +101,7 @@ class _Callers:
         finally:
             self._open -= 1
 
-    async def _request(self, process: NodeProcess, kind: str, random: Random) -> None:
+    async def _request(self, process: ChatProcess, kind: str, random: Random) -> None:
         raft = process.node.raft
         now_s = trio.current_time()
         deadline = now_s + random.choice(TIMEOUTS_S)

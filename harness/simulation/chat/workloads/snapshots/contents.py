@@ -10,8 +10,9 @@ from functools import partial
 
 import trio
 
+from telegraft.harness.simulation.chat.machines import ChatProcess
 from telegraft.harness.simulation.chat.workloads.workload import Workload
-from telegraft.harness.simulation.cluster.machines import DATA_DIR, NodeProcess
+from telegraft.harness.simulation.cluster.machines import DATA_DIR
 from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.store.database import IN_MEMORY
 from telegraft.impl.chat.store.snapshots import SnapshotUnusable, decode_footer, decode_header, read_blocks
@@ -32,7 +33,7 @@ async def compare_contents(workload: Workload) -> None:
         return
     digests: list[tuple[int, int, str]] = []  # with the index and the node
 
-    def read_snapshot(process: NodeProcess, _: Core, event: Event, effects: Effects) -> None:
+    def read_snapshot(process: ChatProcess, _: Core, event: Event, effects: Effects) -> None:
         base = event.snapshot if type(event) is Compact else effects.restore
         if base is None or len(digests) >= workload.steps or process.has_ended or process.machine.may_have_forgotten:
             return
@@ -55,7 +56,7 @@ async def compare_contents(workload: Workload) -> None:
             workload.journal.fail("snapshot-content", detail)
         digests.append((base.index, process.node_id, digest))
 
-    def observe(process: NodeProcess) -> None:
+    def observe(process: ChatProcess) -> None:
         workload.journal.observe(process.node.raft.driver.on_step, partial(read_snapshot, process))
 
     for process in workload.cluster.processes():
