@@ -9,7 +9,7 @@ import trio
 from telegraft.harness.simulation.chat.checks import distance, serving
 from telegraft.harness.simulation.chat.checks.bounds import Bounds
 from telegraft.harness.simulation.chat.checks.timestamps import Timestamps
-from telegraft.harness.simulation.checks import liveness, storage
+from telegraft.harness.simulation.checks import storage
 from telegraft.harness.simulation.checks.node.readiness import ReadinessCheck
 from telegraft.harness.simulation.checks.node.requests import Causes, RequestCheck
 from telegraft.harness.simulation.checks.node.ticks import TickCheck
@@ -181,8 +181,8 @@ async def test_ready_node_may_fail_reads_for_ten_seconds(distant, journal, autoj
 
 @pytest.mark.parametrize(("latency_s", "fails"), [(0.0009, False), (0.00091, True)])
 async def test_request_on_fast_links_must_be_prompt(journal, autojump_clock, monkeypatch, latency_s, fails):
-    monkeypatch.setattr(liveness, "_best_latency_s", AsyncMock(return_value=latency_s))
-    monkeypatch.setattr(liveness, "replace", MagicMock())
+    monkeypatch.setattr(serving, "_best_latency_s", AsyncMock(return_value=latency_s))
+    monkeypatch.setattr(serving, "replace", MagicMock())
     cluster = MagicMock()
     cluster.network.longest_round_trip_s.return_value = 0
     await serving.check_latency(cluster, journal)
