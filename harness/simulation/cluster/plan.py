@@ -1,6 +1,6 @@
 """Defines the plan of a simulated run: plain data that, with the code, determines every byte of the run.
 
-A seed is only a way to draw a plan (``draw``). Plans are what gets replayed, shrunk and kept as regression tests, so a
+A seed is only a way to draw a plan (``plans.draw``). Plans are replayed, shrunk and kept as regression tests, so a
 field's default must be its simplest value and must never change.
 """
 
@@ -21,7 +21,7 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fiel
     """One fault or operator action. It has its own generator, so removing it leaves the others' choices unchanged."""
 
     kind: str
-    """A key of ``faults.FAULT_KINDS`` or ``operators.OPERATOR_ACTIONS``."""
+    """A key of ``chat.faults.kinds.FAULT_KINDS`` or ``chat.operators.OPERATOR_ACTIONS``."""
     at_s: float
     """Seconds after the workload has started."""
     duration_s: float = 0.0
@@ -46,7 +46,7 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     seed: int
     """Seeds the clients' choices and the nodes' entropy."""
     theme: str = ""
-    """The key of ``draw.ALL_THEMES`` that drew the plan. It has no effect on the run."""
+    """The key of ``plans.draw.ALL_THEMES`` that drew the plan. It has no effect on the run."""
     variant: int = 0
     """The number under which a guided campaign derived the plan from another, or 0. It has no effect on the run."""
     timing_seed: int = 0
@@ -98,7 +98,7 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     probes: int = 0
     """The number of requests at the end that probe the API's validation."""
     workloads: dict[str, int] = {}
-    """The number of steps of each narrow workload, by its key in ``workloads.WORKLOADS``."""
+    """The number of steps of each narrow workload, by its key in ``chat.workloads.catalog.WORKLOADS``."""
     audit_rate: float = 0.0
     """The share of a node's applied batches after which its state machine is queried directly."""
     attempt_timeout_s: float = 1.0
