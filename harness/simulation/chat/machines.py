@@ -75,8 +75,8 @@ class ChatMachine(Machine):
         super().format(joins=joins)
         self._database_files = DatabaseFiles()
 
-    def power_off(self) -> None:
-        super().power_off()
+    def _lose_unsynced_writes(self) -> None:
+        super()._lose_unsynced_writes()
         self._database_files.lose_power(self.database_dir, self._random)
 
     def remove_database(self) -> None:

@@ -17,7 +17,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, MutableMapping
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, final
 
 import trio
 
@@ -302,11 +302,14 @@ class Machine(ABC):
         process.end()
         process.ended.set()
 
+    @final  # faults call it as ``Machine.power_off``, which would bypass an override
     def power_off(self) -> None:
         """Cut the power. The disk keeps what was synced and a random part of the rest."""
         self.cluster.network.power_off(self.host)
         self.kill()
+        self._lose_unsynced_writes()
 
+    def _lose_unsynced_writes(self) -> None:
         tear_bytes = TEAR_BYTES
         if not all(self.disk.is_durable(DATA_DIR / name) for name in segment_names(self.disk, DATA_DIR)):
             if self.cluster.permits_fine_tear(self):
