@@ -13,7 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
 from telegraft.dev.reference.markdown import table
-from telegraft.harness.simulation.cluster.machines import SimulatedCluster
+from telegraft.harness.simulation.chat.machines import ChatCluster
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock
 from telegraft.impl.api.metrics import metrics_of
 from telegraft.impl.http.counters import HttpCounters
@@ -52,7 +52,7 @@ def blocks() -> Iterator[str]:
 
 
 async def _scrape_leader(clock: VirtualClock, folder: Path) -> str:
-    cluster = SimulatedCluster(clock, folder, 2, seed=1)
+    cluster = ChatCluster(clock, folder, 2, seed=1)
     async with cluster.running():
         await trio.sleep(ELECTION_S)
         processes = [machine.process for machine in cluster.machines.values()]

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from operator import attrgetter
 from pathlib import Path
-from typing import Final, Literal, NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 import trio
@@ -28,6 +28,7 @@ import trio
 from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS
 from telegraft.harness.chat.workloads.subscription import Notice, Observer, Page, Subscription, ignore
 from telegraft.harness.chat.workloads.websocket_client import SocketClosed
+from telegraft.harness.workloads.subscriber_behavior import Behavior
 from telegraft.impl.chat.commands import Event, Message
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone, RequestInvalid, RequestRejected
@@ -70,36 +71,6 @@ async def connect_to(url: str, tls: ssl.SSLContext | None = None) -> trio.abc.St
     if tls is None:
         return stream
     return trio.SSLStream(stream, tls, server_hostname=host, https_compatible=True)
-
-
-class Behavior(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """How one subscriber uses the service."""
-
-    lane: int = 0
-    """The workload client whose user it subscribes as."""
-    transport: str = ""
-    """One of ``TRANSPORTS``; by default all in turn."""
-    uses_library: bool = False
-    """Whether it reads server-sent events through the client library, which reconnects by itself."""
-    connection_s: float = 4.0
-    """The maximum duration of one connection."""
-    start: Literal["last", "earlier", "now"] = "last"
-    """Where each connection begins. Only with "last" must the subscriber receive every message."""
-    one_chat: bool = False
-    """Whether it follows one chat at a time. Requires another ``start`` than "last"."""
-    stall_s: float = 0.0
-    """The maximum time for which it stops reading."""
-    presence: bool = False
-    """Whether it asks who is online, and reports that it is typing."""
-    token: bool = False
-    """Whether it uses API tokens, which it sometimes revokes."""
-    visitor: bool = False
-    """Whether it subscribes as a visitor, if the run has any. Their chats and sessions change in every way."""
-    node: int = 0
-    """The only node that it connects to until the faults end; 0 for any."""
-    before_login: bool = False
-    """Whether it only opens a stream without a token at each node, just before logins become required. It needs a
-    simulation."""
 
 
 @dataclass

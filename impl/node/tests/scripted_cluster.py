@@ -1,4 +1,4 @@
-"""Conveniences for tests that drive a ``SimulatedCluster`` step by step. They need the ``virtual_clock`` fixture.
+"""Conveniences for tests that drive a ``ChatCluster`` step by step. They need the ``virtual_clock`` fixture.
 
 The tests call the nodes directly. Disks take no time unless a test slows them.
 """
@@ -17,13 +17,12 @@ from msgspec import structs
 from structlog.testing import capture_logs
 
 from telegraft.harness.simulation.chat.http_transport import SmallTransport
+from telegraft.harness.simulation.chat.machines import ChatCluster, ChatMachine
 from telegraft.harness.simulation.cluster.environment import SimulatedThreads, SimulatedWorker
 from telegraft.harness.simulation.cluster.machines import (
     DATA_DIR,
     PEER_PORT,
     SIMULATED_LIMITS,
-    Machine,
-    SimulatedCluster,
     node_host,
 )
 from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS, VirtualClock, wait_out
@@ -82,7 +81,7 @@ def capture_node_logs():
     return capture_logs([lambda _, __, line: line | {"machine": getattr(CURRENT_PROCESS.get(None), "machine", None)}])
 
 
-class ScriptedMachine(Machine):
+class ScriptedMachine(ChatMachine):
     """A machine whose disk, clocks and messages a test controls exactly, while the node runs."""
 
     disk_delay_s = 0.0
@@ -162,9 +161,8 @@ class ScriptedMachine(Machine):
 
     async def _serve(self, process):
         process.server = self.open_server(self._environment(process))
-        del process.node.raft.deliver  # only the transport keeps the routed one, so a test's own messages arrive
-        for observe in self.cluster.on_start:
-            observe(process)
+        del process.server.node.raft.deliver  # only the transport keeps the routed one, so a test's own messages arrive
+        process.announce(process.server.node, process.server.network)
         async with trio.open_nursery() as self._nursery:
             await self._nursery.start(process.server.run)
             process.is_serving = True
@@ -258,7 +256,7 @@ class ScriptedMachine(Machine):
         self.disk.rename(DATA_DIR / "moved", DATA_DIR / IDENTITY_FILE)
 
 
-class ScriptedCluster(SimulatedCluster):
+class ScriptedCluster(ChatCluster):
     """A cluster with ``count`` initial members. ``options`` go into the configuration of every node."""
 
     machine_class = ScriptedMachine
@@ -286,7 +284,7 @@ class ScriptedCluster(SimulatedCluster):
         self.network.on_send.append(self._decode)
 
     def config(self, node_id):
-        config = Machine.config(self.machines[node_id])
+        config = ChatMachine.config(self.machines[node_id])
         knows_peers = self.joiners_know_peers or node_id in self.initial_members
         peers = {one: f"{node_host(one)}:{PEER_PORT}" for one in self.initial_members if knows_peers and one != node_id}
         urls = {one: self.machines[one].url for one in self.initial_members}

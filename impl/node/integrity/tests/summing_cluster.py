@@ -234,7 +234,7 @@ class SummingMachine(ScriptedMachine):
                 await nursery.start(network.run)
                 task_status.started()
 
-        return SimpleNamespace(node=node, run=run)
+        return SimpleNamespace(node=node, network=network, run=run)
 
     def _open_state(self, _identity, base, _entries, read_blocks):
         self.state = _State(self, self.state.content)
