@@ -1,1 +1,1 @@
-"""The faults that a plan can name. ``telegraft.harness.simulation.cluster.faults`` lists them all."""
+"""The faults that need neither the chat's database nor its API. Start with ``injection.py``, which each one gets."""

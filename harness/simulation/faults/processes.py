@@ -21,7 +21,6 @@ from telegraft.harness.simulation.faults.injection import (
     ids_of,
     stop_target,
 )
-from telegraft.harness.simulation.faults.second_bootstrap import bootstrap_again
 from telegraft.impl.raft import Core
 from telegraft.impl.raft.events import Effects, Event, Receive
 from telegraft.impl.storage.codec import first_sequence_of
@@ -128,7 +127,7 @@ async def _pause(injection: Injection) -> None:
 async def _out_of_memory(injection: Injection) -> None:
     """Raise ``MemoryError`` in the target's next turn with a peer's message, and require that the node exits."""
     process = injection.target.process
-    if process is None or process.server is None:
+    if process is None or not process.has_recovered:
         return
     driver = process.node.raft.driver
     error = MemoryError("injected")
@@ -191,7 +190,6 @@ KINDS: FaultKinds = {
     "terminate": _terminate,
     "pause": _pause,
     "out-of-memory": _out_of_memory,
-    "second-bootstrap": bootstrap_again,
     "wrong-clock": _wrong_clock,
     "clock-step": _clock_step,
 }

@@ -1,0 +1,1 @@
+"""The workloads of narrow plans. ``catalog.py`` lists them all."""
