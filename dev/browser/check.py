@@ -28,7 +28,7 @@ from telegraft.dev.browser.nodes import Nodes, run_with_nodes
 from telegraft.dev.browser.patches import BUGS
 from telegraft.dev.browser.user import OFFLINE_FLAGS, inspect_layout
 from telegraft.dev.browser.walkthrough import run_scenario
-from telegraft.harness.campaign.cli import choose_seeds
+from telegraft.harness.campaign.console import choose_seeds
 from telegraft.impl.runtime.extras import missing_extra
 
 COMMAND = "python -m telegraft.dev.browser.check"

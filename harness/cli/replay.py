@@ -39,7 +39,7 @@ def replay_command(
     )
 
     if is_simulated(run_dir):
-        from telegraft.harness.simulation.campaign.cli import repeat
+        from telegraft.harness.simulation.campaign.execution import repeat
 
         raise typer.Exit(repeat(run_dir, code=code, out=out, json=json, report=not no_report))
     from telegraft.harness.run.run_setup import with_local_code

@@ -303,9 +303,9 @@ def run_command(
             execute_run(params, context, out, json=json, report=not no_report, junit=junit, markdown=markdown)
         )
 
-    from telegraft.harness.campaign.cli import choose_seeds
+    from telegraft.harness.campaign.console import choose_seeds
     from telegraft.harness.campaign.real.campaign import Campaign
-    from telegraft.harness.campaign.real.cli import execute_campaign
+    from telegraft.harness.campaign.real.execution import execute_campaign
     from telegraft.harness.campaign.real.shapes import campaign_params
 
     campaign = Campaign(

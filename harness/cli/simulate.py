@@ -79,9 +79,9 @@ def simulate_command(
     service = "" if service is None else _absolute_service(service)
     if scheduler is None:
         (SERVICE_FORK_SERVER if service else FORK_SERVER).start()  # it warms up during the imports below
-    from telegraft.harness.campaign.cli import choose_seeds
+    from telegraft.harness.campaign.console import choose_seeds
     from telegraft.harness.simulation.campaign.campaign import Campaign
-    from telegraft.harness.simulation.campaign.cli import (
+    from telegraft.harness.simulation.campaign.execution import (
         DEFAULT_BUDGET_S,
         DEFAULT_SEEDS,
         DEFAULT_SERVICE_SEEDS,

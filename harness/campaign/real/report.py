@@ -11,7 +11,7 @@ from linearizability.report import sections
 from linearizability.shared_output.formatting import escaped, plural
 from linearizability.shared_output.html_document import note, section, sentence, write_atomically
 from telegraft.harness.campaign import report
-from telegraft.harness.campaign.cli import failure_lines, labeled, total_lines
+from telegraft.harness.campaign.console import failure_lines, labeled, total_lines
 from telegraft.harness.campaign.real.campaign import Reproduction, Summary
 from telegraft.harness.campaign.real.unknown_seeds import grouped
 from telegraft.harness.campaign.seeds import SeedWithoutResult, load_summary

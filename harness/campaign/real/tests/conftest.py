@@ -3,7 +3,7 @@
 import pytest
 from typer.testing import CliRunner
 
-from telegraft.harness.campaign.real import cli as campaign_cli
+from telegraft.harness.campaign.real import execution as campaign_cli
 from telegraft.harness.cli import harness_app
 
 

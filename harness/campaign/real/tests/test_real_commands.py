@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from telegraft.harness.campaign.cli import notice_display
+from telegraft.harness.campaign.console import notice_display
 from telegraft.harness.campaign.processes import NoResult, Notice
 from telegraft.harness.campaign.real.processes import FORK_SERVER, NeverWorked, RunPlan, run_plans
 from telegraft.harness.campaign.tests.support import DaskCluster, wait_until

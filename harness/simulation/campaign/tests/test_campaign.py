@@ -11,11 +11,11 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from telegraft.harness.campaign import cli as shared_cli
+from telegraft.harness.campaign import console as shared_cli
 from telegraft.harness.campaign import seeds
 from telegraft.harness.campaign.processes import NoResult, RunnerError
 from telegraft.harness.cli import register
-from telegraft.harness.simulation.campaign import campaign, cli, replay
+from telegraft.harness.simulation.campaign import campaign, execution, replay
 from telegraft.harness.simulation.campaign.processes import FORK_SERVER
 from telegraft.harness.simulation.campaign.tests.stand_ins import outcome_of
 from telegraft.harness.simulation.cluster.plan import Plan
@@ -41,7 +41,7 @@ def simulate(monkeypatch, tmp_path):
     monkeypatch.setattr(campaign, "required_events", lambda **_: ("common", "rare"))
 
     def invoke(line, run=passing):
-        monkeypatch.setattr(cli, "run_plans", lambda plans, jobs: ((plan, run(plan)) for plan in plans))
+        monkeypatch.setattr(execution, "run_plans", lambda plans, jobs: ((plan, run(plan)) for plan in plans))
         monkeypatch.setattr(replay, "run_plans", lambda plans, *_: ((plan, run(plan)) for plan in plans))
         options = ["--out", str(tmp_path), "--no-shrink", "--no-report", "--json", *line.split()]
         result = CliRunner().invoke(app, ["harness", "simulate", *options], catch_exceptions=False)
@@ -141,7 +141,7 @@ def test_the_default_campaign_stops_at_full_coverage(simulate):
 
 
 def test_a_default_campaign_that_runs_out_of_time_names_the_seeds_of_verify(simulate, monkeypatch, tmp_path):
-    monkeypatch.setattr(cli, "DEFAULT_BUDGET_S", 0.0)
+    monkeypatch.setattr(execution, "DEFAULT_BUDGET_S", 0.0)
     command = simulate("").record["reason"].partition("ran out first; without a limit: ")[2]
     assert command == "telegraft harness simulate --seeds 1..60"
     # verify shows that the first half of these seeds reaches every required event.

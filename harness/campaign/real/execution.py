@@ -9,7 +9,7 @@ from pathlib import Path
 
 import typer
 
-from telegraft.harness.campaign.cli import (
+from telegraft.harness.campaign.console import (
     choose_runner,
     conclude,
     describe_seeds,

@@ -8,7 +8,7 @@ from pathlib import Path
 import typer
 
 from linearizability.shared_output.formatting import plural
-from telegraft.harness.campaign.cli import (
+from telegraft.harness.campaign.console import (
     choose_runner,
     conclude,
     describe_seeds,
