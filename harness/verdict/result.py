@@ -9,7 +9,7 @@ from typing import Self
 from pydantic import model_validator
 
 from telegraft.harness.message import Message, as_message
-from telegraft.harness.verdict import doubts, hints
+from telegraft.harness.verdict import doubts, hints, warnings  # noqa: F401 - a code is known once it is imported
 from telegraft.harness.verdict.hints import ProcessingStopped
 from telegraft.harness.verdict.remarks import Command, Hint
 from telegraft.harness.verdict.result_keys import (

@@ -1,10 +1,14 @@
 """A stored result keeps its reason, whichever command shows it."""
 
+import subprocess
+import sys
+
 import pytest
 
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
 from telegraft.harness.verdict.doubts import FaultsMissed, NoProgress
 from telegraft.harness.verdict.remarks import HARNESS_RUN
+from telegraft.harness.verdict.result import Result
 
 STUCK = NoProgress(detail="no write")
 MISSED = FaultsMissed(
@@ -46,3 +50,12 @@ def test_a_saved_warning_whose_code_is_gone_keeps_its_text():
     coded = [{"code": "tiers-idle", "tiers": ["db"], "detail": "idle"}, {"code": "about-file", "detail": "a typo"}]
     result = saved_result({"verdict": "valid", "warnings": ["idle", "a typo"], "coded_warnings": coded})
     assert result.record()["coded_warnings"] == [{"code": "warning", "detail": "idle"}, coded[1]]
+
+
+@pytest.mark.long
+def test_a_result_knows_the_codes_of_warnings_without_other_imports():
+    program = f"""
+from {Result.__module__} import Result
+print(Result(verdict="valid", coded_warnings=[dict(code="about-file", detail="a typo")]).coded_warnings[0].code)
+"""
+    assert subprocess.check_output([sys.executable, "-P", "-c", program], text=True).strip() == "about-file"
