@@ -25,7 +25,7 @@ def fail(*_):
 """
 
 NODE = """
-from telegraft.impl.cli import node_process, startup
+from telegraft.impl.cli.node import node_process, startup
 
 async def block_in_cleanup():
     try:

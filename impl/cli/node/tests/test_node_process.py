@@ -99,7 +99,7 @@ def test_a_node_whose_parent_has_ended_does_not_start(parent_id, parent_now, end
 CHILD = """
 import os
 from types import SimpleNamespace
-from telegraft.impl.runtime import shutdown
+from telegraft.impl.runtime.processes import shutdown
 shutdown.sys = SimpleNamespace(platform="{platform}")
 shutdown.end_with_parent()
 print(os.getpid(), flush=True)
