@@ -21,8 +21,8 @@ from linearizability.shared_output.ci_report import CheckResult, write_ci_report
 from linearizability.shared_output.closing_lines import closing_lines
 from linearizability.shared_output.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
+from telegraft.harness.campaign.campaign_verdict import BaseSummary, seed_name
 from telegraft.harness.campaign.processes import Jobs, Notice, P, R, Results, Runner
-from telegraft.harness.campaign.seeds import BaseSummary, seed_name
 from telegraft.impl.runtime.extras import missing_extra
 from telegraft.impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
 from telegraft.model_checks.cli.common import ERASE_LINE, status_line

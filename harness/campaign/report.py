@@ -15,7 +15,7 @@ from linearizability.shared_output.html_document import (
     stylesheet,
     table,
 )
-from telegraft.harness.campaign.seeds import BaseSummary, seed_name
+from telegraft.harness.campaign.campaign_verdict import BaseSummary, seed_name
 from telegraft.harness.verdict.result import without_images
 
 FAILURES_SHOWN = 10

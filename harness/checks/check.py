@@ -19,7 +19,7 @@ from telegraft.harness.verdict.checker_process import HistoryCheck, check_histor
 from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.merge import Finding
 from telegraft.harness.verdict.result_keys import SystemKeys
-from telegraft.harness.workloads.backlog import Shortfall
+from telegraft.harness.workloads.add_backlog import Shortfall
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
 from telegraft.harness.workloads.recorded_calls import Caller
 from telegraft.harness.workloads.words import words_of

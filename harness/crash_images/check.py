@@ -21,7 +21,7 @@ from telegraft.harness.cluster.tracer.cuts import connect_tracers
 from telegraft.harness.cluster.tracer.messages import Restore, Take, Takes
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.crash_images.cluster_disks import ClusterDisks
-from telegraft.harness.crash_images.faulty_start import FaultyStarter
+from telegraft.harness.crash_images.fault_during_start import FaultyStarter
 from telegraft.harness.crash_images.findings import describe, save, save_image
 from telegraft.harness.crash_images.grouping import group, group_starts
 from telegraft.harness.crash_images.recovery.cluster_recovery import ClusterRecovery

@@ -11,11 +11,11 @@ import trio
 
 from telegraft.harness.cluster.log_errors import NUMBER
 from telegraft.harness.cluster.tracer.messages import CrashState, Take
-from telegraft.harness.crash_images.faulty_start import FaultyStart
+from telegraft.harness.crash_images.fault_during_start import FaultyStart
 from telegraft.harness.crash_images.histories import Histories, replies
 from telegraft.harness.crash_images.recovery.start_nodes import Recovery, Symptom, signature
 from telegraft.harness.verdict.merge import UNSETTLED
-from telegraft.harness.workloads.backlog import RECENT_SHARE
+from telegraft.harness.workloads.add_backlog import RECENT_SHARE
 
 CONFIRMATIONS = 2
 """Once a symptom has recurred at a second start of this many images of a power loss, further ones are started only

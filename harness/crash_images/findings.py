@@ -18,7 +18,7 @@ from telegraft.harness.cluster.log_errors import exception_line
 from telegraft.harness.cluster.topology import list_nodes
 from telegraft.harness.cluster.tracer.messages import LostFile, Restore, Take
 from telegraft.harness.crash_images.cluster_disks import late_members
-from telegraft.harness.crash_images.faulty_start import FaultyStart
+from telegraft.harness.crash_images.fault_during_start import FaultyStart
 from telegraft.harness.crash_images.grouping import LOSSES, anomaly_of
 from telegraft.harness.crash_images.reproduction.cluster_script import ClusterLaunch
 from telegraft.harness.crash_images.reproduction.start_script import SCRIPT, Launch, launch_of, launch_of_cluster

@@ -19,7 +19,7 @@ from telegraft.harness.cluster.topology import ALL_TIERS
 from telegraft.harness.faults.activity import wait_until
 from telegraft.harness.faults.family import FaultPlan, Target
 from telegraft.harness.faults.ledger import FaultLedger
-from telegraft.harness.faults.timeline import LEAD_IN_S, ScheduleParams
+from telegraft.harness.faults.schedule_slots import LEAD_IN_S, ScheduleParams
 from telegraft.harness.randomness import substream
 
 BRIEF = "brief-episode"

@@ -74,7 +74,7 @@ class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
     chain: Chain | None = None
     tier: str = ALL_TIERS
     callers: Callers = ()  # see ``telegraft.harness.faults.tier_links``
-    awaits_workers: bool = False  # see ``telegraft.harness.faults.workers``
+    awaits_workers: bool = False  # see ``telegraft.harness.faults.worker_readiness``
 
     @property
     def is_aimed(self) -> bool:

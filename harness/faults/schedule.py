@@ -31,8 +31,8 @@ from telegraft.harness.faults.families.kill import Kill, draw_crashes
 from telegraft.harness.faults.family import Draw, FaultPlan, Track
 from telegraft.harness.faults.journal_timer import with_timers
 from telegraft.harness.faults.outage import is_outage
+from telegraft.harness.faults.schedule_slots import Placed, ScheduleParams, Slot, fault_interval, track_slots, tracks_of
 from telegraft.harness.faults.tier_schedule import place_tier_faults
-from telegraft.harness.faults.timeline import Placed, ScheduleParams, Slot, fault_interval, track_slots, tracks_of
 from telegraft.harness.randomness import substream
 
 GAP_S = (0.7, 1.8)

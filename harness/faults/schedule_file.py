@@ -19,7 +19,7 @@ from telegraft.harness.faults.families.rolling_restart import RollingRestart
 from telegraft.harness.faults.family import Chain, Draw, Family, FaultPlan, group_sizes, target_names
 from telegraft.harness.faults.outage import is_outage
 from telegraft.harness.faults.schedule import GAP_S
-from telegraft.harness.faults.timeline import LEAD_IN_S, ScheduleParams, fault_length_s
+from telegraft.harness.faults.schedule_slots import LEAD_IN_S, ScheduleParams, fault_length_s
 from telegraft.harness.randomness import substream
 
 MAX_FILE_BYTES = 4 * 2**20

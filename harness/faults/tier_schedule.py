@@ -27,7 +27,7 @@ from telegraft.harness.faults.families.partition import Partition
 from telegraft.harness.faults.families.rolling_restart import GRACEFUL, RollingRestart
 from telegraft.harness.faults.family import Callers, Draw, Family, group_sizes
 from telegraft.harness.faults.outage import OUTAGE_S, UNDER_LOAD, WHEN_IDLE
-from telegraft.harness.faults.timeline import (
+from telegraft.harness.faults.schedule_slots import (
     Placed,
     ScheduleParams,
     Slot,

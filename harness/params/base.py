@@ -24,7 +24,7 @@ from telegraft.harness.faults.families.adapter_fault import AdapterFamily, Adapt
 from telegraft.harness.faults.family import Family, FaultPlan, target_names
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import FAULT_S
-from telegraft.harness.faults.timeline import fault_room_s
+from telegraft.harness.faults.schedule_slots import fault_room_s
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS, MAX_CLIENTS, RUNS
 from telegraft.harness.params.shape import Shape, ShapeRanges, format_parts
 from telegraft.impl.cli.portable_paths import portable, working_directory

@@ -6,7 +6,7 @@ something to lose.
 
 A job that is lost or leased must not hold the clients for ever. So when nothing arrives, single adds get through, and
 the jobs that a later one has overtaken no longer count. All this only steers the run:
-``telegraft.harness.workloads.backlog`` and the checker judge the final reads.
+``telegraft.harness.workloads.add_backlog`` and the checker judge the final reads.
 """
 
 from __future__ import annotations

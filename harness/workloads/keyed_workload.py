@@ -20,7 +20,7 @@ import trio
 from telegraft.harness.params.base import Params
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.randomness import substream
-from telegraft.harness.workloads.backlog import Backlog, Shortfall
+from telegraft.harness.workloads.add_backlog import Backlog, Shortfall
 from telegraft.harness.workloads.checked_workload import CheckedWorkload
 from telegraft.harness.workloads.job_flow import JobFlow
 from telegraft.harness.workloads.operation_effects import OperationEffects

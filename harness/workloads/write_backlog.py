@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from linearizability.values import as_value
-from telegraft.harness.workloads.backlog import Backlog, Content, content_of_collection
+from telegraft.harness.workloads.add_backlog import Backlog, Content, content_of_collection
 from telegraft.harness.workloads.operation_effects import OVERWRITES, READ_STEPS, are_steps
 from telegraft.harness.workloads.recorder import EndType
 from telegraft.harness.workloads.workload import Request

@@ -32,6 +32,13 @@ from msgspec.structs import replace
 from linearizability.shared_output.formatting import plural
 from linearizability.shared_output.html_document import sentence
 from linearizability.verdict import Verdict
+from telegraft.harness.campaign.campaign_verdict import (
+    FIX_AND_RUN_AGAIN,
+    BaseSummary,
+    FailedSeed,
+    SeedWithoutResult,
+    run_seeds,
+)
 from telegraft.harness.campaign.processes import NoResult, Notice, Results, Runner, RunnerError
 from telegraft.harness.campaign.real.crash_findings import Kind, add_findings
 from telegraft.harness.campaign.real.pace import Pace
@@ -40,7 +47,6 @@ from telegraft.harness.campaign.real.run_warnings import RunWarning, add_warning
 from telegraft.harness.campaign.real.shrink import RunShrinker, faults_of
 from telegraft.harness.campaign.real.suspects import read_timeline, suspects
 from telegraft.harness.campaign.real.unknown_seeds import cause_of, without_numbers
-from telegraft.harness.campaign.seeds import FIX_AND_RUN_AGAIN, BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from telegraft.harness.campaign.shrink import INTERRUPTED
 from telegraft.harness.cluster.tracer.messages import CrashState
 from telegraft.harness.faults.families.double_request import DoubleRequest

@@ -11,10 +11,10 @@ from linearizability.report import sections
 from linearizability.shared_output.formatting import escaped, plural
 from linearizability.shared_output.html_document import note, section, sentence, write_atomically
 from telegraft.harness.campaign import report
+from telegraft.harness.campaign.campaign_verdict import SeedWithoutResult, load_summary
 from telegraft.harness.campaign.console import failure_lines, labeled, total_lines
 from telegraft.harness.campaign.real.campaign import Reproduction, Summary
 from telegraft.harness.campaign.real.unknown_seeds import grouped
-from telegraft.harness.campaign.seeds import SeedWithoutResult, load_summary
 from telegraft.harness.params.shape import format_parts
 from telegraft.harness.report.crash_findings import covered_lines, finding_lines, wrapped
 from telegraft.harness.report.crash_section import covered_section, crash_section

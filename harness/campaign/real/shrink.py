@@ -25,7 +25,7 @@ from telegraft.harness.campaign.real.suspects import MAX_SUSPECTS
 from telegraft.harness.campaign.shrink import BaseShrinker
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.faults.timeline import LEAD_IN_S
+from telegraft.harness.faults.schedule_slots import LEAD_IN_S
 
 CONFIRMING_HITS = 3
 CONFIRMING_ATTEMPTS = 6

@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Iterable
 
-from telegraft.harness.campaign.seeds import SeedWithoutResult
+from telegraft.harness.campaign.campaign_verdict import SeedWithoutResult
 from telegraft.harness.verdict.result import Result
 
 _INCIDENTAL_NUMBER = re.compile(r"(?<![\d.,])\b(?![45]\d\d\b(?![.,]\d))\d+([.,]\d+)*")

@@ -35,7 +35,7 @@ from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.result_keys import CheckOutcome, SystemKeys, VerdictName
 from telegraft.harness.verdict.violations import FAILED_CHECK, FailedCheck
-from telegraft.harness.workloads.backlog import has_recent_gain
+from telegraft.harness.workloads.add_backlog import has_recent_gain
 from telegraft.harness.workloads.recorded_calls import SetUpFailed
 
 PAUSE_S = 0.5

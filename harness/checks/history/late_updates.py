@@ -7,7 +7,7 @@ from telegraft.harness.checks.setup.tiers import Tiers
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.merge import UNSETTLED, Excuse
-from telegraft.harness.workloads.backlog import Shortfall
+from telegraft.harness.workloads.add_backlog import Shortfall
 
 
 class LateUpdates(Check):

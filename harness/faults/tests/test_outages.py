@@ -16,7 +16,7 @@ from telegraft.harness.faults.schedule import Schedule, draw_schedule
 from telegraft.harness.faults.schedule_file import read_schedule
 from telegraft.harness.faults.tests.support import plan
 from telegraft.harness.faults.tests.test_tiers import running, tiered
-from telegraft.harness.faults.workers import CYCLE_S
+from telegraft.harness.faults.worker_readiness import CYCLE_S
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings, decide, sanity_rows
 from telegraft.harness.workloads.recorder import Recorder

@@ -18,9 +18,9 @@ from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.nemesis import RETRIES, Nemesis
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import GAP_S, Schedule, draw_schedule
+from telegraft.harness.faults.schedule_slots import fault_interval
 from telegraft.harness.faults.tests.support import params as system_params
 from telegraft.harness.faults.tests.support import plan, target
-from telegraft.harness.faults.timeline import fault_interval
 from telegraft.harness.params.base import DEFAULT_FAULTS
 from telegraft.harness.report.tests.records import verdict_record
 from telegraft.harness.run.display import Display

@@ -11,7 +11,7 @@ import pytest
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import draw_schedule
-from telegraft.harness.faults.timeline import fault_interval
+from telegraft.harness.faults.schedule_slots import fault_interval
 from telegraft.harness.params.base import DEFAULT_FAULTS
 
 SEEDS = range(150)

@@ -25,8 +25,8 @@ import msgspec
 
 from linearizability.shared_output.formatting import plural, visible
 from linearizability.verdict import Verdict
+from telegraft.harness.campaign.campaign_verdict import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds, seed_name
 from telegraft.harness.campaign.processes import NoResult, Results, Runner
-from telegraft.harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds, seed_name
 from telegraft.harness.campaign.versions import versions
 from telegraft.harness.message import beginning_with, joined
 from telegraft.harness.saved_runs.run_folder import RunFolder, saving_evidence

@@ -21,7 +21,7 @@ from typing import TypeVar
 import msgspec
 
 from linearizability.shared_output.formatting import plural
-from telegraft.harness.campaign.seeds import BaseSummary, load_summary, seed_name
+from telegraft.harness.campaign.campaign_verdict import BaseSummary, load_summary, seed_name
 from telegraft.harness.campaign.shrink import INTERRUPTED
 from telegraft.harness.campaign.versions import differences, versions
 from telegraft.harness.saved_runs import upgrade

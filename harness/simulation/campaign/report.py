@@ -14,7 +14,7 @@ from linearizability.shared_output.html_document import (
     write_atomically,
 )
 from telegraft.harness.campaign import report
-from telegraft.harness.campaign.seeds import load_summary
+from telegraft.harness.campaign.campaign_verdict import load_summary
 from telegraft.harness.simulation.campaign.campaign import Summary
 from telegraft.harness.simulation.campaign.counterexample import Counterexample, as_html
 from telegraft.harness.simulation.code_coverage import CodeCoverage, Gap

@@ -15,7 +15,7 @@ from telegraft.harness.systems import System
 from telegraft.harness.systems.system import Site
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.verdict.checker_process import HistoryCheck
-from telegraft.harness.workloads.backlog import Shortfall
+from telegraft.harness.workloads.add_backlog import Shortfall
 from telegraft.harness.workloads.recorder import Recorder, Tally
 
 

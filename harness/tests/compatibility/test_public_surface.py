@@ -39,7 +39,7 @@ ABOUT_A_RESULT = re.compile(r"`--json`|`verdict\.json`|the object has")
 
 CHECK = "linearizability.command.summary linearizability.command.one_history linearizability.command.outcome"
 RUN = "telegraft.harness.verdict.result_keys"
-SIMULATE = "telegraft.harness.campaign.seeds telegraft.harness.simulation.campaign.campaign:Summary"
+SIMULATE = "telegraft.harness.campaign.campaign_verdict telegraft.harness.simulation.campaign.campaign:Summary"
 WRITERS = {
     "docs/chat/python_client.md": "telegraft.impl.cli.messaging.send",
     "docs/conformance/models.md": "telegraft.model_checks.cli.check:to_json",

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from telegraft.harness.campaign.campaign_verdict import BaseSummary, SeedWithoutResult, run_seeds
 from telegraft.harness.campaign.processes import NoResult
 from telegraft.harness.campaign.real import processes
 from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.campaign.real.tests.fake_system import FakeSystem, params_of
-from telegraft.harness.campaign.seeds import BaseSummary, SeedWithoutResult, run_seeds
 from telegraft.harness.saved_runs.tests.saved_results import saved_result
 
 WAIT_S = 60

@@ -16,7 +16,7 @@ from telegraft.harness.report.check_section import check_section
 from telegraft.harness.systems.service.tests.test_commands import BOTH, adapter
 from telegraft.harness.systems.system import NotDone
 from telegraft.harness.verdict.result_keys import SystemKeys
-from telegraft.harness.workloads.backlog import Shortfall
+from telegraft.harness.workloads.add_backlog import Shortfall
 from telegraft.harness.workloads.recorded_calls import SetUpFailed
 
 PASS = (0, "", "")

@@ -11,7 +11,7 @@ from telegraft.harness.checks.tests.support import (
     outcome,
 )
 from telegraft.harness.systems.tests.table_system import Table
-from telegraft.harness.workloads.backlog import Shortfall
+from telegraft.harness.workloads.add_backlog import Shortfall
 
 
 def waited(waited_s=30, gaining=False, total=False, finished=True, model="eventual-set", **worker):

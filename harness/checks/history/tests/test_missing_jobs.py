@@ -17,7 +17,7 @@ from telegraft.harness.report.summary import headline_text
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.verdict.decide import Findings, result_of
 from telegraft.harness.verdict.remarks import HARNESS_RUN
-from telegraft.harness.workloads.backlog import Shortfall
+from telegraft.harness.workloads.add_backlog import Shortfall
 from telegraft.harness.workloads.recorder import Recorder
 from telegraft.harness.workloads.workload import FINAL_READ, Request
 

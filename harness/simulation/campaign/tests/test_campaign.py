@@ -11,8 +11,8 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
+from telegraft.harness.campaign import campaign_verdict
 from telegraft.harness.campaign import console as shared_cli
-from telegraft.harness.campaign import seeds
 from telegraft.harness.campaign.processes import NoResult, RunnerError
 from telegraft.harness.cli import register
 from telegraft.harness.simulation.campaign import campaign, execution, replay
@@ -91,7 +91,7 @@ def test_the_first_failure_ends_the_campaign_and_its_plan_is_saved(simulate):
 
 
 def test_a_common_failure_is_bounded_and_does_not_hide_a_rare_one(simulate, monkeypatch, tmp_path):
-    monkeypatch.setattr(seeds, "MAX_FAILURES_PER_PROPERTY", 2)
+    monkeypatch.setattr(campaign_verdict, "MAX_FAILURES_PER_PROPERTY", 2)
     record = simulate("--seeds 1..12 --keep-going", failing_if_even).record
     assert [failure["seed"] for failure in record["failures"]] == [2, 4, 10]
     assert record["failures_by_property"] == {"linearizability": 5, "liveness": 1}
@@ -108,7 +108,7 @@ def test_a_seed_without_a_result_is_unknown(simulate):
     result = simulate("--seeds 1..4", lambda plan: NoResult("it died") if plan.seed == 2 else passing(plan))
     assert (result.exit_code, result.record["seeds"]) == (3, 4)
     assert result.record["reason"].startswith("no result for seed 2: it died")
-    assert simulate("--minutes 5", lambda _: NoResult("it died")).record["seeds"] == seeds.MAX_WITHOUT_RESULT
+    assert simulate("--minutes 5", lambda _: NoResult("it died")).record["seeds"] == campaign_verdict.MAX_WITHOUT_RESULT
 
 
 def test_a_runner_that_gives_up_is_unknown(simulate):

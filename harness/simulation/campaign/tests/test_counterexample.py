@@ -1,7 +1,7 @@
 """The text and the HTML of a counterexample, and the report of a campaign."""
 
 from linearizability.verdict import Verdict
-from telegraft.harness.campaign.seeds import FailedSeed
+from telegraft.harness.campaign.campaign_verdict import FailedSeed
 from telegraft.harness.simulation.campaign.campaign import Summary
 from telegraft.harness.simulation.campaign.counterexample import as_text, counterexample_of
 from telegraft.harness.simulation.campaign.report import render

@@ -9,7 +9,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from telegraft.harness.campaign.seeds import FailedSeed
+from telegraft.harness.campaign.campaign_verdict import FailedSeed
 from telegraft.harness.cli import register
 from telegraft.harness.simulation.campaign.campaign import Summary
 from telegraft.harness.simulation.campaign.replay import load_campaign, load_plan

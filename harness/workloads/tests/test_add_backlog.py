@@ -2,7 +2,7 @@
 
 import pytest
 
-from telegraft.harness.workloads.backlog import Backlog
+from telegraft.harness.workloads.add_backlog import Backlog
 from telegraft.harness.workloads.workload import Request
 
 
