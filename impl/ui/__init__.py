@@ -1,0 +1,1 @@
+"""The chat's user interfaces, for browsers and terminals."""

@@ -33,7 +33,8 @@ def is_one_object(model: Model[Any]) -> bool:
         model = model.model
     path = type(model).__module__.split(".")
     is_built_in = path[:2] == ["linearizability", "models"] and "tests" not in path
-    return is_built_in and not isinstance(model, Keyed) and "key" not in model.reads_fields
+    reads_keys = isinstance(model, Keyed) or "key" in model.reads_fields or model.name == "list-append"
+    return is_built_in and not reads_keys
 
 
 def with_recorded_keys(model: Model[Any], operations: Sequence[Operation]) -> Model[Any]:

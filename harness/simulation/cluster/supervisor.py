@@ -15,13 +15,11 @@ from telegraft.harness.simulation.cluster.machines import Machine, NodeProcess, 
 from telegraft.harness.simulation.cluster.outcome import Journal
 from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.impl.runtime.output import leaf_exceptions
+from telegraft.impl.runtime.processes.hand_over import hand_over_timeout_s
 from telegraft.impl.storage.errors import DiskFull, StorageFailed, is_out_of_space
 from telegraft.impl.storage.sync_marker import SYNC_MARKER_FILE
 
 RESTART_DELAY_S = 0.2
-
-HAND_OVER_ELECTION_TIMEOUTS = 7
-"""The longest that any kind of node may wait for a new leader when it shuts down."""
 
 EXIT_S = 1.0
 """The time in which a node must exit after a failed write or sync, or after the grace periods of a shutdown."""
@@ -100,8 +98,7 @@ class Supervisor:
     def terminate(self, process: NodeProcess) -> None:
         """Send SIGTERM, and require that the process exits in time."""
         self._terminated.append(process)
-        config = process.machine.config()
-        hand_over_s = HAND_OVER_ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000
+        hand_over_s = hand_over_timeout_s(process.machine.config())
         limit_s = hand_over_s + self._cluster.limits.graceful_timeout_s + EXIT_S
         self.require_exit(process, limit_s, "slow-shutdown", "SIGTERM")
         process.machine.terminate()

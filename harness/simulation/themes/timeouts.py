@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from telegraft.harness.randomness import deck
 from telegraft.harness.simulation.cluster.plan import Plan
 from telegraft.harness.simulation.cluster.small_limits import limits_of
-from telegraft.impl.cli.node.node_process import HAND_OVER_ELECTION_TIMEOUTS
 from telegraft.impl.http import limits as http_limits
 from telegraft.impl.node.comparison import rounds
 from telegraft.impl.node.disk import disk_watchdog
@@ -21,6 +20,7 @@ from telegraft.impl.node.requests import request_routing
 from telegraft.impl.node.threads import disk_io
 from telegraft.impl.raft import leader
 from telegraft.impl.runtime.config import NodeConfig
+from telegraft.impl.runtime.processes.hand_over import HAND_OVER_ELECTION_TIMEOUTS
 from telegraft.impl.transport import links, tcp
 
 SHORTER = (0.7, 0.99)

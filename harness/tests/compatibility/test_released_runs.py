@@ -27,14 +27,11 @@ pytestmark = pytest.mark.long
 EXIT_CODES = {"valid": 0, "invalid": 1, "unknown": 3}
 
 REPLAY_WITHOUT_NODES = """
+from unittest.mock import patch
 from telegraft.impl.__main__ import main
-from telegraft.harness.run.phases import Run
 
-async def start_nothing(run):
-    pass
-
-Run.run_phases = start_nothing
-main()
+with patch("telegraft.harness.one_run.run_phases"):
+    main()
 """
 """The ``telegraft`` command, with runs that write their plan and then end."""
 

@@ -1,0 +1,1 @@
+"""Decides who a request's caller is, and what that caller may do."""

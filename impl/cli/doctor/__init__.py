@@ -1,0 +1,1 @@
+"""``telegraft doctor``: inspects a data directory, and says what to do about damage."""

@@ -46,6 +46,7 @@ from telegraft.impl.runtime.limits import DEFAULT_LIMITS
 from telegraft.impl.runtime.log_config import configure_logging
 from telegraft.impl.runtime.output import OUT, report_errors
 from telegraft.impl.runtime.processes.file_limit import RESERVED_FILES, open_file_limit
+from telegraft.impl.runtime.processes.hand_over import hand_over_timeout_s
 from telegraft.impl.runtime.processes.huge_pages import use_huge_pages_soon
 from telegraft.impl.storage.disk import RealDisk
 from telegraft.impl.storage.errors import DiskFull, SnapshotMissing, StorageError, StorageFailed
@@ -56,9 +57,6 @@ from telegraft.impl.transport.tls.certificates import CertificateFiles, Certific
 from telegraft.impl.ui.web import static_files
 
 log = structlog.get_logger()
-
-HAND_OVER_ELECTION_TIMEOUTS = 7
-"""The number of election timeouts allowed for the leadership transfer at shutdown."""
 
 GARBAGE_THRESHOLDS = (50_000, 50, 100)
 """Arguments for ``gc.set_threshold``. Requests create almost no cycles, yet at the default of 700 objects a busy node
@@ -104,11 +102,6 @@ def warn_about_slow_checksums() -> None:
     """Log an error if the checksum implementation is too slow for a busy cluster."""
     if problem := slow_checksum_warning():
         log.error(problem, do=SLOW_CHECKSUM_ADVICE)
-
-
-def hand_over_timeout_s(config: NodeConfig) -> float:
-    """Return how long a leader that is shutting down waits for another node to take over."""
-    return HAND_OVER_ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000
 
 
 def https(config: NodeConfig) -> Https | None:

@@ -179,7 +179,7 @@ def test_run_whose_commands_are_all_refused_is_unknown(tmp_path):
 @pytest.mark.parametrize(
     ("name", "message"),
     [
-        ("MISSPELLED", "the operations raise AttributeError at test_run.py:"),
+        ("MISSPELLED", "the operations raise AttributeError at test_simulation.py:"),
         ("NO_METHODS", "dict needs a synchronous method apply()"),
         ("NO_DIGEST", "Plain needs a synchronous method state_digest()"),
         ("UNKNOWN_MODEL", "unknown model 'registr'"),
@@ -187,7 +187,7 @@ def test_run_whose_commands_are_all_refused_is_unknown(tmp_path):
         ("BROKEN_INVARIANT", "no attribute 'valeu'"),
         ("WITHOUT_ALL", "returns <generator"),
         ("WITH_MESSAGE", "returns (False, 'too large'), but must"),
-        ("ASSERTS_COROUTINE", "an `await` is missing at test_run.py:"),
+        ("ASSERTS_COROUTINE", "an `await` is missing at test_simulation.py:"),
         ("KEEPS_COROUTINE", "an `await` is missing"),
         ("ASYNCIO", "wait with client.sleep"),
         ("ABSENT", "NAME is one of CORRECT, WRONG"),
