@@ -35,12 +35,12 @@ for seed in map(int, sys.argv[2:5]):
 
 
 async def trials_in(root, expected):
-    for package in ("impl", "impl/node", "harness", "dev/mutation"):
+    for package in ("impl", "impl/node", "dev", "dev/mutation"):
         (root / package).mkdir()
         (root / package / "__init__.py").touch()
     (root / "src/telegraft").mkdir(parents=True)
     (root / "src/telegraft/__init__.py").touch()
-    for package in ("impl", "harness"):
+    for package in ("impl", "dev"):
         (root / "src/telegraft" / package).symlink_to(f"../../{package}")
     (root / "impl/node/code.py").write_bytes(SOURCE)
     (root / "dev/mutation/simulated_seeds.py").write_text(COMMAND.format(expected=expected))
