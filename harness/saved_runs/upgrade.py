@@ -75,7 +75,8 @@ def params(stored: dict[str, Any]) -> dict[str, Any]:
     if values["kind"] == "system":
         values["checker"] = _checker(stored)
     if _loses_power(stored):  # even seeds kept the unsynced files of the first start
-        values.setdefault("first_start", "ordinary" if str(stored.get("seed")).endswith(tuple("13579")) else "kept")
+        seed = stored.get("seed")
+        values.setdefault("first_start", "ordinary" if isinstance(seed, int) and seed % 2 else "kept")
     return values
 
 
