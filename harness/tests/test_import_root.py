@@ -1,6 +1,7 @@
 """Pytest takes the real paths of a checkout, and reports tests by them, although it imports through the links."""
 
 import os
+import shutil
 import subprocess
 import sys
 
@@ -8,12 +9,13 @@ import pytest
 
 from telegraft.harness.tests.installation import ROOT
 
-pytestmark = [pytest.mark.long, pytest.mark.nightly_except("folder")]
+pytestmark = pytest.mark.long
 
 FOLDER = "spec/raft_tla"
 FILE = min((ROOT / FOLDER).glob("tests/test_*.py")).relative_to(ROOT)
 
 
+@pytest.mark.nightly_except("folder")
 @pytest.mark.parametrize(
     ("cwd", "arguments", "is_collected"),
     [
@@ -30,3 +32,13 @@ def test_real_paths_select_tests(cwd, arguments, is_collected):
     done = subprocess.run(command, cwd=ROOT / cwd, env=variables, capture_output=True, text=True, timeout=200)
     assert done.returncode in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED), done.stdout + done.stderr
     assert any(line.startswith(f"{FILE}::") for line in done.stdout.splitlines()) == is_collected
+
+
+@pytest.mark.nightly
+def test_another_checkout_is_not_tested_with_the_code_of_this_one(tmp_path):
+    shutil.copy(ROOT / "pyproject.toml", tmp_path)
+    (tmp_path / "spec").mkdir()
+    command = [sys.executable, "-P", "-m", "pytest", "--collect-only"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=200)
+    assert done.returncode == pytest.ExitCode.USAGE_ERROR
+    assert "install this checkout" in done.stderr

@@ -3,8 +3,10 @@
 import pytest
 import trio
 
+from telegraft.harness.simulation.chat.database_files import DatabaseFiles
 from telegraft.harness.simulation.chat.http_transport import SmallTransport
 from telegraft.harness.simulation.chat.machines import ChatCluster
+from telegraft.harness.simulation.cluster.machines import Machine
 from telegraft.harness.simulation.runtime.guard import forbid_escapes
 from telegraft.harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
 from telegraft.impl.chat.commands import CreateUser, Rejected
@@ -52,6 +54,18 @@ def test_a_kill_inside_a_disk_operation_keeps_exactly_the_earlier_ones(operation
         machine.start()
         await trio.sleep(2.0)
         assert isinstance(await create_user(cluster, "ann", "other"), Rejected) == is_written
+
+    simulate(tmp_path, test)
+
+
+def test_a_power_loss_as_faults_inject_it_reaches_the_database(tmp_path, monkeypatch):
+    folders = []
+    monkeypatch.setattr(DatabaseFiles, "lose_power", lambda _, folder, __: folders.append(folder))
+
+    async def test(cluster):
+        machine = cluster.machines[1]
+        Machine.power_off(machine)
+        assert folders == [machine.database_dir]
 
     simulate(tmp_path, test)
 
