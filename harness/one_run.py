@@ -15,7 +15,6 @@
 
 from __future__ import annotations
 
-import math
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -30,7 +29,7 @@ from telegraft.harness.params.base import Params
 from telegraft.harness.report import page
 from telegraft.harness.report.summary import headline
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.phases import C, Run
+from telegraft.harness.run.phases import NO_LIMITS, C, Run, TimeLimits
 from telegraft.harness.saved_runs.run_folder import RunFolder, create, replay_command, saving_evidence
 from telegraft.harness.saved_runs.saved_verdict import ReportError
 from telegraft.harness.verdict.checker_process import HistoryCheck
@@ -84,12 +83,11 @@ async def run(
     report: bool = True,
     schedule: Schedule | None = None,
     command: Command = HARNESS_RUN,
-    deadline: float = math.inf,
+    limits: TimeLimits = NO_LIMITS,
 ) -> RunResult:
     """Execute a run in a new folder under ``out``. Raise ``OSError`` if the folder cannot be created.
 
     ``kind`` comes from ``run_class``. A replay passes ``schedule``. The verdict's advice is for ``command``.
-    ``deadline`` is the Unix time at which the caller will interrupt the run.
     """
     event_loop.install()  # for the proxies and the clients
     is_replay = schedule is not None
@@ -99,7 +97,7 @@ async def run(
     with HistoryFile(folder.history) as stream:
         recorder = Recorder(stream, lanes=params.clients)
         running = kind(params, schedule, folder, recorder, display)
-        running.deadline = deadline
+        running.limits = limits
         running.is_replay = is_replay
         stream.on_failure = running.stop_recording
 

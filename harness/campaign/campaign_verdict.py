@@ -103,6 +103,10 @@ class BaseSummary(msgspec.Struct, kw_only=True):
     def failed(self) -> int:
         return sum(self.failures_by_property.values())
 
+    @property
+    def passed(self) -> int:
+        return self.seeds - self.failed - len(self.without_result)
+
     def headline(self) -> list[str]:
         """Return the verdict in one sentence, followed by its explanation if it needs one."""
         if self.verdict is Verdict.VALID:
@@ -120,7 +124,7 @@ class BaseSummary(msgspec.Struct, kw_only=True):
     def _describe_passed(self) -> str:
         has_faults = self.faults_tested or self.has_crash_images
         faults = f"under {self.describe_survived()}" if has_faults else "without faults"
-        return f"{plural(self.seeds, 'seed')} passed, with {plural(self.operations, 'operation')} {faults}"
+        return f"{plural(self.passed, 'seed')} passed, with {plural(self.operations, 'operation')} {faults}"
 
     def remedy(self) -> str:
         """Return the next step after an unknown verdict."""
@@ -223,4 +227,6 @@ def _decide(summary: BaseSummary, problem: str, messages: Mapping[int, Message])
         others = f", nor {plural(len(lost) - 1, 'other seed')}" if len(lost) > 1 else ""
         cause = prefixed(f"no result for seed {lost[0].seed}{others}: ", messages.get(lost[0].seed, lost[0].reason))
         return Verdict.UNKNOWN, joined(cause, f"Try: {lost[0].replay}")
-    return Verdict.VALID, f"{seeds} passed"
+    if summary.seeds and not summary.passed:
+        return Verdict.UNKNOWN, "no run was completed in time; use more --minutes, or a shorter --duration"
+    return Verdict.VALID, f"{plural(summary.passed, 'seed')} passed"

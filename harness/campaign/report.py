@@ -58,7 +58,7 @@ def _banner(
     summary: BaseSummary, time: tuple[str, float], warnings: Sequence[str], more_facts: Sequence[tuple[str, str]]
 ) -> str:
     headline = {
-        "valid": f"Valid: {plural(summary.seeds, 'seed')} passed, despite {summary.describe_survived()}.",
+        "valid": f"Valid: {plural(summary.passed, 'seed')} passed, despite {summary.describe_survived()}.",
         "invalid": f"Violation: {', '.join(summary.failures_by_property)}.",
         "unknown": "Unknown: the campaign was inconclusive.",
     }[summary.verdict]

@@ -15,7 +15,6 @@ from telegraft.harness.cli.options import (
     Duration,
     Jobs,
     KeepGoing,
-    Minutes,
     NoReport,
     NoShrink,
     Out,
@@ -34,6 +33,7 @@ from telegraft.harness.params.base import (
     DEFAULT_RATE,
     MAX_NODES,
     OPTIONAL_FAULTS,
+    Params,
 )
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS, MAX_CLIENTS, RUNS
 from telegraft.harness.params.shape import Shape, part_name
@@ -44,9 +44,11 @@ from telegraft.harness.run.options import (
     parse_shape,
     parse_targets,
     require_system,
+    search_command,
     split_names,
     validated_params,
 )
+from telegraft.impl.cli.arguments import typed_options
 from telegraft.impl.cli.help import PlainCommand
 from telegraft.impl.cli.options import JsonOption
 from telegraft.model_checks.ci_options import Junit, Markdown
@@ -83,7 +85,14 @@ def run_command(
     seeds: Annotated[
         str | None, typer.Option("--seeds", metavar="A..B", help="Run a campaign: one run for each of these seeds.")
     ] = None,
-    minutes: Minutes = None,
+    minutes: Annotated[
+        float | None,
+        typer.Option(
+            "--minutes",
+            metavar="MINUTES",
+            help="Run a campaign of fresh seeds for this long. Without --faults, it tries every family that applies.",
+        ),
+    ] = None,
     jobs: Jobs = None,
     scheduler: Scheduler = None,
     keep_going: KeepGoing = False,
@@ -218,8 +227,8 @@ def run_command(
     Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown.
 
     Examples:
+        telegraft harness run --system app.toml --minutes 10
         telegraft harness run --system app.toml
-        telegraft harness run --system app.toml --minutes 5
         telegraft harness run --system etcd --seeds 1..20
         telegraft harness run --system my_service.py --faults none --duration 5
         telegraft harness run --faults kill,partition --duration 60
@@ -232,6 +241,7 @@ def run_command(
         typer.echo(describe_systems())
         return
 
+    typed = typed_options(context)
     is_campaign = seeds is not None or minutes is not None
     if is_campaign and seed is not None:
         raise typer.BadParameter("--seed cannot be combined with --seeds or --minutes", param_hint="--seed")
@@ -287,9 +297,8 @@ def run_command(
     if system:
         params = with_system(params, system, model, option or [], adapter_faults)
         params = params.model_copy(update={"fail_fast": fail_fast})
-    source = context.get_parameter_source("nodes")
     has_only_images = params.crash_states and params.faults == params.image_faults and not schedule
-    if has_only_images and source is not None and source.name == "DEFAULT":
+    if has_only_images and "--nodes" not in typed:
         params = params.model_copy(update={"nodes": 1})
     if unsynced_loss is not None:
         implied = params.model_copy(update={"lose_unsynced": True})
@@ -306,16 +315,27 @@ def run_command(
     from telegraft.harness.campaign.console import choose_seeds
     from telegraft.harness.campaign.real.campaign import Campaign
     from telegraft.harness.campaign.real.execution import execute_campaign
+    from telegraft.harness.campaign.real.searches import searches_of
     from telegraft.harness.campaign.real.shapes import campaign_params
+    from telegraft.harness.campaign.real.survey import Survey
 
+    def params_of(search: Params, seed: int, is_plain: bool) -> Params:
+        return campaign_params(search, schedule, seed, draws_shape=not (fixed_shape or is_plain), given=given_load)
+
+    survey = None
+    if minutes is not None and typed.isdisjoint({"--faults", "--schedule"}):
+        searches = searches_of(params, typed, keep_going=keep_going)
+        survey = Survey(searches, params_of, partial(search_command, context))
+        params = searches[0].params
     campaign = Campaign(
-        partial(campaign_params, params, schedule, draws_shape=not fixed_shape, given=tuple(given_load)),
+        partial(params_of, params, is_plain=False),
         partial(campaign_command, context),
         *choose_seeds(seeds, minutes),
         shrink_s=0 if no_shrink else REAL_SHRINK_S,
         keep_going=keep_going,
         report=not no_report,
         is_remote=scheduler is not None,
+        survey=survey,
     )
     raise typer.Exit(
         execute_campaign(campaign, out=out, json=json, jobs=jobs, scheduler=scheduler, junit=junit, markdown=markdown)

@@ -269,7 +269,7 @@ class CrashImages(Check):
     @property
     def _left_s(self) -> float:
         """The time that a campaign leaves."""
-        return max(self.run.deadline - time.time() - CLOSING_S, 0)
+        return max(self.run.limits.deadline - time.time() - CLOSING_S, 0)
 
     def _move_on_after(self, limit_s: float) -> AbstractContextManager[trio.CancelScope]:
         """A busy machine extends the limit, but not beyond the end of a campaign."""

@@ -114,7 +114,7 @@ class UnreadableNodes(Check):
 
     async def _examine_members(self, members: StuckMembers) -> None:
         self.run.display.expect_delay(members.longest_s)
-        with trio.move_on_after(max(self.run.deadline - time.time() - CLOSING_S, 0)) as limit:
+        with trio.move_on_after(max(self.run.limits.deadline - time.time() - CLOSING_S, 0)) as limit:
             await members.examine()
         self.run.restarts.found += members.found
         for sentence in members.seen:

@@ -28,6 +28,7 @@ import msgspec
 from telegraft.harness.faults.chain import draw_chain
 from telegraft.harness.faults.episodes import plan_episodes
 from telegraft.harness.faults.families.kill import Kill, draw_crashes
+from telegraft.harness.faults.families.rolling_restart import GRACEFUL, RollingRestart
 from telegraft.harness.faults.family import Draw, FaultPlan, Track
 from telegraft.harness.faults.journal_timer import with_timers
 from telegraft.harness.faults.outage import is_outage
@@ -114,7 +115,13 @@ def _place_cluster_faults(params: ScheduleParams) -> list[Placed]:
     for track, names in tracks_of(params).items():
         placed += fill_track(track, names, params)
     placed.sort(key=lambda fault: (fault.slot.start_s, fault.family))
-    return aim_at_targets(placed, params) if params.targets else placed
+    return _with_graceful_stops(aim_at_targets(placed, params) if params.targets else placed)
+
+
+def _with_graceful_stops(placed: list[Placed]) -> list[Placed]:
+    """Make every second rolling restart a graceful one, beginning with the first."""
+    graceful = [fault for fault in placed if fault.family == RollingRestart.name][::2]
+    return [replace(each, draw=replace(each.draw, kind=GRACEFUL)) if each in graceful else each for each in placed]
 
 
 def _shuffled(rng: random.Random, nodes: tuple[int, ...]) -> tuple[int, ...]:

@@ -21,6 +21,7 @@ from linearizability.models.transactions.levels import LEVELS, SEQUENTIAL, allow
 from telegraft.harness.cluster.network.wire import Distance
 from telegraft.harness.cluster.topology import Topology
 from telegraft.harness.faults.families.adapter_fault import AdapterFamily, AdapterFault
+from telegraft.harness.faults.families.start_errors import StartErrors
 from telegraft.harness.faults.family import Family, FaultPlan, target_names
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import FAULT_S
@@ -262,6 +263,20 @@ class Params(BaseModel):
         """The fault families that the run can name."""
         return FAMILIES | {fault.name: AdapterFamily(fault) for fault in self.subject.own_faults}
 
+    def obstacle_to(self, family: Family) -> str:
+        """Return why faults of this family cannot affect these nodes, or ""."""
+        topology = self.topology
+        nodes = max(map(len, topology.members.values())) if family.exclusive else topology.size
+        if family.requires == "load" and not self.subject.has_load:
+            return "needs a `load`"
+        if family.requires == "images" and not self.subject.has_adapter:
+            return "needs --system"
+        if family.requires == "images" and topology.tiers:
+            return "cannot test tiers"
+        if isinstance(family, StartErrors) and nodes > 1:
+            return "needs --nodes 1"
+        return f"needs {family.min_nodes} nodes" if nodes < family.min_nodes else ""
+
     @property
     def default_faults(self) -> tuple[str, ...]:
         return self.subject.default_faults
@@ -398,11 +413,31 @@ class Params(BaseModel):
 
     def replay_command(self, out: Path) -> str:
         """Return the shell command that repeats this run with the same schedule, unless that was supplied."""
-        shaping = ["--targets", ",".join(self.targets)] if self.targets else []
-        shaping += ["--fault-duration", "{:g}..{:g}".format(*self.fault_duration_s)] if self.fault_duration_s else []
-        faults = self.faults if self.required_faults == self.faults else (ALL_FAULTS, *self.required_faults)
-        options = self.command_options(["--faults", ",".join(faults) or "none", *shaping], out)
+        options = self.command_options(self.drawing_options(), out)
         return shlex.join(["telegraft", "harness", "run", "--name", self.name, "--seed", str(self.seed), *options])
+
+    def drawing_options(self) -> list[str]:
+        """Return the options from which the schedule is drawn."""
+        faults = self.faults if self.required_faults == self.faults else (ALL_FAULTS, *self.required_faults)
+        parts = ["--faults", ",".join(faults) or "none"]
+        if self.targets:
+            parts += ["--targets", ",".join(self.targets)]
+        if self.fault_duration_s:
+            parts += ["--fault-duration", "{:g}..{:g}".format(*self.fault_duration_s)]
+        return parts
+
+    def effect_options(self) -> list[str]:
+        """Return the options that say what the faults do."""
+        parts = []
+        if self.fault_ports:
+            parts += ["--fault-ports", ",".join(self.fault_ports)]
+        if self.lose_unsynced and (self.unsynced_loss == "all" or self.has_power_faults):
+            parts += ["--lose-unsynced"]
+        if self.loses_power and self.unsynced_loss != "all":
+            parts += ["--unsynced-loss", self.unsynced_loss]
+        if self.loses_power and self.file_system != "posix":
+            parts += ["--file-system", self.file_system]
+        return parts
 
     def command_options(self, faults: Sequence[str], out: Path) -> list[str]:
         """Return this run's options other than its name and seed. ``faults`` are those that select the schedule."""
@@ -417,14 +452,7 @@ class Params(BaseModel):
         parts += faults
         if self.shape.parts:
             parts += ["--shape", format_parts(self.shape.parts, ",")]
-        if self.fault_ports:
-            parts += ["--fault-ports", ",".join(self.fault_ports)]
-        if self.lose_unsynced and (self.unsynced_loss == "all" or self.has_power_faults):
-            parts += ["--lose-unsynced"]
-        if self.loses_power and self.unsynced_loss != "all":
-            parts += ["--unsynced-loss", self.unsynced_loss]
-        if self.loses_power and self.file_system != "posix":
-            parts += ["--file-system", self.file_system]
+        parts += self.effect_options()
         if self.trace:
             parts += ["--trace"]
         return [*parts, *self.subject.node_options, *self._out_option(out)]

@@ -30,6 +30,18 @@ ADD_KILLS = "to choose the kills yourself, use --faults kill,crash-images"
 
 NOT_REPEATED = frozenset({"--seeds", "--minutes", "--scheduler", "--json", "--junit", "--markdown"})
 
+FAULT_OPTIONS = frozenset(
+    {
+        "--faults",
+        "--targets",
+        "--fault-duration",
+        "--fault-ports",
+        "--lose-unsynced",
+        "--unsynced-loss",
+        "--file-system",
+    }
+)
+
 
 def split_names(text: str) -> tuple[str, ...]:
     return tuple(filter(None, map(str.strip, text.split(","))))
@@ -202,6 +214,17 @@ def campaign_command(context: typer.Context, seeds: range) -> str:
     """Return the command that runs ``seeds`` with the options of the running command, except those for its output."""
     options = given_arguments(context, without=NOT_REPEATED)
     return shlex.join(["telegraft", "harness", "run", "--seeds", f"{seeds[0]}..{seeds[-1]}", *options])
+
+
+def search_command(context: typer.Context, params: Params | None) -> str:
+    """Return the running command with the faults of ``params``, or as it is for None, without options for output."""
+    without = NOT_REPEATED - {"--minutes"}
+    options = given_arguments(context, without=without | FAULT_OPTIONS if params else without)
+    if params:
+        options += [*params.drawing_options(), *params.effect_options()]
+        if params.image_faults and "--nodes" not in options:  # those have another default
+            options += ["--nodes", str(params.nodes)]
+    return shlex.join(["telegraft", "harness", "run", *options])
 
 
 def schedule_command(params: Params, schedule: Path, seeds: str) -> str:

@@ -43,7 +43,6 @@ from telegraft.harness.cluster.topology import node_label
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.harness.faults.families.adapter_fault import AdapterFamily
 from telegraft.harness.faults.families.kill import PowerCut
-from telegraft.harness.faults.families.start_errors import StartErrors
 from telegraft.harness.faults.family import Family, FaultPlan, Target
 from telegraft.harness.faults.nemesis import POLL_S, RECOVERED_OPERATIONS, Nemesis
 from telegraft.harness.faults.schedule import Schedule
@@ -111,6 +110,16 @@ NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 C = TypeVar("C", bound=SupervisedCluster[Any])
 
 
+class TimeLimits(NamedTuple):
+    """What a campaign allows a run."""
+
+    deadline: float = math.inf  # the Unix time at which it interrupts the run
+    faults_s: float = math.inf  # the longest time of its faults, if it has neither tiers nor crash images
+
+
+NO_LIMITS = TimeLimits()
+
+
 class Workload(Protocol):
     """The clients that run while faults are injected."""
 
@@ -154,12 +163,12 @@ class Run(ABC, Generic[C]):
         self.crashes: list[NodeCrashed] = []
         self.restarts = RestartCheck(recorder.replies_by_node, self.enter)
         self.liveness = ""
-        self.has_run_out_of_time = False  # its faults ended early, to meet ``deadline``
+        self.has_run_out_of_time = False  # its faults ended early, to meet ``limits``
         self.interrupted = False
         self.obstacle = ""  # why the run is waiting, if it is
         self.resources = ExitStack()  # closed after the report
         self.duration_s = 0.0
-        self.deadline = math.inf  # see ``one_run.run``
+        self.limits = NO_LIMITS
         self.is_replay = False
         self.machine = LoadMonitor(self.processes)
         self.rate = RateMonitor(params.clients * params.rate_per_client * params.shape.mean_rate_factor)
@@ -266,14 +275,7 @@ class Run(ABC, Generic[C]):
 
     def supports(self, family: Family) -> bool:
         """Return whether faults of this family could be requested for this cluster."""
-        topology = self.params.topology
-        nodes = max(map(len, topology.members.values())) if family.exclusive else topology.size
-        if family.requires == "load":
-            return self.params.subject.has_load
-        if family.requires == "images":
-            has_suitable_size = nodes == 1 or not isinstance(family, StartErrors)
-            return has_suitable_size and self.params.subject.has_adapter and not topology.tiers
-        return nodes >= family.min_nodes
+        return not self.params.obstacle_to(family)
 
     @property
     def _traced_disks(self) -> dict[int, TracedDisk]:
@@ -328,6 +330,9 @@ class Run(ABC, Generic[C]):
                     self._note_crash(failure)
 
     def _note_failure(self, error: BaseException) -> None:
+        if isinstance(error.__cause__, FaultUnsupported):  # a node whose tracer cannot start
+            self.add_doubt(doubts.FaultNotSupported(detail=as_message(error)))
+            return
         for expected, doubt in EXPECTED_FAILURES.items():
             if isinstance(error, expected):
                 self.add_doubt(doubt(detail=as_message(error)))

@@ -58,7 +58,7 @@ from telegraft.harness.systems.client_log import logging_to
 from telegraft.harness.systems.system import Site, System
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings
-from telegraft.harness.verdict.hints import FurtherSearch, TryCrashImages, TryDoubleRequest
+from telegraft.harness.verdict.hints import FurtherSearch, TimeEnded, TryCrashImages, TryDoubleRequest
 from telegraft.harness.verdict.merge import Comment, merge
 from telegraft.harness.verdict.result_keys import Example, SystemDescription, SystemKeys
 from telegraft.harness.verdict.warnings import AboutHistory
@@ -87,7 +87,11 @@ NEED_TRACER = ("lose_unsynced", "lose_power", "aim_kills", "delay_syncs", "fail_
 """The ``cluster_options`` with which the faults themselves trace the nodes."""
 
 CLOSING_S = 20.0
-"""The time that a run needs after its faults: for the recovery, the final reads and the check."""
+CLUSTER_CLOSING_S = 5.0
+"""The time for the recovery, the final reads and the check, with tiers and without."""
+
+CLOSING_PATIENCES = 3
+"""A system that does not recover is waited for, restarted, and waited for again."""
 
 BACKLOG_SHARE = 0.2
 """The most of its remaining time that a run sets aside to wait for missing adds."""
@@ -298,7 +302,8 @@ class SystemRun(Run[SystemCluster]):
             await super().inject_faults(cluster, observer)
         if limit.cancelled_caught:
             self.has_run_out_of_time = not self._check_context.has_ended_faults
-            self.display.expect_delay(CLOSING_S)  # a busy machine may need longer, and only the verdict is missing
+        if self.limits.deadline < math.inf:  # only the verdict is missing, and a system that does not recover needs one
+            self.display.expect_delay(CLOSING_S + CLOSING_PATIENCES * self.system.patience_s)
         for check in self._run_checks:
             await check.after_faults()
 
@@ -317,15 +322,15 @@ class SystemRun(Run[SystemCluster]):
             context.end_faults = lambda: None
 
     def _time_for_faults_s(self) -> float:
-        """A schedule for tiers waits for their restarts, so a campaign cannot foresee its length.
+        """A schedule waits for restarts and for a busy machine, so a campaign cannot foresee its length.
 
         A run that is canceled has no final reads, and so shows no lost write. It had better leave out some faults.
         """
-        if not self.params.tiers or self.params.schedule is not None:
+        if self.params.schedule is not None or self.params.image_faults:
             return math.inf
-        left_s = max(self.deadline - time.time() - CLOSING_S, 0)
+        left_s = max(self.limits.deadline - time.time() - (CLOSING_S if self.params.tiers else CLUSTER_CLOSING_S), 0)
         backlog_s = min(self.system.patience_s, BACKLOG_SHARE * left_s) if self.system.workload().settle_s else 0
-        return left_s - backlog_s
+        return min(left_s - backlog_s, math.inf if self.params.tiers else self.limits.faults_s)
 
     async def _call_fault_method(self, cluster: SystemCluster, method: str, node: int, poll: bool) -> Any:
         """Call a method of an ``AdapterFault``; with ``poll``, until it returns true. Raises ``FaultMissed``."""
@@ -603,6 +608,8 @@ class SystemRun(Run[SystemCluster]):
             findings.fault_notes.append(self._promotion_note)
             findings.leader_changes = self._scheduled_leader_changes  # later ones do not show that a fault worked
         findings.hints += self._further_searches()
+        if self.has_run_out_of_time:
+            findings.hints.append(TimeEnded())
         findings.leader_problem = self._leader_problem() if findings.operations else ""
 
         findings.system_keys = self._system_keys()

@@ -61,7 +61,7 @@ class TiersUnused(Doubt, code="tiers-unused"):
 
 
 class NodeUnusable(Doubt, code="node-unusable"):
-    """A node, its proxy or its tracer did not start."""
+    """A node or its proxy did not start."""
 
     detail: Detail
 

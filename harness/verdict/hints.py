@@ -164,6 +164,12 @@ class SearchEndedEarly(Hint, code="search-ended-early"):
     template = "The search ended at its first finding, so there may be further bugs."
 
 
+class TimeEnded(Hint, code="time-ended"):
+    """The run ended its faults early, to meet the ``--minutes`` of its campaign."""
+
+    template = "The campaign's time ended, so the run left out its last faults."
+
+
 class TryAgain(Hint, code="try-again"):
     """Another seed or a longer run may observe the missing event. This is only the ``advice`` of ``too-few``."""
 

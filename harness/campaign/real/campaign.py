@@ -25,7 +25,6 @@ from importlib import metadata
 from pathlib import Path
 from typing import get_args
 
-import msgspec
 import typer
 from msgspec.structs import replace
 
@@ -34,7 +33,6 @@ from linearizability.shared_output.html_document import sentence
 from linearizability.verdict import Verdict
 from telegraft.harness.campaign.campaign_verdict import (
     FIX_AND_RUN_AGAIN,
-    BaseSummary,
     FailedSeed,
     SeedWithoutResult,
     run_seeds,
@@ -43,16 +41,19 @@ from telegraft.harness.campaign.processes import NoResult, Notice, Results, Runn
 from telegraft.harness.campaign.real.crash_findings import Kind, add_findings
 from telegraft.harness.campaign.real.pace import Pace
 from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
-from telegraft.harness.campaign.real.run_warnings import RunWarning, add_warnings
+from telegraft.harness.campaign.real.run_warnings import add_warnings
 from telegraft.harness.campaign.real.shrink import RunShrinker, faults_of
+from telegraft.harness.campaign.real.summary import Reproduction, Summary
+from telegraft.harness.campaign.real.survey import Survey
 from telegraft.harness.campaign.real.suspects import read_timeline, suspects
 from telegraft.harness.campaign.real.unknown_seeds import cause_of, without_numbers
 from telegraft.harness.campaign.shrink import INTERRUPTED
 from telegraft.harness.cluster.tracer.messages import CrashState
 from telegraft.harness.faults.families.double_request import DoubleRequest
 from telegraft.harness.faults.ledger import OUTCOMES
-from telegraft.harness.message import Message, as_message, beginning_with, joined
+from telegraft.harness.message import Message, as_message, beginning_with, joined, prefixed
 from telegraft.harness.params.base import Params
+from telegraft.harness.params.defaults import RUNS
 from telegraft.harness.report import page as run_page
 from telegraft.harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
 from telegraft.harness.report.scope import Scope, add_crash_images, faults_left_out, has_history, scope_of_checks
@@ -67,8 +68,7 @@ from telegraft.harness.saved_runs.run_folder import (
     update_symlink,
 )
 from telegraft.harness.saved_runs.saved_verdict import ReportError
-from telegraft.harness.verdict import start_faults
-from telegraft.harness.verdict.counts import crashes, operation_totals, with_outcomes
+from telegraft.harness.verdict.counts import operation_totals
 from telegraft.harness.verdict.hints import (
     DoublingSuspected,
     FaultsEndedEarly,
@@ -81,7 +81,7 @@ from telegraft.harness.verdict.hints import (
     TryDoubleRequest,
 )
 from telegraft.harness.verdict.remarks import HARNESS_RUN, NO_COMMAND, Command
-from telegraft.harness.verdict.result import Result, without_images
+from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import CrashOutcome, StartFaults
 from telegraft.harness.verdict.violations import CrashImage
 from telegraft.impl.cli.portable_paths import portable
@@ -98,100 +98,11 @@ RETEST_SEEDS = "1..20"
 RESERVED_SHARE = 1 / 3
 """The most time that a search leaves for shrinking, and shrinking for the fresh runs."""
 
+INCOMPLETE = "incomplete"
+"""Stands for the verdict of a run in ``Summary.incomplete``."""
+
 RUNS_KEPT = 20
 """Of the valid runs, and of the runs with each kind of violation. Only the first of each kind keeps its nodes' data."""
-
-
-class Reproduction(msgspec.Struct, kw_only=True):
-    """The smallest run that shows a violation. It recurred in ``reproduced`` of ``runs`` fresh runs."""
-
-    seed: int
-    property: str
-    detail: str
-    faults: list[str]
-    original_faults: int
-    duration_s: float
-    options: dict[str, str]
-    shape: dict[str, float] = {}
-    trials: int = 0
-    reproduced: int = 0
-    runs: int = 0
-    shrinking: str = ""
-    folder: str
-    schedule: str
-    replay: str
-    retest: str = ""  # the command that tests a fix
-    shrink: str = ""  # the command that continues an unfinished shrinking
-    report: str = ""
-    control_failed: bool = False  # the run ended before its faults
-    contradiction: list[str] = []  # the calls of a failed control
-
-
-class Summary(BaseSummary, kw_only=True):
-    counterexample: Reproduction | None = None
-    system: str = ""
-    folders: dict[int, str] = msgspec.field(default_factory=dict)
-    """The run folders that are kept, by seed."""
-    fault_outcomes: dict[str, int] = msgspec.field(default_factory=Counter)
-    faults_not_tried: list[str] = msgspec.field(default_factory=list)
-    """The families that no run requested."""
-    unfinished: list[int] = msgspec.field(default_factory=list)
-    """The seeds among ``folders`` whose runs were canceled or died."""
-    warnings: list[str] = msgspec.field(default_factory=list)
-    """A sentence for each of ``coded_warnings``."""
-    coded_warnings: list[RunWarning] = msgspec.field(default_factory=list)
-    restarts: dict[str, int] = msgspec.field(default_factory=Counter)
-    """How often each node with ``restart`` exited by itself in the seeds' runs, by host name."""
-    unknown_control: list[str] = msgspec.field(default_factory=list)
-    """Of the first unknown run whose control has failed, a sentence about that and then the calls."""
-    crash_places: int = 0
-    """The places at which crash images were checked, summed over the runs."""
-    crash_places_left: int = 0
-    start_errors: int = 0
-    """The kinds of file calls that ``start-errors`` has failed, summed over the runs."""
-    start_errors_left: int = 0
-    crash_call_kinds: list[str] = msgspec.field(default_factory=list)
-    """The distinct file calls after which any run took an image."""
-    crash_nodes: int = 1
-    """The most nodes whose files were in one image."""
-    crash_rare_calls: list[str] = msgspec.field(default_factory=list)
-    """In a cluster, those of ``crash_call_kinds`` that were rare in any run."""
-    crash_missed_updates: int = 0
-    """In a cluster, the most acknowledged updates that one member missed in any run while it was down."""
-    crash_findings: list[ShownFinding] = msgspec.field(default_factory=list)
-    crash_method: list[str] = msgspec.field(default_factory=list)
-
-    @property
-    def has_crash_images(self) -> bool:
-        return bool(self.crash_places or self.crash_places_left or self.failed_calls)
-
-    @property
-    def failed_calls(self) -> StartFaults | None:
-        kinds = self.start_errors + self.start_errors_left
-        return StartFaults(kinds=kinds, injected=self.start_errors) if kinds else None
-
-    @property
-    def faults_tested(self) -> int:
-        return self.fault_outcomes.get("tested", self.faults)
-
-    def describe_survived(self) -> str:
-        return self._describe_images("") or super().describe_survived()
-
-    def _describe_images(self, left: str) -> str:
-        places = f"{crashes(self.crash_nodes)} at {plural(self.crash_places, 'place')}{left}"
-        parts = [places] if self.crash_places or left else []
-        if failed_calls := self.failed_calls:
-            parts.append(start_faults.errors(failed_calls))
-        text = " and ".join(parts)
-        if text and (kills := sum(without_images(self.faults_by_kind).values())):
-            text += f", beside {plural(kills, 'real kill')}"
-        return text
-
-    def describe_faults(self, started: str) -> str:
-        if self.has_crash_images:
-            left = f", {self.crash_places_left:,} left unchecked" if self.crash_places_left else ""
-            return self._describe_images(left)
-        return with_outcomes(started, self.fault_outcomes)
 
 
 @dataclass
@@ -207,6 +118,7 @@ class Campaign:
     report: bool = True
     is_remote: bool = False
     recorded: RunOutcome | None = None  # stands in for the run of the only seed
+    survey: Survey | None = None  # chooses the families of each seed, which otherwise are the same for all
 
 
 @dataclass
@@ -224,6 +136,8 @@ class CampaignRun:
     _kinds: Counter[str] = field(default_factory=Counter)
     _last_seed: int = 0
     _first: tuple[RunPlan, RunOutcome] | None = None
+    _smallest: RunOutcome | None = None  # the result of shrinking
+    _has_used_time: bool = False  # no further run fitted
     _not_checked: Sequence[str] = ()  # by a file's ``check``
     _scope: Scope = field(default_factory=Scope)  # of the runs' checks, without their faults
     _left_out: list[str] | None = None  # the faults of tiers that every run so far has left out
@@ -242,6 +156,7 @@ class CampaignRun:
         self._deadline = started + campaign.budget_s - WRAP_UP_S
         params = campaign.params_of(campaign.seeds[0])
         self._name = params.name
+        self._first_faults = params.faults
         self.summary = summary = Summary(
             first_seed=campaign.seeds[0],
             bug=params.subject.bug,
@@ -259,13 +174,10 @@ class CampaignRun:
             summary.reason += f" (not checked: {'; '.join(self._not_checked)})"
         if summary.verdict is Verdict.VALID and self._left_out:
             summary.reason += f"; {self._describe_left_out(self._left_out)}"
-        if summary.verdict is Verdict.VALID and summary.has_crash_images:
-            covered = coverage(self._crash_total(params), has_history=self._has_history)
-            summary.reason += f"; summed over the runs, {covered}"
-        elif summary.verdict is Verdict.VALID and summary.faults_not_tried:
-            command = Command(None, has_schedule=params.schedule is not None)
-            summary.reason += f". {FaultsNotTried(families=summary.faults_not_tried).sentence(command)}"
-        summary.replay = campaign.command(range(campaign.seeds[0], max(self._last_seed, campaign.seeds[0]) + 1))
+        if campaign.survey:
+            summary.replay = campaign.survey.command(None)
+        else:
+            self._describe_single_search(params)
         self.folder.save_verdict(summary)
 
         if self._first:
@@ -274,8 +186,34 @@ class CampaignRun:
             with suppress(ValueError):  # a recorded run is elsewhere
                 target = Path(example.folder).relative_to(self.folder.path)
                 update_symlink(self.folder.path / COUNTEREXAMPLE, str(target))
+        if campaign.survey:
+            self._describe_survey(campaign.survey)
         summary.duration_s = self.clock() - started
         return summary
+
+    def _describe_survey(self, survey: Survey) -> None:
+        summary = self.summary
+        if self._first:
+            plan, outcome = self._first
+            seed = plan.params.seed
+            families = survey.blame(seed, (self._smallest or outcome).result)
+            if families:
+                summary.other_families = survey.other_commands(seed)
+            reason = beginning_with(summary.reason_summary, summary.reason)
+            faults = f"under {', '.join(families)}" if families else "without any fault"
+            summary.decide(summary.verdict, prefixed(f"{faults}: ", reason))
+        summary.families = survey.rows(has_ended_early=not self._has_used_time)
+
+    def _describe_single_search(self, params: Params) -> None:
+        campaign = self.campaign
+        summary = self.summary
+        if summary.verdict is Verdict.VALID and summary.has_crash_images:
+            covered = coverage(self._crash_total(), has_history=self._has_history)
+            summary.reason += f"; summed over the runs, {covered}"
+        elif summary.verdict is Verdict.VALID and summary.faults_not_tried:
+            command = Command(None, has_schedule=params.schedule is not None)
+            summary.reason += f". {FaultsNotTried(families=summary.faults_not_tried).sentence(command)}"
+        summary.replay = campaign.command(range(campaign.seeds[0], max(self._last_seed, campaign.seeds[0]) + 1))
 
     @property
     def _was_stopped_at_errors(self) -> bool:
@@ -295,9 +233,13 @@ class CampaignRun:
         scope = Scope()
         scope.add(self._scope)
         if summary.has_crash_images:
-            add_crash_images(scope, self._crash_total(params))
+            add_crash_images(scope, self._crash_total())
         else:
             scope.not_tried = faults_left_out(summary.faults_by_kind, summary.faults_not_tried)
+        if summary.families:
+            listed = {row.family for row in summary.families}
+            left_out = [name for name in summary.faults_not_tried if name not in listed]
+            scope.not_tried = [f"{', '.join(left_out)}, which a correct system need not survive"] if left_out else []
         lines = [f"warning: {text}" for text in warnings]
         lines += [self._doubled.sentence(command)] if self._doubled else []
         lines += [scope.line(), f"Next: {self._next_step(command)}."]
@@ -306,12 +248,12 @@ class CampaignRun:
             lines[-1] += f" {TryDoubleRequest.purpose}, {advice}."
         return lines
 
-    def _crash_total(self, params: Params) -> CrashOutcome:
+    def _crash_total(self) -> CrashOutcome:
         summary = self.summary
         places = summary.crash_places + summary.crash_places_left
         return CrashOutcome(
             nodes=summary.crash_nodes,
-            states=[state for state in params.crash_states if places and state not in self._states_left],
+            states=[state for state in get_args(CrashState) if places and state not in self._states_left],
             places=places,
             checked=summary.crash_places,
             unsteady=summary.crash_places_left,
@@ -325,6 +267,8 @@ class CampaignRun:
             return FIX_AND_RUN_AGAIN if self._was_stopped_at_errors else summary.remedy()
         if summary.verdict is Verdict.INVALID:
             return "read the counterexample below. After a fix, run the command in the row `test a fix`"
+        if summary.families:
+            return "to search further, use more --minutes"
         advice = "" if summary.has_crash_images else FaultsNotTried(families=summary.faults_not_tried).advice(command)
         return f"to find a missing fsync, {advice}" if advice else "to search further, run fresh seeds with --minutes"
 
@@ -347,20 +291,38 @@ class CampaignRun:
         deadline = time.time() + self._deadline - self.clock()
         for seed in campaign.seeds:
             try:
-                params = campaign.params_of(seed)
+                params = self._next_params(seed)
             except typer.BadParameter as error:
                 raise RunnerError(f"seed {seed} cannot be run: {error}") from None
-            plan = RunPlan(params, self.folder.path, campaign.report, campaign.is_remote, deadline=deadline)
-            reserved_s = min(campaign.shrink_s, campaign.budget_s * RESERVED_SHARE) if self._can_shrink else 0
-            if seed != campaign.seeds[0] and self.clock() + self.pace.longest_s(plan) + reserved_s > self._deadline:
+            if params is None:
+                self._has_used_time = True
                 return
+            plan = RunPlan(params, self.folder.path, campaign.report, campaign.is_remote, deadline=deadline)
+            if survey := campaign.survey:
+                plan = replace(plan, longest_faults_s=survey.longest_faults_s(params, self._deadline - self.clock()))
             yield plan
+
+    def _next_params(self, seed: int) -> Params | None:
+        campaign = self.campaign
+        reserved_s = min(campaign.shrink_s, campaign.budget_s * RESERVED_SHARE) if self._can_shrink else 0
+        left_s = self._deadline - self.clock() - reserved_s
+
+        def fits(params: Params, earlier_s: float) -> bool:
+            # Further crash images are worth their time only if they can be completed.
+            needed_s = earlier_s if params.image_faults else 0
+            return max(needed_s, self.pace.least_s(RunPlan(params, self.folder.path))) <= left_s
+
+        if campaign.survey:
+            return campaign.survey.choose(seed, self.clock(), self.pace.cores, fits)
+        params = campaign.params_of(seed)
+        is_first = seed == campaign.seeds[0]
+        return params if is_first or self.pace.longest_s(RunPlan(params, self.folder.path)) <= left_s else None
 
     def _run(self, plans: Iterable[RunPlan]) -> Results[RunPlan, RunOutcome]:
         with closing(self.runner(self.pace.watch(plans))) as results:
             for plan, result in results:
+                self.pace.add(plan, result)
                 if isinstance(result, RunOutcome):
-                    self.pace.add(plan, result)
                     with saving_evidence(result.folder):
                         result = result.unpack()
                     if plan.out != self.folder.path:
@@ -372,20 +334,28 @@ class CampaignRun:
         summary = self.summary
         seed = plan.params.seed
         self._last_seed = max(self._last_seed, seed)  # earlier seeds may still be running
+        survey = self.campaign.survey
+        excuse = survey.add(seed, outcome, self.clock()) if survey else ""
+        if excuse:
+            summary.incomplete.append(seed)
+        command = plan.params.replay_command(RUNS) if survey else self.campaign.command(range(seed, seed + 1))
         if isinstance(outcome, NoResult):
-            command = self.campaign.command(range(seed, seed + 1))
-            self._add_unknown(seed, as_message(outcome.reason), without_numbers(outcome.reason), command)
+            if not excuse:
+                self._add_unknown(seed, as_message(outcome.reason), without_numbers(outcome.reason), command)
             return False
 
         result = outcome.result
-        kind = next(iter(outcome.violations), result.verdict)
+        kind = INCOMPLETE if excuse else next(iter(outcome.violations), result.verdict)
         summary.count_work(result.faults, operation_totals(result.operations.values())["all"], outcome.cpu_s)
-        summary.faults_not_tried = [name for name in result.faults_not_tried if name not in summary.faults_by_kind]
+        not_tried = dict.fromkeys([*summary.faults_not_tried, *result.faults_not_tried])
+        summary.faults_not_tried = [name for name in not_tried if name not in summary.faults_by_kind]
         for name in OUTCOMES:
             summary.fault_outcomes[name] += result.fault_totals[name]
         left_out = [name for hint in result.coded_hints if isinstance(hint, FaultsLeftOut) for name in hint.faults]
-        self._left_out = [name for name in left_out if self._left_out is None or name in self._left_out]
-        self._scope.add(scope_of_checks(result))
+        if plan.params.faults == self._first_faults:  # other families leave out other things
+            self._left_out = [name for name in left_out if self._left_out is None or name in self._left_out]
+        if not excuse:
+            self._scope.add(scope_of_checks(result))
         if result.check:
             self._not_checked = result.check.not_checked
         self._add_warnings(seed, outcome)
@@ -397,7 +367,7 @@ class CampaignRun:
         self._kinds[kind] += 1
         has_new_finding = self._add_crash_images(seed, outcome)
         is_kept = self._kinds[kind] <= RUNS_KEPT or has_new_finding
-        replay = _replay_command(outcome.folder) if is_kept else self.campaign.command(range(seed, seed + 1))
+        replay = _replay_command(outcome.folder) if is_kept else command
         if kind == "unknown":
             reason = result.outlined(result.reason_for(HARNESS_RUN))
             self._add_unknown(seed, reason, cause_of(result), replay)
@@ -413,8 +383,10 @@ class CampaignRun:
 
         if is_kept:
             summary.folders[seed] = str(outcome.folder)
-        if kind == "valid" or (self._kinds[kind] > 1 and not has_new_finding):
+        if kind in ("valid", INCOMPLETE) or (self._kinds[kind] > 1 and not has_new_finding):
             _prune(outcome.folder, keep_files=is_kept)
+        if survey:
+            summary.families = survey.rows(has_ended_early=True)  # as they stay if this process is killed
         self.show(summary, f"{len(summary.without_result)} unknown")
 
         # A control has no faults, so other seeds would probably fail in the same way.
@@ -439,7 +411,8 @@ class CampaignRun:
             return False
         summary.crash_places += images.checked
         summary.crash_places_left += images.places - images.checked
-        self._states_left.update(state for state in get_args(CrashState) if state not in images.states)
+        if images.places:
+            self._states_left.update(state for state in get_args(CrashState) if state not in images.states)
         if kills := images.start_kills:
             self._start_kills.kinds += kills.kinds
             self._start_kills.injected += kills.injected
@@ -467,6 +440,8 @@ class CampaignRun:
         example.schedule = ""
         if campaign.recorded:
             example.retest = outcome.result.replay
+        elif campaign.survey:
+            example.retest = campaign.survey.command(campaign.survey.params_of_search(example.seed))
         elif campaign.budget_s < math.inf:  # its seeds have no end
             example.retest = self.summary.replay
         else:
@@ -480,6 +455,7 @@ class CampaignRun:
         # A trial must show the same anomaly, which an earlier one of another kind would hide.
         plan = replace(plan, params=plan.params.model_copy(update={"fail_fast": False}))
         plan = replace(plan, out=self.folder.path / "shrink", report=False, deadline=time.time() + left_s)
+        plan = replace(plan, longest_faults_s=math.inf)
         if plan.params.topology.tiers:  # only the saved schedule has the links that the run chose
             saved = load_schedule(outcome.folder, plan.params)
             plan = replace(plan, params=plan.params.with_schedule(saved.faults))
@@ -519,6 +495,7 @@ class CampaignRun:
                 problem = f" Shrinking stopped: {error}."
 
         example = _reproduction(shrinker.best.plan, shrinker.best.hits[0], shrinker.violation, len(faults_of(plan)))
+        self._smallest = shrinker.best.hits[0]
         example.trials = shrinker.trials
         example.reproduced = sum(fresh)
         example.runs = len(fresh)
@@ -538,6 +515,8 @@ class CampaignRun:
                 continue
             with suppress(NotARunFolder):  # it was canceled before it began
                 seed = load_params(path).seed
+                if seed in summary.incomplete:
+                    continue
                 if seed in unknown or summary.interrupted or not (summary.failures or self._is_ended_by_control):
                     summary.folders[seed] = str(path)
                     summary.unfinished.append(seed)

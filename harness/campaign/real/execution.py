@@ -53,7 +53,7 @@ def execute_campaign(
 ) -> int:
     """Run a campaign, print the verdict, and return the exit code. Raises ``BadParameter``."""
     params = campaign.params_of(campaign.seeds[0])
-    pace = Pace(jobs or usable_cores(), adapts=jobs is None and scheduler is None)
+    pace = Pace(jobs or usable_cores(), adapts=jobs is None and scheduler is None, is_mixed=bool(campaign.survey))
     if campaign.budget_s < (run_s := params.duration_s + OVERHEAD_S + WRAP_UP_S):
         message = f"a campaign of one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
         raise typer.BadParameter(message, param_hint="--minutes")

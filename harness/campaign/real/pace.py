@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from statistics import mean, median
 
+from telegraft.harness.campaign.processes import NoResult
 from telegraft.harness.campaign.real.processes import RunOutcome, RunPlan
 from telegraft.harness.faults.chain import longest_chain_s
 from telegraft.harness.faults.families.kill import REPEAT_S, longest_aiming_s
@@ -29,6 +30,12 @@ HEADROOM = 1.25
 CPU_SHARE = 0.65
 """The load up to which jobs are added. On a fuller machine, runs would stretch their faults and timeouts."""
 
+LEAST_FAULTS_S = 12.0
+"""A run that would have to end its faults sooner than this is not worth its start."""
+
+IMAGE_DURATIONS = 3
+"""A search of crash images has tried its first places after about this multiple of its duration."""
+
 MAX_JOBS = 8
 """Each job is a cluster with its own memory, so only the number of cores raises the number of jobs above this."""
 
@@ -36,20 +43,40 @@ MAX_JOBS = 8
 class Pace:
     """``jobs`` runs execute at a time. With ``adapts``, that is the number of cores, and more runs may share them."""
 
-    def __init__(self, jobs: int, *, adapts: bool = False) -> None:
+    def __init__(self, jobs: int, *, adapts: bool = False, is_mixed: bool = False) -> None:
+        self._is_mixed = is_mixed  # some runs take crash images, and others do not
         self._jobs = jobs
         self._adapts = adapts
         self._times: deque[float] = deque(maxlen=SAMPLES)  # relative to the planned time
         self._loads: deque[tuple[float, float]] = deque(maxlen=SAMPLES)  # the planned rate, and the cores used
         self._started: deque[float] = deque(maxlen=SAMPLES)  # the planned rates
+        self._overheads_s: deque[float] = deque([OVERHEAD_S], maxlen=SAMPLES)  # before and after the workload
+        self._busy_cores = 0  # one for each running search of crash images
+
+    @property
+    def cores(self) -> int:
+        return self._jobs
 
     def watch(self, plans: Iterable[RunPlan]) -> Iterator[RunPlan]:
         """Yield the plans, and note the rate of each as it starts."""
         for plan in plans:
-            self._started.append(_rate(plan))
+            if self._is_apart(plan):
+                self._busy_cores += 1
+            else:
+                self._started.append(_rate(plan))
             yield plan
 
-    def add(self, plan: RunPlan, outcome: RunOutcome) -> None:
+    def _is_apart(self, plan: RunPlan) -> bool:
+        """Crash images say nothing about the time and the load of other runs."""
+        return self._is_mixed and bool(plan.params.image_faults)
+
+    def add(self, plan: RunPlan, outcome: RunOutcome | NoResult) -> None:
+        if self._is_apart(plan):
+            self._busy_cores -= 1
+            return
+        if isinstance(outcome, NoResult):
+            return
+        self._overheads_s.append(outcome.elapsed_s - (outcome.result.duration_s or plan.params.duration_s))
         self._times.append(outcome.elapsed_s / _planned_s(plan))
         cores = outcome.cpu_s / _planned_s(plan)  # by elapsed time, a run would seem light when starved
         self._loads.append((_rate(plan), cores))
@@ -62,6 +89,15 @@ class Pace:
         aimed_s = _planned_s(plan) + _aiming_s(plan)  # the finished runs may have had no aimed kills
         return HEADROOM * max(measured_s, aimed_s) + _shape_overhead_s(plan)
 
+    def least_s(self, plan: RunPlan) -> float:
+        """Return the time in which a run gives some result. With ``--system``, it can end its faults early."""
+        params = plan.params
+        if params.image_faults:
+            return max(self._overheads_s) + IMAGE_DURATIONS * params.duration_s
+        if not params.subject.has_adapter or params.topology.tiers:
+            return self.longest_s(plan)
+        return max(self._overheads_s) + min(params.duration_s, LEAST_FAULTS_S)
+
     def jobs(self) -> int:
         """Return how many runs to execute at a time. Most of them wait for timers, and need a fraction of a core."""
         if not self._adapts or not self._loads:
@@ -72,10 +108,11 @@ class Pace:
         loads = [self._cores(rate) for rate in rates]
         if not any(loads):
             return self._jobs
+        free_cores = self._jobs - self._busy_cores
         fitting = 0
-        while fitting < MAX_JOBS and (fitting + 1) * mean(loads[: fitting + 1]) <= CPU_SHARE * self._jobs:
+        while fitting < MAX_JOBS and (fitting + 1) * mean(loads[: fitting + 1]) <= CPU_SHARE * free_cores:
             fitting += 1
-        return max(self._jobs, fitting)
+        return max(self._jobs, self._busy_cores + fitting)
 
     def _cores(self, rate: float) -> float:
         """Estimate the load of a run from the finished ones with the nearest rate."""

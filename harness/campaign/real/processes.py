@@ -29,13 +29,14 @@ from telegraft.harness.campaign.processes import (
     call_in_child,
     run_in_processes,
 )
+from telegraft.harness.campaign.real.incomplete_runs import is_short_of_time
 from telegraft.harness.cluster.reaper import adopt_orphans, kill_descendants
 from telegraft.harness.message import prefixed
 from telegraft.harness.one_run import run, run_class
 from telegraft.harness.params.base import Params
 from telegraft.harness.report.crash_findings import FOLDER
 from telegraft.harness.run.display import Display
-from telegraft.harness.run.phases import FAILURES_SHOWN_AFTER
+from telegraft.harness.run.phases import FAILURES_SHOWN_AFTER, TimeLimits
 from telegraft.harness.run.run_setup import enter_network
 from telegraft.harness.verdict.doubts import NeverSucceeded
 from telegraft.harness.verdict.remarks import HARNESS_RUN
@@ -57,7 +58,8 @@ class RunPlan(msgspec.Struct, frozen=True):
     report: bool = False
     is_remote: bool = False  # whether its files travel in the outcome
     attempt: int = 0  # distinguishes repetitions
-    deadline: float = math.inf  # the Unix time at which it is canceled, unless it waits for missing adds
+    deadline: float = math.inf  # the Unix time at which it is canceled, unless its faults are over
+    longest_faults_s: float = math.inf  # after this time, it leaves out its remaining faults
 
 
 class RunOutcome(msgspec.Struct, frozen=True):
@@ -90,6 +92,10 @@ class RunOutcome(msgspec.Struct, frozen=True):
 
 class NeverWorked(NoResult, frozen=True):
     """A canceled run in which an operation had only failed, so that more time would not have helped."""
+
+
+class OutOfTime(NoResult, frozen=True):
+    """A run that was canceled at its deadline, and had shown nothing suspicious."""
 
 
 def run_plans(
@@ -135,9 +141,12 @@ def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
         result, _, _ = call_in_child(execute, "the run", max(timeout_s, 0), [caller], STOP_GRACE_S, extensions)
     kill_descendants()
     if isinstance(result, NoResult):
-        is_late = time.time() >= plan.deadline and not isinstance(result, NeverWorked)
-        late = NoResult(f"it was canceled at the time limit; use a shorter --duration or more time ({result.reason})")
-        return late if is_late else result
+        if isinstance(result, NeverWorked):
+            return result
+        if time.time() < plan.deadline:
+            return NoResult(result.reason)
+        reason = f"it was canceled at the time limit; use a shorter --duration or more time ({result.reason})"
+        return replace(result, reason=reason)
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return replace(result, cpu_s=usage.ru_utime + usage.ru_stime)
 
@@ -146,8 +155,9 @@ def _execute(plan: RunPlan, display: Display) -> RunOutcome | NoResult:
     started = time.monotonic()
     enter_network(plan.params)
     kind = run_class(plan.params)
+    limits = TimeLimits(plan.deadline, plan.longest_faults_s)
     try:
-        done = trio.run(partial(run, plan.params, plan.out, display, kind, report=plan.report, deadline=plan.deadline))
+        done = trio.run(partial(run, plan.params, plan.out, display, kind, report=plan.report, limits=limits))
     except OSError as error:
         return NoResult(f"the run cannot be recorded: {error.strerror or error}")
     if done.interrupted and done.result.verdict != "invalid":
@@ -155,7 +165,8 @@ def _execute(plan: RunPlan, display: Display) -> RunOutcome | NoResult:
             if isinstance(doubt, NeverSucceeded) and doubt.calls >= FAILURES_SHOWN_AFTER:
                 return NeverWorked(doubt.message(HARNESS_RUN))
         reason = done.result.outlined(done.result.reason_for(HARNESS_RUN))
-        return NoResult(prefixed(f"after {time.monotonic() - started:.0f} s, ", reason))
+        kind_of_end = OutOfTime if is_short_of_time(done.result) else NoResult
+        return kind_of_end(prefixed(f"after {time.monotonic() - started:.0f} s, ", reason))
     folder = done.folder.path
     files = {}
     images = b""

@@ -13,7 +13,8 @@ from linearizability.shared_output.html_document import note, section, sentence,
 from telegraft.harness.campaign import report
 from telegraft.harness.campaign.campaign_verdict import SeedWithoutResult, load_summary
 from telegraft.harness.campaign.console import failure_lines, labeled, total_lines
-from telegraft.harness.campaign.real.campaign import Reproduction, Summary
+from telegraft.harness.campaign.real.family_table import table_html, table_lines
+from telegraft.harness.campaign.real.summary import Reproduction, Summary
 from telegraft.harness.campaign.real.unknown_seeds import grouped
 from telegraft.harness.params.shape import format_parts
 from telegraft.harness.report.crash_findings import covered_lines, finding_lines, wrapped
@@ -23,6 +24,8 @@ from telegraft.harness.verdict.result_keys import CrashOutcome
 from telegraft.impl.cli.portable_paths import portable
 
 TIMES = "Times are those of the history. Planned times omit the nodes' start, and delays from load or slow recovery."
+
+NO_SUCH_PROMISE = "If your system does not promise to survive that, these commands try the other families:"
 
 COPYABLE = {
     "schedule": "Schedule file",
@@ -50,7 +53,9 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
     explained = {seed for finding in summary.crash_findings for seed in finding.seeds}
     if any(failure.seed not in explained for failure in summary.failures):
         yield from failure_lines(summary)
-    if covered := covered_lines(_covered_calls(summary)):
+    if summary.other_families:
+        yield from (NO_SUCH_PROMISE, *(f"  {command}" for command in summary.other_families), "")
+    if not summary.families and (covered := covered_lines(_covered_calls(summary))):
         yield from (*map(wrapped, covered), "")
     for seeds, lost in _unknown_by_reason(summary):
         yield f"unknown: {seeds}: {lost.reason}\n  replay: {lost.replay}\n"
@@ -59,7 +64,9 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
     for seed in summary.unfinished:
         yield f"Seed {seed} did not finish. Its logs are in {portable(summary.folders[seed])}/nodes\n"
     unknown = len(summary.without_result)
-    verdicts = f"{summary.seeds - summary.failed - unknown:,} valid, {summary.failed:,} invalid, {unknown} unknown"
+    verdicts = f"{summary.passed:,} valid, {summary.failed:,} invalid, {unknown} unknown"
+    if summary.incomplete:
+        verdicts += f", {len(summary.incomplete)} incomplete"
     rows = {
         "seeds": f"{summary.seeds:,} from {summary.first_seed}: {verdicts}",
         "faults": summary.describe_faults(f"{summary.faults:,}"),
@@ -68,6 +75,8 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
         "time": f"{summary.duration_s:,.0f} s",
     }
     yield from total_lines(summary, rows, report=report)
+    if summary.families:
+        yield from ("", *table_lines(summary.families))
 
 
 def _covered_calls(summary: Summary) -> CrashOutcome | None:
@@ -136,6 +145,12 @@ def write_report(folder: Path) -> Path:
             if text := getattr(example, name):
                 body += f"<h3>{label}</h3>{sections.copyable('', name, portable(text))}"
         html += section("reproduction", "Counterexample", body)
+
+    if summary.families:
+        commands = (sections.copyable("", f"other-{n}", command) for n, command in enumerate(summary.other_families))
+        others = f"<p>{NO_SUCH_PROMISE}</p>{''.join(commands)}" if summary.other_families else ""
+        families = section("families", "Families", table_html(summary.families) + others)
+        html = html + families if summary.failures else families + html
 
     if lost := summary.without_result:
         body = "".join(

@@ -18,8 +18,13 @@ from telegraft.harness.verdict.result_keys import SystemKeys
 
 class RefusedCalls(Check):
     def judge(self, history: HistoryCheck) -> Found:
+        if self.run.cluster is None:
+            return
+        if not self.run.recorder.operations_succeeded and history.verdict != "invalid":
+            yield from self._refusals_at_start()
+
         # A system that is tested with kills must survive any exit. In other runs, it may keep its data in memory.
-        if self.run.cluster is None or self.params.kills_nodes or self.params.crash_states:
+        if self.params.kills_nodes or self.params.crash_states:
             return
         for node in self.cluster.nodes.values():
             if node.refusal_before_exit:
@@ -27,6 +32,12 @@ class RefusedCalls(Check):
                     f"{node.label} exited after {node.refusal_before_exit}, and may have lost its data", ADVICE
                 )
                 yield Excuse(FaultNotSupported(detail=detail), never=NEVER_LOSSES)
+
+    def _refusals_at_start(self) -> Found:
+        for node in self.cluster.nodes.values():
+            if node.refusal_before_exit:
+                yield FaultNotSupported(detail=joined(f"{node.label} exited after {node.refusal_before_exit}", ADVICE))
+                return
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
         # A wrapper or a master process may outlive the process that needed the call.

@@ -23,6 +23,7 @@ from telegraft.harness.cluster.tracer.messages import (
 )
 from telegraft.harness.crash_images.check import CrashImages
 from telegraft.harness.run.machine_load import LoadMonitor
+from telegraft.harness.run.phases import NO_LIMITS
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.workloads.workload import Request
 
@@ -229,7 +230,7 @@ def after_workload(check, folder):
     system = check.system
     check.context.workload = system.workload()
     check.context.has_read_everything = True
-    vars(check.run).update(time_scale=system.time_scale, check_deadline_s=60, deadline=math.inf)
+    vars(check.run).update(time_scale=system.time_scale, check_deadline_s=60, limits=NO_LIMITS)
     check.run.machine = LoadMonitor(tuple)
     check.run.display = SimpleNamespace(expect_delay=lambda delay_s: None)
     check.run.folder = SimpleNamespace(path=folder, history=folder / "history.jsonl")

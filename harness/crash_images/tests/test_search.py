@@ -15,6 +15,7 @@ from telegraft.harness.crash_images import check as crash_images
 from telegraft.harness.crash_images.grouping import anomaly_of
 from telegraft.harness.crash_images.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Store, prepared, take
 from telegraft.harness.run.options import check_faults
+from telegraft.harness.run.phases import TimeLimits
 from telegraft.harness.run.system_params import SystemParams
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import MIN_SUCCEEDED
@@ -302,7 +303,7 @@ async def test_time_limit_grows_on_a_busy_machine_within_that_of_a_campaign(
     monkeypatch.setattr(crash_images, "save_image", lambda *arguments: "")
     slow = [take(str(n), kill=Files(trouble="unhealthy", for_s=PATIENCE_S - 1, loads_s=n / 1000)) for n in range(12)]
     check = prepared(tmp_path, slow)
-    check.run.deadline = time.time() + left_s
+    check.run.limits = TimeLimits(time.time() + left_s)
     await check.before_faults()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(check.run.machine.watch)

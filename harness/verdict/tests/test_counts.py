@@ -7,8 +7,8 @@ import pytest
 from rich.console import Console
 
 from telegraft.harness.campaign import report as campaign_report
-from telegraft.harness.campaign.real.campaign import Summary
 from telegraft.harness.campaign.real.report import detail_lines
+from telegraft.harness.campaign.real.summary import Summary
 from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import History
 from telegraft.harness.report.tests.records import show, verdict_record

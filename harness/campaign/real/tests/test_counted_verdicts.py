@@ -23,7 +23,7 @@ def supervised(monkeypatch, tmp_path):
     monkeypatch.setattr(processes, "call_in_child", lambda function, *arguments: (function(), 0, 0.0))
 
     def supervise(keys, *, interrupted=False, deadline=math.inf):
-        async def run(params, out, display, kind, *, report, deadline):
+        async def run(params, out, display, kind, *, report, limits):
             display.expect_delay(WAIT_S)
             result = saved_result({"reason": "why", **keys})
             return SimpleNamespace(folder=SimpleNamespace(path=tmp_path), result=result, interrupted=interrupted)

@@ -11,6 +11,7 @@ from telegraft.harness.campaign.real.report import detail_lines, write_report
 from telegraft.harness.campaign.real.shrink import faults_of
 from telegraft.harness.campaign.real.tests import fake_system
 from telegraft.harness.campaign.real.tests.fake_system import STRETCH, FakeSystem, params_of
+from telegraft.harness.saved_runs.tests.saved_results import saved_result
 
 SEED = range(1, 2)
 FAULTS = faults_of(RunPlan(params_of(1), Path()))
@@ -196,7 +197,9 @@ def test_the_report_shows_the_counterexample_as_text(tmp_path):
 def test_light_runs_share_a_core_unless_the_jobs_were_given(cpu_s, adapts, jobs):
     pace = Pace(2, adapts=adapts)
     assert pace.jobs() == 2
-    pace.add(RunPlan(params_of(1), Path()), RunOutcome(Path(), {}, elapsed_s=100, cpu_s=cpu_s))
+    pace.add(
+        RunPlan(params_of(1), Path()), RunOutcome(Path(), saved_result(verdict="valid"), elapsed_s=100, cpu_s=cpu_s)
+    )
     assert pace.jobs() == jobs
 
 

@@ -54,7 +54,7 @@ class WrongRoute(small_system.SmallStore):
 def test_the_repeat_command_runs_the_same_seeds_with_the_same_options(campaign_of, tmp_path, options):
     (schedule := tmp_path / "my faults.json").write_text('[{"family": "kill"}]')
     words = [word.format(schedule=schedule) for word in options.split()]
-    first = campaign_of("--minutes", "5", "--system", STORE, *words)
+    first = campaign_of("--seeds", "5..50", "--system", STORE, *words)
     second = campaign_of(*shlex.split(first.command(first.seeds[:3]))[3:])
     seed = first.seeds[2]
     assert (second.seeds, second.params_of(seed)) == (first.seeds[:3], first.params_of(seed))

@@ -35,3 +35,12 @@ def test_a_node_that_runs_but_never_serves_gets_a_note(has_served):
         check.run.recorder.invoke(0, "read", {})
         check.run.recorder.complete(0, "ok", {"node": 1})
     assert [REFUSAL in note for note in merged(check, VALID).fault_notes] == ([] if has_served else [True])
+
+
+@pytest.mark.parametrize(("has_served", "expected"), [(False, "unknown fault-unsupported"), (True, "valid")])
+def test_a_node_that_dies_of_a_refusal_before_any_operation_does_not_support_the_fault(has_served, expected):
+    check = refused(has_exited=True, faults=("power-loss",))
+    if has_served:
+        check.run.recorder.invoke(0, "read", {})
+        check.run.recorder.complete(0, "ok", {"node": 1})
+    assert outcome(check, VALID) == expected

@@ -19,6 +19,7 @@ from telegraft.harness.report.tests.fixtures import History
 from telegraft.harness.report.tests.records import verdict_record
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.failed_restarts import RestartCheck
+from telegraft.harness.run.phases import NO_LIMITS
 from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.system import NotDone, Site
 from telegraft.harness.systems.tests.table_system import Table
@@ -88,7 +89,7 @@ def crashed(tmp_path, monkeypatch):
         record(check, tmp_path)
         run = check.run
         run.restarts = RestartCheck(run.recorder.replies_by_node, run.enter)
-        vars(run).update(liveness="no progress", deadline=math.inf, display=Display())
+        vars(run).update(liveness="no progress", limits=NO_LIMITS, display=Display())
         run.excused_from_restarting = lambda cluster: set()
 
         for number, node in system.nodes.items():

@@ -1,0 +1,205 @@
+"""Divides the time of ``--minutes`` among the searches of ``searches.py``, and adds up their results by family.
+
+The searches get their first runs in order. After that, the one that is furthest behind its share is next.
+A search of crash images keeps a core busy for minutes, whereas other runs mostly wait. So such searches get at most
+half of the cores.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from typing import get_args
+
+from msgspec.structs import replace
+
+from telegraft.harness.campaign.processes import NoResult
+from telegraft.harness.campaign.real.family_table import FamilyResult, Outcome
+from telegraft.harness.campaign.real.incomplete_runs import NO_EFFECT, TIME_ENDED, why_incomplete
+from telegraft.harness.campaign.real.processes import OutOfTime, RunOutcome
+from telegraft.harness.campaign.real.searches import Search
+from telegraft.harness.params.base import Params
+from telegraft.harness.verdict.doubts import FaultsMissed
+from telegraft.harness.verdict.result import Result
+
+FIRST_RUN_SHARE = 0.2
+FIRST_RUN_DURATIONS = 1.5
+"""While a search is waiting, a run's faults get this share of the remaining time, or this multiple of their own."""
+
+NO_TIME = "no time was left"
+ENDED_EARLY = "the campaign ended early"
+ONLY_BESIDE_VIOLATION = "tried only in the invalid run, which does not need it"
+
+
+@dataclass(frozen=True)
+class _Turn:
+    search: Search
+    began_s: float
+
+
+class Survey:
+    """``params_of(params, seed, is_plain)`` draws a run, and ``command(params)`` gives the campaign with such runs.
+
+    ``command(None)`` repeats the survey.
+    """
+
+    def __init__(
+        self,
+        searches: Sequence[Search],
+        params_of: Callable[[Params, int, bool], Params],
+        command: Callable[[Params | None], str],
+    ) -> None:
+        self._params_of = params_of
+        self.command = command
+        self._searches = [search for search in searches if not search.obstacle]
+        self._turns: dict[int, _Turn] = {}  # by seed
+        self._running: set[int] = set()
+        self._spent_s: dict[Search, float] = defaultdict(float)  # of the runs that have ended
+        self._longest_s: dict[Search, float] = {}
+
+        self._rows = {name: FamilyResult(name) for search in searches for name in search.rows}
+        self._obstacles = {
+            name: why for search in searches for name in search.rows if (why := search.obstacle_of(name))
+        }
+        self._blamed: dict[int, list[str]] = {}  # by invalid seed
+
+    # --- the next run ---
+
+    def choose(self, seed: int, now_s: float, cores: int, fits: Callable[[Params, float], bool]) -> Params | None:
+        """Return the next run that ``fits``, which is also given the time of the search's longest run so far."""
+        for search in self._candidates(now_s, cores):
+            is_first = not self._turns_of(search)
+            # Large values and many keys slow down each start, and the search starts the nodes hundreds of times.
+            params = self._params_of(search.params, seed, search.has_images and is_first)
+            if not self._turns or fits(params, self._longest_s.get(search, 0.0)):
+                self._turns[seed] = _Turn(search, now_s)
+                self._running.add(seed)
+                return params
+        return None
+
+    def longest_faults_s(self, params: Params, left_s: float) -> float:
+        """A busy machine stretches a run several times. That must not keep other searches from their first run."""
+        if all(map(self._turns_of, self._searches)):
+            return math.inf
+        return max(FIRST_RUN_SHARE * left_s, FIRST_RUN_DURATIONS * params.duration_s)
+
+    def _turns_of(self, search: Search) -> list[int]:
+        return [seed for seed, turn in self._turns.items() if turn.search is search]
+
+    def _candidates(self, now_s: float, cores: int) -> list[Search]:
+        busy_cores = sum(self._turns[seed].search.has_images for seed in self._running)
+        has_room = busy_cores < max(1, cores // 2)
+
+        def rank(search: Search) -> tuple[bool, bool, float]:
+            turns = self._turns_of(search)
+            running = (self._turns[seed] for seed in turns if seed in self._running)
+            running_s = sum(max(now_s - turn.began_s, search.params.duration_s) for turn in running)
+            would_block = search.has_images and cores == 1 and not turns
+            if len(turns) < search.first_runs:
+                return False, would_block, 0.0
+            return True, False, (self._spent_s[search] + running_s) / search.share
+
+        return sorted((search for search in self._searches if has_room or not search.has_images), key=rank)
+
+    # --- results ---
+
+    def add(self, seed: int, outcome: RunOutcome | NoResult, now_s: float) -> str:
+        """Count a run. If it is unknown without casting doubt on the system, return why."""
+        search = self._turns[seed].search
+        self._running.discard(seed)
+        elapsed_s = now_s - self._turns[seed].began_s
+        self._spent_s[search] += elapsed_s
+        self._longest_s[search] = max(elapsed_s, self._longest_s.get(search, 0.0))
+
+        if isinstance(outcome, OutOfTime):
+            return TIME_ENDED
+        if isinstance(outcome, NoResult):
+            self._mark(search.rows, "unknown")
+            return ""
+
+        result = outcome.result
+        excuse = why_incomplete(result) if result.verdict == "unknown" else ""
+        if search.is_default and excuse != TIME_ENDED:  # every system must be able to take these
+            excuse = ""
+        if excuse in ("", TIME_ENDED, NO_EFFECT):
+            self._count(search, result)
+
+        if result.verdict == "invalid":
+            self.blame(seed, result)
+        elif result.verdict == "unknown" and not excuse:
+            self._mark(_in_doubt(search, result), "unknown")
+        else:
+            self._mark([name for name in search.rows if self._rows[name].tried], "valid")
+        if excuse and excuse != TIME_ENDED:
+            self._set_aside(search, excuse)
+        elif search.has_images:
+            self._rows[search.rows[0]].reason = excuse
+        return excuse
+
+    def _set_aside(self, search: Search, reason: str) -> None:
+        """Give up those of its families that have never worked."""
+        untried = [name for name in search.rows if not self._rows[name].tried]
+        self._obstacles |= dict.fromkeys(untried, reason)
+        if search in self._searches:
+            place = self._searches.index(search)
+            self._searches[place : place + 1] = filter(None, [search.without(untried)])
+
+    def _count(self, search: Search, result: Result) -> None:
+        if not search.has_images:
+            for name in search.rows:
+                self._rows[name].tried += result.fault_outcomes.get(name, {}).get("tested", 0)
+        elif images := result.crash_images:
+            row = self._rows[search.rows[0]]
+            errors = images.start_errors
+            row.unit = "call" if errors else "place"
+            row.tried += errors.injected if errors else images.checked
+            row.left += errors.kinds - errors.injected if errors else images.places - images.checked
+
+    def _mark(self, names: Collection[str], outcome: Outcome) -> None:
+        for name in names:
+            row = self._rows[name]
+            row.result = max(row.result, outcome, key=get_args(Outcome).index)
+
+    def blame(self, seed: int, result: Result) -> list[str]:
+        """Return the families in the invalid run of a seed. Those of a shrunk run replace the original ones."""
+        search = self._turns[seed].search
+        if search.has_images:
+            self._blamed[seed] = list(search.rows) if any(result.faults.values()) else []
+        else:
+            self._blamed[seed] = [name for name in self._rows if result.faults.get(name)]
+        return self._blamed[seed]
+
+    def params_of_search(self, seed: int) -> Params:
+        return self._turns[seed].search.params
+
+    def other_commands(self, seed: int) -> list[str]:
+        """Return the campaigns that try all families but those of a seed's violation."""
+        left_out = [*self._blamed[seed], *self._obstacles]
+        needs_power_loss = self.params_of_search(seed).loses_power and not self._searches[0].params.loses_power
+        others = filter(None, (search.without(left_out) for search in self._searches))
+        return [self.command(other.params) for other in others if not (needs_power_loss and other.params.loses_power)]
+
+    def rows(self, *, has_ended_early: bool) -> list[FamilyResult]:
+        """Return the table, with the families that were not tried at its end."""
+        blamed = {name for names in self._blamed.values() for name in names}
+        rows = []
+        for name, row in self._rows.items():
+            if name in blamed:
+                row = replace(row, result="invalid", reason="")
+            elif name in self._obstacles:
+                row = FamilyResult(name, reason=self._obstacles[name])
+            elif row.result == "not-tried" and row.tried:
+                row = replace(row, result="unknown", reason=ONLY_BESIDE_VIOLATION)
+            elif row.result == "not-tried":
+                row = replace(row, reason=ENDED_EARLY if has_ended_early else NO_TIME)
+            rows.append(row)
+        return sorted(rows, key=lambda row: row.result == "not-tried")
+
+
+def _in_doubt(search: Search, result: Result) -> Sequence[str]:
+    """Return the families of an unknown run, or only those that it has missed if that is its only doubt."""
+    if all(isinstance(doubt, FaultsMissed) for doubt in result.coded_doubts):
+        return [name for name in search.rows if name in result.faults_missed] or search.rows
+    return search.rows

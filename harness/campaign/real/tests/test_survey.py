@@ -1,0 +1,248 @@
+"""``--minutes`` without ``--faults``: its searches, their order, and the table, on a fake runner."""
+
+import shlex
+
+import pytest
+
+from telegraft.harness.campaign.processes import NoResult
+from telegraft.harness.campaign.real.campaign import CampaignRun
+from telegraft.harness.campaign.real.pace import Pace
+from telegraft.harness.campaign.real.processes import OutOfTime, RunOutcome, RunPlan
+from telegraft.harness.campaign.real.report import detail_lines, write_report
+from telegraft.harness.campaign.real.shrink import faults_of
+from telegraft.harness.campaign.real.tests.fake_system import FakeSystem
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.saved_runs.run_folder import new_folder
+from telegraft.harness.saved_runs.tests.saved_results import saved_result
+from telegraft.harness.systems.tests import small_system
+from telegraft.harness.verdict import doubts
+from telegraft.harness.verdict.hints import TimeEnded
+
+STORE = small_system.__file__
+DEFAULTS = "kill,pause,partition,client-link"
+
+
+class Families(FakeSystem):
+    """Every fault is tested. ``changes`` has, by family, the keys of its runs' results, or their ``NoResult``."""
+
+    def __init__(self, changes=None, broken_by=""):
+        super().__init__(self._verdict)
+        self.changes = changes or {}
+        self.broken_by = broken_by
+
+    def _verdict(self, plan, rng):
+        culprits = [fault.index for fault in faults_of(plan) if fault.family == self.broken_by]
+        return ("lost-write", culprits[0]) if culprits else "valid"
+
+    def _record(self, plan, result, elapsed_s):
+        change = next((self.changes[name] for name in plan.params.faults if name in self.changes), {})
+        if isinstance(change, NoResult):
+            return change
+        started = [fault.family for fault in faults_of(plan)] + list(plan.params.image_faults)
+        keys = {"faults": {name: started.count(name) for name in started}, "duration_s": plan.params.duration_s}
+        keys["fault_outcomes"] = {name: {"tested": count} for name, count in keys["faults"].items()}
+        if plan.params.faults == ("crash-images",):
+            keys["crash_images"] = {"nodes": plan.params.nodes, "places": 40, "checked": 40, "states": ["kill"]}
+        if plan.params.faults == ("start-errors",):
+            keys["crash_images"] = {"start_errors": {"kinds": 9, "injected": 9}}
+        self.keys_of = lambda seed: keys | change
+        outcome = super()._record(plan, result, elapsed_s)
+        outcome.result.coded_doubts = list(change.get("coded_doubts", ()))
+        return outcome
+
+    @property
+    def searches(self):
+        return [",".join(plan.params.faults) for plan in self.plans]
+
+
+@pytest.fixture
+def survey(campaign_of, tmp_path):
+    def run(system, *options, minutes=9, cores=2):
+        campaign = campaign_of("--system", STORE, "--minutes", str(minutes), "--fixed-shape", *options)
+        campaign.seeds = range(1, 100)
+        folder = new_folder(tmp_path, "campaign", 1)
+        pace = Pace(cores, is_mixed=True)
+        running = CampaignRun(campaign, system.run, pace, folder, clock=lambda: system.now_s)
+        summary = running.run()
+        folder.save_verdict(summary)
+        system.notes = running.notes()
+        return summary
+
+    return run
+
+
+def table(summary):
+    return {row.family: row.cells()[2] for row in summary.families}
+
+
+def unknown(*found, **keys):
+    return {"verdict": "unknown", "coded_doubts": found, **keys}
+
+
+def missed(**families):
+    empty = {"not_fired": [], "ineffective": [], "untested": [], "unreached": {}}
+    return doubts.FaultsMissed(**empty | families, has_workload_begun=True, has_notes=False)
+
+
+def test_every_family_that_a_correct_system_survives_is_tried_and_the_likeliest_first(survey):
+    system = Families()
+    summary = survey(system, minutes=12)
+    assert system.searches[:8] == [
+        DEFAULTS,
+        "crash-images",
+        "power-loss",
+        "clock-step",
+        "rolling-restart",
+        "partial-partition,slow-link",
+        "disk-slow,disk-hung",
+        "crash-images",
+    ]
+    assert [plan.params.file_system for plan in system.plans if plan.params.loses_power][:2] == ["ext4", "ext4"]
+    assert draw_schedule(system.plans[4].params).faults[0].kind == "graceful"
+    assert system.searches.count(DEFAULTS) > system.searches.count("power-loss") > system.searches.count("clock-step")
+
+    not_tried = {name: result for name, result in table(summary).items() if result != "valid"}
+    assert not_tried == {"disk-full": "not tried: only for Telegraft", "start-errors": "not tried: needs --nodes 1"}
+    assert summary.verdict == "valid"
+    assert list(detail_lines(summary, report=False))[-1].startswith("start-errors ")
+
+
+def test_one_node_gets_start_errors_and_no_faults_between_nodes(survey):
+    rows = {row.family: row.cells()[1:] for row in survey(Families(), "--nodes", "1").families}
+    assert rows["start-errors"] == ("9 calls", "valid")
+    assert rows["partition"] == rows["slow-link"] == ("", "not tried: needs 2 nodes")
+
+
+def test_on_one_core_crash_images_wait_for_the_short_searches(survey):
+    system = Families()
+    survey(system, cores=1)
+    assert system.searches.index("crash-images") > system.searches.index("disk-slow,disk-hung")
+
+
+def test_crash_images_get_half_of_the_cores_and_leave_the_pace_of_other_runs_alone(campaign_of, tmp_path):
+    survey = campaign_of("--system", STORE, "--minutes", "10").survey
+    running = [survey.choose(seed, 0, 2, lambda params, earlier_s: True) for seed in range(12)]
+    [images] = [params for params in running if params.image_faults]
+    assert not images.shape.parts
+
+    pace = Pace(2, adapts=True, is_mixed=True)
+    plain, heavy = pace.watch(RunPlan(params, tmp_path) for params in (running[0], images))
+    pace.add(plain, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=38, cpu_s=10))
+    expected_s, jobs = pace.longest_s(plain), pace.jobs()
+    pace.add(heavy, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=400, cpu_s=400))
+    assert (jobs, pace.jobs(), pace.longest_s(plain)) == (3, 4, expected_s)
+
+
+def test_a_stretched_run_must_make_way_only_while_another_search_waits(survey):
+    system = Families()
+    survey(system)
+    limits_s = [plan.longest_faults_s for plan in system.plans]
+    assert max(limits_s[:7]) < 110 < min(limits_s[7:])
+
+
+def test_families_without_time_are_listed_and_leave_the_campaign_valid(survey):
+    summary = survey(Families(), minutes=1.5)
+    assert summary.verdict == "valid"
+    assert table(summary)["power-loss"] == "valid"
+    assert table(summary)["crash-images"] == table(summary)["disk-slow"] == "not tried: no time was left"
+
+
+UNSUPPORTED = doubts.FaultNotSupported(detail="no gcc")
+CRASH = doubts.NodeCrashed(detail="node 1 exited")
+PLACES_LEFT = doubts.ImagesLeft(checked=10, places=40, detail="")
+SOME_PLACES = {"nodes": 3, "places": 40, "checked": 10}
+NOTHING = {"faults": {}, "fault_outcomes": {}}
+
+
+@pytest.mark.parametrize(
+    ("family", "change", "row", "verdict"),
+    [
+        ("clock-step", unknown(UNSUPPORTED, **NOTHING), "not tried: no gcc", "valid"),
+        ("power-loss", unknown(CRASH, UNSUPPORTED, **NOTHING), "not tried: no gcc", "valid"),
+        ("power-loss", unknown(CRASH, UNSUPPORTED), "unknown", "unknown"),
+        ("power-loss", unknown(doubts.DiskNotTracked(detail="data in /tmp")), "unknown", "unknown"),
+        ("kill", unknown(UNSUPPORTED, **NOTHING), "unknown", "unknown"),
+        ("kill", unknown(missed(ineffective=["kill"]), **NOTHING), "unknown", "unknown"),
+        ("disk-slow", unknown(missed(ineffective=["disk-slow"]), **NOTHING), "not tried: its faults had no", "valid"),
+        ("disk-slow", unknown(missed(untested=["disk-slow"]), **NOTHING), "unknown", "unknown"),
+        ("crash-images", unknown(PLACES_LEFT, crash_images=SOME_PLACES), "valid so far: the time ended", "valid"),
+        ("crash-images", unknown(CRASH, PLACES_LEFT, crash_images=SOME_PLACES), "unknown", "unknown"),
+        ("power-loss", unknown(missed(), coded_hints=[TimeEnded()], **NOTHING), "not tried: no time", "valid"),
+        ("power-loss", unknown(doubts.NoProgress(detail=""), coded_hints=[TimeEnded()]), "unknown", "unknown"),
+        ("power-loss", OutOfTime("canceled"), "not tried: no time", "valid"),
+        ("power-loss", NoResult("its process died"), "unknown", "unknown"),
+    ],
+)
+def test_only_a_family_that_ran_and_left_a_doubt_makes_the_campaign_unknown(survey, family, change, row, verdict):
+    summary = survey(Families({family: change}), minutes=5)
+    assert (summary.verdict, table(summary)[family][: len(row)]) == (verdict, row)
+    assert bool(summary.incomplete) == (verdict == "valid")
+
+
+def test_a_family_that_cannot_work_is_tried_once(survey):
+    system = Families({"power-loss": unknown(UNSUPPORTED, **NOTHING)})
+    summary = survey(system, minutes=12)
+    assert system.searches.count("power-loss") == 1
+    assert summary.reason == f"{summary.seeds - 1} seeds passed"
+
+
+def test_a_campaign_without_any_complete_run_is_unknown(survey):
+    late = dict.fromkeys(("kill", "power-loss"), OutOfTime("canceled"))
+    assert survey(Families(late), minutes=1.5).verdict == "unknown"
+
+
+def faults_in(commands):
+    return [command.partition("--faults ")[2] for command in commands]
+
+
+def test_a_violation_names_its_family_and_the_commands_that_try_the_others(survey, tmp_path):
+    summary = survey(Families(broken_by="power-loss"), "--no-shrink")
+    assert summary.reason.startswith("under power-loss: seed 3 failed (lost-write)")
+    assert table(summary)["power-loss"] == "invalid"
+    assert table(summary)["clock-step"] == "not tried: the campaign ended early"
+    assert faults_in(summary.other_families) == [
+        "all",
+        "crash-images --nodes 3",
+        "clock-step",
+        "rolling-restart",
+        "partial-partition,slow-link",
+        "disk-slow,disk-hung",
+    ]
+    page = write_report(next(tmp_path.glob("campaign/2*"))).read_text()
+    assert "not tried: the campaign ended early" in page
+    assert "--faults clock-step" in page
+
+
+@pytest.mark.long
+def test_shrinking_narrows_the_families_of_a_violation(survey):
+    summary = survey(Families(broken_by="pause"))
+    assert summary.reason.startswith("under pause: ")
+    assert [name for name, result in table(summary).items() if result == "invalid"] == ["pause"]
+    assert faults_in(summary.other_families)[0] == "kill,partition,client-link"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "options",
+    [
+        "--nodes 1",
+        "--file-system ext4 --targets all --fault-duration 1..2 --fault-ports client",
+        "--unsynced-loss random --option bug=memory --nodes 5 --rate 3",
+    ],
+)
+def test_the_command_of_each_search_gives_its_runs(campaign_of, options):
+    first = campaign_of("--system", STORE, "--minutes", "5", "--duration", "20", "--keep-going", *options.split())
+    for seed in range(9):
+        first.survey.choose(seed, 0, 16, lambda params, earlier_s: True)
+        params = first.survey.params_of_search(seed)
+        second = campaign_of(*shlex.split(first.survey.command(params))[3:])
+        assert second.survey is None
+        assert second.params_of(7).replay_command(params.workdir) == first.survey._params_of(
+            params, 7, False
+        ).replay_command(params.workdir)
+
+
+@pytest.mark.parametrize("options", ["--seeds 1..3", "--minutes 5 --faults all"])
+def test_other_campaigns_keep_the_default_families(campaign_of, options):
+    campaign = campaign_of("--system", STORE, *options.split())
+    assert (campaign.survey, ",".join(campaign.params_of(1).faults)) == (None, DEFAULTS)
