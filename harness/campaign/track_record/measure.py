@@ -2,7 +2,8 @@
 
 Campaigns use fresh seeds, so that no result depends on a lucky choice. A control runs as many seeds as the successful
 campaigns needed in all: if it had the bug, it would show it about once for each of them. A control may set
-that number instead. It runs them all even after a violation, which may have another cause than the bug.
+that number instead. Otherwise, that of a search through all families is such a search too.
+A control goes on even after a violation, which may have another cause than the bug.
 A campaign or a control that is the same for several bugs runs only once.
 """
 
@@ -198,11 +199,15 @@ class TrackRecord:
 
     def _control(self, name: str, control: Control, result: Result) -> dict[str, Any]:
         setup = Setup.of(result.bug, control)
-        first = (result.hits or result.misses)[0]["first_seed"]
+        search = (result.hits or result.misses)[0]
+        first = search["first_seed"]
         count = control.seeds or max(self.rounds, sum(record["seeds"] for record in result.hits))
+        limit = ["--seeds", f"{first}..{first + count - 1}"]
+        if search.get("families") and not control.seeds:  # --seeds would try only the default families
+            count = 0
+            limit = ["--minutes", f"{self.minutes:g}"]
         if (setup, count) not in self._controls:
-            seeds = ["--seeds", f"{first}..{first + count - 1}", "--keep-going"]
-            self._controls[setup, count] = self._campaign(f"{name}/control", setup, seeds)
+            self._controls[setup, count] = self._campaign(f"{name}/control", setup, [*limit, "--keep-going"])
         return self._controls[setup, count]
 
     def _campaign(self, name: str, setup: Setup, limit: Sequence[str]) -> dict[str, Any]:

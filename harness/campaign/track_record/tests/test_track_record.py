@@ -69,7 +69,7 @@ def measure(tmp_path, capsys):
 def script(tmp_path, monkeypatch):
     """Replace the campaigns. Each outcome is a verdict, or the anomalies of an invalid run."""
 
-    def replace(*outcomes, **keys):
+    def replace(*outcomes, families=(), **keys):
         calls = []
 
         def run_harness(flags, variables):
@@ -77,7 +77,7 @@ def script(tmp_path, monkeypatch):
             words = [*map("=".join, variables.items()), *flags]
             calls.append((Path(os.environ["PATH"].split(os.pathsep)[0]).parent.name, shlex.join(words)))
             record = {"verdict": outcome, "reason": "why", "first_seed": 70, "seeds": 4, "duration_s": len(calls) ** 2}
-            record |= {"failures": [], "without_result": [{}] if outcome == "unknown" else []}
+            record |= {"families": families, "failures": [], "without_result": [{}] if outcome == "unknown" else []}
             if isinstance(outcome, list):
                 result = {"verdict": "invalid", "violations": dict.fromkeys(outcome, 1), **keys}
                 (tmp_path / "verdict.json").write_text(json.dumps(result))
@@ -113,6 +113,12 @@ def test_control_runs_its_version_for_as_many_seeds_as_the_hits_needed(measure, 
     assert "bug=memory --minutes 5 " in calls[0][1]
     assert "bug=memory --option bug=none --seeds 70..77 " in calls[-1][1]
     assert os.environ["PATH"] == before
+
+
+def test_control_of_a_search_through_all_families_tries_them_all(measure, script):
+    calls = script(LOST, "valid", families=[{"family": "kill"}])
+    measure("--rounds", "1")
+    assert "--option bug=none --minutes 5 --keep-going " in calls[-1][1]
 
 
 SWITCHED = """
