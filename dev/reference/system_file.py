@@ -22,7 +22,7 @@ from telegraft.harness.systems.service.variables import (
 
 BOUNDS = {"minimum": "at least", "exclusiveMinimum": "above", "maximum": "at most"}
 
-COMMANDS = {"client": OF_CLIENT, "load": OF_LOAD, "check": OF_CHECK}
+COMMANDS = {"client": OF_CLIENT, "load": OF_LOAD, "check": OF_CHECK, "digest": OF_CHECK}
 
 
 def blocks() -> Iterator[str]:

@@ -14,6 +14,7 @@ import trio
 from linearizability.shared_output.formatting import plural
 from telegraft.harness.checks.check import Check, Context, Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
+from telegraft.harness.checks.commands.digest_command import DigestCommand
 from telegraft.harness.cluster.fault_interface import FaultUnsupported
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.cluster.tracer.crash_images import END_OF_WORKLOAD, WITHOUT_CALL
@@ -100,6 +101,7 @@ class CrashImages(Check):
         self._doubts: list[ImagesUndecided | ImagesLeft | StartErrorsLeft] = []
         has_check = isinstance(self.system, DescribedService) and self.system.description.check
         self._check = context.need(CheckCommand) if has_check else None
+        self._digest = context.need(DigestCommand) if isinstance(self.system, DescribedService) else None
 
     def before_start(self, cluster: SystemCluster, until_end: ExitStack) -> None:
         disks = {number: node.traced_disk for number, node in cluster.nodes.items() if node.traced_disk}
@@ -183,6 +185,8 @@ class CrashImages(Check):
             return
         if self._check and self._check.verdict != "valid":  # without any crash
             return
+        if self._digest and self._digest.verdict == "invalid":  # it would show in the images too
+            return
 
         await self._kill_nodes()
         takes = await trio.to_thread.run_sync(self._disk.list_takes)
@@ -202,6 +206,7 @@ class CrashImages(Check):
         if not isinstance(self._disk, ClusterDisks):
             starts = Starts(trials.apart(), FaultyStarter(recovery, self._disk), self.context.workload.reads)
         trials.on_failure = partial(self._announce, trials)
+        search.may_end_early = self.params.fail_fast or self._left_s < math.inf
         try:
             async with trio.open_nursery() as nursery:
                 if self.params.fail_fast:
@@ -224,7 +229,8 @@ class CrashImages(Check):
 
     def _new_recovery(self) -> Recovery:
         if self._is_cluster:
-            return ClusterRecovery(self.context, self.cluster, self._check, self._clients)
+            digest = self._digest if self._digest and self._digest.verdict == "valid" else None
+            return ClusterRecovery(self.context, self.cluster, self._check, self._clients, digest)
         return Recovery(self.context, self.cluster, [1], self._check, self._clients)
 
     async def _kill_nodes(self) -> None:

@@ -13,7 +13,7 @@ from telegraft.harness.cluster.log_errors import NUMBER
 from telegraft.harness.cluster.tracer.messages import CrashState, Take
 from telegraft.harness.crash_images.fault_during_start import FaultyStart
 from telegraft.harness.crash_images.histories import Histories, replies
-from telegraft.harness.crash_images.recovery.start_nodes import Recovery, Symptom, signature
+from telegraft.harness.crash_images.recovery.start_nodes import AGREE, Recovery, Symptom, signature
 from telegraft.harness.verdict.merge import UNSETTLED
 from telegraft.harness.workloads.add_backlog import RECENT_SHARE
 
@@ -67,6 +67,7 @@ class Evidence:
         self._time_scale = time_scale
         self._lasting: dict[str, str] = {}  # the errors that have lasted for all of the patience, and their beginnings
         self._passing: set[str] = set()  # those that have ended by themselves
+        self._have_members_differed = False  # on some image, for all of the patience
         self._confirmed: Counter[tuple[str, CrashState]] = Counter()
 
     async def gather(self, take: Take, state: CrashState, slow_s: float | None, *, goes_on: bool = False) -> Outcome:
@@ -88,6 +89,9 @@ class Evidence:
             return first
         if self._is_well_known(failure, state):
             return first._replace(is_confirmed=False)
+        if failure.verb == AGREE:  # members must not need a further start to agree
+            self._have_members_differed = True
+            return first
 
         second = await self._run(take, slow_s)
         if not second.failure:
@@ -124,6 +128,8 @@ class Evidence:
         return (is_alike or signature(symptom) in self._lasting) and signature(symptom) not in self._passing
 
     def _is_well_known(self, symptom: Symptom, state: CrashState) -> bool:
+        if symptom.verb == AGREE:
+            return self._have_members_differed
         return state != "kill" and self._confirmed[signature(symptom), state] >= CONFIRMATIONS
 
     def _may_wait(self, symptom: Symptom, *, is_patient: bool) -> bool:
@@ -182,18 +188,19 @@ class Evidence:
         recovery = self._recovery
         keys = self._histories.keys_at(take)
         gained_s = began_s = trio.current_time()
+        seen: set[bytes] = set()  # replicas that answer in turn do not gain
         while (await self._histories.check(take, recovery.history.getvalue())).anomaly in UNSETTLED:
             now_s = trio.current_time()
             if now_s - began_s >= (slow_s + recovery.workload.settle_s) * self._time_scale:
                 is_lost = slow_s == self._patience_s and now_s - gained_s > RECENT_SHARE * (now_s - began_s)
                 return None if is_lost else Symptom("read its data", "updates may still be arriving", is_certain=False)
 
-            before = replies(recovery.history.getvalue())
+            seen |= replies(recovery.history.getvalue())
             await trio.sleep(POLL_S)
             recovery.forget_calls()
             if symptom := await recovery.attempt(keys, slow_s=slow_s, errors_s=self._patience_s):
                 return symptom
-            if replies(recovery.history.getvalue()) != before:
+            if not replies(recovery.history.getvalue()) <= seen:
                 gained_s = trio.current_time()
         return None
 

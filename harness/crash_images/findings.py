@@ -27,7 +27,7 @@ from telegraft.harness.report.crash_findings import FOLDER
 from telegraft.harness.run.disk_findings import describe_files, name_files, printable
 from telegraft.harness.verdict.result_keys import CrashFinding
 from telegraft.harness.verdict.start_faults import RARE
-from telegraft.harness.verdict.violations import FAILED_CHECK, FAILED_RESTART
+from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK, FAILED_RESTART
 from telegraft.impl.cli.portable_paths import portable
 
 LOG_LINES = 20
@@ -132,6 +132,8 @@ def describe(failures: Sequence[Trial], trials: Trials, loss: str = "") -> Crash
             reason += f". Its log: {logged}"
     elif anomaly == FAILED_CHECK and outcome.symptom:
         reason = f"`check` {outcome.symptom.error}"
+    elif anomaly == DIGEST_MISMATCH and outcome.symptom:
+        reason = f"the members still disagree on `digest` after {trials.patience_s:g} s: {outcome.symptom.error}"
     if late := late_members(take):
         reason = f"{reason.removesuffix('.')}. The recovery started {list_nodes(late, {})} only after the others"
     if outcome.follows_kill:
@@ -140,11 +142,12 @@ def describe(failures: Sequence[Trial], trials: Trials, loss: str = "") -> Crash
         reason = _with_start(reason, outcome.start) + _other_faults(failures)
     log = outcome.log.expandtabs(4).splitlines()[-LOG_LINES:] if anomaly == FAILED_RESTART else []
     restart = outcome.symptom if anomaly == FAILED_RESTART else None
+    broken = outcome.symptom if anomaly in (FAILED_RESTART, DIGEST_MISMATCH) else None
     return CrashFinding(
         anomaly=anomaly,
         reason=reason,
         state=state,
-        node=restart.node if restart and take.peers else 0,
+        node=broken.node if broken and take.peers else 0,
         place_node=take.node,
         calls_by_node=_of_members(take),
         down=sorted(part.node for part in take.peers if part.is_down),
@@ -155,6 +158,7 @@ def describe(failures: Sequence[Trial], trials: Trials, loss: str = "") -> Crash
         start_fault=outcome.start.fault_name if outcome.start else "",
         log=[shortened(printable(line), LOG_COLUMNS) for line in log],
         check_output=list(outcome.symptom.output) if outcome.symptom else [],
+        digests=broken.digests.outputs if broken and broken.digests else {},
         cannot=restart.verb if restart else "",
         error=restart.error if restart else "",
     )

@@ -13,10 +13,10 @@ from typing import NamedTuple, get_args
 
 from telegraft.harness.cluster.tracer.messages import KILL, CrashState, Place
 from telegraft.harness.cluster.tracer.system_calls.aimed_calls import SYNCS
-from telegraft.harness.crash_images.recovery.start_nodes import PASS_CHECK, signature
+from telegraft.harness.crash_images.recovery.start_nodes import AGREE, PASS_CHECK, signature
 from telegraft.harness.crash_images.trials import Trial
 from telegraft.harness.report.crash_findings import shows_anywhere
-from telegraft.harness.verdict.violations import FAILED_CHECK, FAILED_RESTART
+from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK, FAILED_RESTART
 
 LOSSES = ("lost-write", "stale-read", "undercount", "lost-update")
 """The anomalies as which a missing update shows, depending on what else its key has had."""
@@ -48,6 +48,8 @@ def anomaly_of(failure: Trial) -> str:
     if check.verdict == "invalid":
         return next(iter(check.violations), check.anomaly)
     symptom = failure.outcome.symptom
+    if symptom and symptom.verb == AGREE:
+        return DIGEST_MISMATCH
     return FAILED_CHECK if symptom and symptom.verb == PASS_CHECK else FAILED_RESTART
 
 

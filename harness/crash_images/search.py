@@ -4,7 +4,8 @@ A valid verdict needs the first round of ``order``, in the states of ``PASSES``.
 a bounded time and can show a bug, but the verdict does not depend on its end.
 
 A trial in which the node is slow or gives errors is repeated with patience after the others, so that one long wait
-does not keep the search from the remaining places.
+does not keep the search from the remaining places. Members that disagree need only one such wait for all images. So a
+search that may end early repeats their trial at once.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import trio
 
 from telegraft.harness.cluster.tracer.messages import CrashState, Place, Take, Takes
 from telegraft.harness.crash_images.order import rounds_of
+from telegraft.harness.crash_images.recovery.start_nodes import AGREE
 from telegraft.harness.crash_images.trials import Trial, Trials
 from telegraft.harness.verdict.violations import REJOIN
 
@@ -53,6 +55,8 @@ class Search:
         self._states = states
         self._required = [state for state in states if any(state in group for group in PASSES)]
         self.limit = trio.CancelScope()
+        self.may_end_early = False
+        """Whether its first finding or a campaign's deadline ends it."""
         self._began_s = trio.current_time()
         self._round_s = 0.0
         self._cluster_trials = CLUSTER_TRIALS * min(duration_s / FULL_DURATION_S, 1)
@@ -180,7 +184,9 @@ class Search:
                 if self._is_open(take, state):
                     await trials.run(take, state, is_patient=is_patient)
                 must_hurry = trio.current_time() >= self._ends_s - reserve_s
-                if must_hurry and any(trial.outcome.is_unproven for trial in trials.put_off):
+                errors = [trial.outcome.symptom for trial in trials.put_off if trial.outcome.is_unproven]
+                do_members_differ = any(error and error.verb == AGREE for error in errors)
+                if (must_hurry and errors) or (self.may_end_early and do_members_differ):
                     await self._repeat_put_off()
             await self._repeat_put_off()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 import textwrap
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -34,6 +34,8 @@ CLUSTER_METHOD = (
 )
 
 CHECK_METHOD = "The tester's own command `check` ran on each image, before and after that write."
+
+DIGEST_METHOD = "After that write, the tester's own command `digest` had to print the same for all members."
 
 NOTHING_DISCARDED = "No write is discarded, so this can happen on ext4 or any file system."
 
@@ -89,6 +91,7 @@ class ShownFinding(msgspec.Struct, kw_only=True):
     lost_files: list[str] = []
     log: list[str] = []
     check_output: list[str] = []
+    digests: dict[int, list[str]] = {}
     start_fault: str = ""
     seeds: list[int] = []  # those of a campaign that have shown it
     node: int = 0
@@ -117,6 +120,7 @@ class ShownFinding(msgspec.Struct, kw_only=True):
             "Changed by that start" if self.start_fault else "Lost with the power": lost,
             "Client calls that prove it, numbered as in the image's own history.jsonl": self.contradiction,
             "Output of the check": self.check_output,
+            **digest_listings(self.digests),
             f"End of {self._log_name}": [] if is_brief else self.log,
         }
         return {label: lines for label, lines in listings.items() if lines}
@@ -152,6 +156,10 @@ class ShownFinding(msgspec.Struct, kw_only=True):
         return f"CRASH before {self.next_call}" if node == self.place_node and self.next_call else "CRASH"
 
 
+def digest_listings(outputs: Mapping[int, list[str]]) -> dict[str, list[str]]:
+    return {f"Digest of node {node}": lines for node, lines in outputs.items() if lines}
+
+
 def findings_of(result: Result) -> list[CrashFinding]:
     """Return the findings that count. In an unknown run, the set-up may explain them."""
     return result.crash_images.findings if result.crash_images and result.verdict == "invalid" else []
@@ -180,6 +188,7 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
                 start_note=finding.start_note,
                 log=finding.log,
                 check_output=finding.check_output,
+                digests=finding.digests,
                 node=finding.node,
                 place_node=finding.violation.place_node,
                 calls_by_node=finding.calls_by_node,
@@ -244,7 +253,8 @@ def method_notes(result: Result, release: object) -> list[str]:
     check = [CHECK_METHOD] if result.check else []
     if outcome and outcome.nodes > 1:
         members = [f"The command of node {node} was {command}." for node, command in commands.items()]
-        return [tested, CLUSTER_METHOD.format(nodes=outcome.nodes), *check, *members]
+        digest = [DIGEST_METHOD] if result.digest and result.digest.verdict == "valid" else []
+        return [tested, CLUSTER_METHOD.format(nodes=outcome.nodes), *check, *digest, *members]
 
     started = f" The node's command was {commands['1']}." if "1" in commands else ""
     return [

@@ -27,6 +27,7 @@ from telegraft.harness.report.check_section import check_section
 from telegraft.harness.report.configuration import configuration
 from telegraft.harness.report.crash_findings import cluster_recovery, method_notes, shown_findings, valid_outcome
 from telegraft.harness.report.crash_section import covered_section, crash_section
+from telegraft.harness.report.digest_section import digest_section
 from telegraft.harness.report.next_steps import next_steps
 from telegraft.harness.report.node_logs import node_logs
 from telegraft.harness.report.protocol_steps import protocol_steps
@@ -45,7 +46,7 @@ from telegraft.harness.verdict.counts import (
 from telegraft.harness.verdict.hints import FaultsEndedEarly, FaultsNotTried, MachineBusy, RateLimited, RequestsDoubled
 from telegraft.harness.verdict.remarks import NO_COMMAND
 from telegraft.harness.verdict.result_keys import OperationCounts
-from telegraft.harness.verdict.violations import FAILED_CHECK, IMPOSSIBLE_STEP
+from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK, IMPOSSIBLE_STEP
 
 COUNTS_DIFFER = (
     '<p class="warning">The counts in verdict.json differ from those of history.jsonl, which are shown here. '
@@ -83,6 +84,7 @@ def render(run: RecordedRun) -> str:
         examples(run),
         evidence(run),
         check_section(run),
+        digest_section(run),
         protocol_steps(run),
         node_logs(run),
         next_steps(run),
@@ -228,7 +230,8 @@ def examples(run: RecordedRun) -> str:
 
 def evidence(run: RecordedRun) -> str:
     """Render the requests outside the history that show the violation, or return "" if the verdict names none."""
-    if not run.verdict.evidence or run.verdict.anomaly in (FAILED_CHECK, IMPOSSIBLE_STEP):  # each has its own section
+    has_own_section = run.verdict.anomaly in (FAILED_CHECK, DIGEST_MISMATCH, IMPOSSIBLE_STEP)
+    if not run.verdict.evidence or has_own_section:
         return ""
     return section("evidence", "Evidence", _code_list(run.verdict.evidence))
 

@@ -10,6 +10,7 @@ from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import CrashOutcome, VerdictName
 
 CHECK_COMMAND = "`check`"
+DIGESTS = "the members' agreement on `digest`"
 POWER_LOSS = "power-loss"
 
 FAMILIES_NAMED = 3
@@ -59,6 +60,8 @@ def scope_of_checks(result: Result) -> Scope:
         verdicts[_history_property(result)] = result.history_verdict
     if result.check:
         verdicts[CHECK_COMMAND] = result.check.verdict
+    if result.digest and result.digest.verdict:  # otherwise ``not_checked`` or a doubt says why there is none
+        verdicts[DIGESTS] = result.digest.verdict
     if result.protocol:
         verdicts["the logged steps"] = result.protocol.verdict
     for name, verdict in verdicts.items():

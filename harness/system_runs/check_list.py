@@ -5,7 +5,7 @@ from __future__ import annotations
 from pkgutil import resolve_name
 
 from telegraft.harness.checks.check import Check
-from telegraft.harness.checks.commands import check_command, doubled_requests, load_command, steps
+from telegraft.harness.checks.commands import check_command, digest_command, doubled_requests, load_command, steps
 from telegraft.harness.checks.history import (
     client_retries,
     fail_fast,
@@ -54,6 +54,7 @@ OF_EVERY_SYSTEM: list[type[Check]] = [
 
 OF_TOML_FILES: list[type[Check]] = [
     check_command.CheckCommand,
+    digest_command.DigestCommand,
     doubled_requests.DoubledRequests,
     load_command.LoadCommand,
     paged_reads.PagedReads,

@@ -367,6 +367,14 @@ class CheckUndecided(Doubt, code="check-undecided"):
     detail: Detail
 
 
+class DigestUndecided(Doubt, code="digest-undecided"):
+    """The members could not be compared after the faults. For example, ``digest`` failed, timed out, printed nothing,
+    or kept changing its output."""
+
+    template = "`digest` has no verdict: {detail}"
+    detail: Detail
+
+
 class StepsUndecided(Doubt, code="steps-undecided"):
     """The check against ``protocol`` reached no verdict, for example on an empty or damaged log, or after a kill."""
 

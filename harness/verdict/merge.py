@@ -45,6 +45,7 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.NothingDoubled,
     doubts.RequestsNotCopied,
     doubts.CheckUndecided,
+    doubts.DigestUndecided,
     doubts.StepsUndecided,
     doubts.ImagesUndecided,
     doubts.ImagesLeft,

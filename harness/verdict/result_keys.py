@@ -300,6 +300,15 @@ class CheckOutcome(Keys):
     """The last lines of its errors."""
 
 
+class DigestOutcome(Keys):
+    verdict: VerdictName | None = None
+    """The verdict of the comparison after the workload, apart from crash images. It is null if there was none."""
+    reason: str = ""
+    """The reason for it."""
+    outputs: dict[int, list[str]] = {}
+    """The last output of each member that was compared. A long one is cut to the lines from the first difference."""
+
+
 class CrashFinding(Keys):
     anomaly: str = ""
     """Its class, such as ``lost-write`` or ``failed-restart``."""
@@ -344,6 +353,8 @@ class CrashFinding(Keys):
     """What that command does and needs."""
     check_output: list[str] = []
     """If ``check`` has failed on the image, its status and output."""
+    digests: dict[int, list[str]] = {}
+    """If the members have disagreed on the image, what ``digest`` printed for each."""
     cannot: str = ""
     """In a ``failed-restart``, what the node cannot do: ``restart``, ``rejoin``, ``read its data`` or ``write``."""
     error: str = ""
@@ -432,6 +443,8 @@ class SystemKeys(Keys):
     """The check of the logged steps, if the service's file has this key."""
     check: CheckOutcome | None = None
     """The outcome of the command ``check``, if the service's file has this key."""
+    digest: DigestOutcome | None = None
+    """The comparison of the members by ``digest``, if the service's file has this key."""
     lost: str = ""
     """In an invalid history, a sentence about the acknowledged writes that are missing, or empty."""
     faults_at_loss: list[str] = []

@@ -14,6 +14,7 @@ from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.hints import JobsNotArrived, ProcessingStopped
 from telegraft.harness.verdict.remarks import NO_COMMAND, Advice, Command, Doubt, Remark
 
+DIGEST_MISMATCH = "digest-mismatch"
 FAILED_CHECK = "failed-check"
 FAILED_RESTART = "failed-restart"
 IMPOSSIBLE_STEP = "impossible-step"
@@ -254,6 +255,29 @@ class FailedCheck(Violation, code=FAILED_CHECK):
         return doubts.CheckUndecided(detail=self.excused)
 
 
+class DigestMismatch(Violation, code=DIGEST_MISMATCH):
+    """After the faults, the command ``digest`` kept printing different ``outputs``, which has the lines of each member.
+    ``detail`` quotes them. ``node`` is the member that differs from all others, if those agree."""
+
+    detail: str
+    outputs: dict[int, list[str]]
+
+    @property
+    def claim(self) -> str:
+        return f"the members disagree on `digest`: {self.detail}"
+
+    @property
+    def opening(self) -> list[str]:
+        return [f"{self.title}: {self.detail}"]
+
+    @property
+    def excused(self) -> str:
+        return f"a data file that nodes or runs share may explain that {self.detail}"
+
+    def undecided(self) -> Doubt:
+        return doubts.DigestUndecided(detail=self.excused)
+
+
 class ImpossibleStep(Violation, code=IMPOSSIBLE_STEP):
     """The model that ``protocol`` names does not allow a logged step. ``detail`` begins with its line."""
 
@@ -431,6 +455,7 @@ RANKS: Sequence[type[Violation]] = (
     Loss,
     InvalidHistory,
     FailedCheck,
+    DigestMismatch,
     ImpossibleStep,
     Violation,  # stands for all other kinds, which keep their order
     CrashImage,

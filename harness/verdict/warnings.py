@@ -121,6 +121,12 @@ class AboutSteps(Suspicion, code="about-steps"):
     detail: str
 
 
+class DigestUnchanged(Suspicion, code="digest-unchanged"):
+    """``digest`` printed the same before and after the workload, so it may not depend on the members' data."""
+
+    template = "`digest` printed the same before and after the workload, so it does not cover what the clients wrote"
+
+
 class RunNotShortened(Suspicion, code="run-not-shortened"):
     """``--fail-fast`` could not watch for a violation, for example because the model is an eventual one."""
 

@@ -2,7 +2,8 @@
 
 A job that waits in a queue looks like a lost one until a read shows it. So a run waits for the missing adds, and if
 some never arrive, it asks whether the reads were still *gaining*: whether a set had recently grown, or a counter risen.
-A gain of any key on any node counts, because one worker may serve them all in turn.
+A gain of any key counts, because one worker may serve them all in turn. ``telegraft.harness.workloads.arrivals`` says
+which replies are gains.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from itertools import pairwise, product
 from typing import Any, NamedTuple
 
 from linearizability.values import as_integer, as_value
+from telegraft.harness.workloads.arrivals import Arrivals, Content
 from telegraft.harness.workloads.recorder import EndType
 from telegraft.harness.workloads.workload import Request
 
@@ -44,24 +46,18 @@ class _Adds:
     uncertain: list[Any] = field(default_factory=list)  # in flight, or of unknown outcome
 
 
-class Content(NamedTuple):
-    """How many of a key's updates one read shows, and how many acknowledged ones it lacks."""
-
-    level: int = 0
-    missing: int = 0
-
-
 def content_of_collection(reply: Any, acknowledged: Iterable[Any]) -> Content:
     if not isinstance(reply, list | tuple | set | frozenset | None):
         return Content()
-    elements = set(map(as_value, reply or ()))
-    return Content(len(elements), sum(as_value(value) not in elements for value in acknowledged))
+    elements = frozenset(map(as_value, reply or ()))
+    missing = frozenset(map(as_value, acknowledged)) - elements
+    return Content(missing=len(missing), elements=elements, missing_elements=missing)
 
 
 class _Reading(NamedTuple):
     """What the reads of one key through one node have shown, in elements of a set or units of a counter."""
 
-    level: int  # the highest so far, so that replicas which answer in turn do not seem to gain
+    level: int  # the highest so far
     since_s: float  # when a read first had that level
     missing: int
     is_settled: bool
@@ -77,8 +73,7 @@ class Backlog:
         self._initial = initial
         self._adds: defaultdict[Hashable, _Adds] = defaultdict(_Adds)
         self._readings: dict[tuple[Hashable, int], _Reading] = {}
-        self._gains_s: list[float] = []
-        self._gained = 0
+        self._arrivals = Arrivals()
         self._last_key: Hashable = None  # of the last acknowledged add
         self.has_lagged = False
         """Whether any read has lacked acknowledged adds."""
@@ -107,24 +102,25 @@ class Backlog:
     def note_read(self, key: Hashable, node: int, reply: Any, now_s: float) -> None:
         """Take note of a read that began after the last add. A reply of the wrong type is left to the checker."""
         adds = self._adds[key]
-        level, missing = self._measure(key, reply)
+        content = self._measure(key, reply)
+        level = content.level
+        missing = content.missing
         self.has_lagged |= missing > 0
         before = self._readings.get((key, node), _Reading(0, now_s, 0, False))
         since_s = now_s if level > before.level else before.since_s
-        if level > before.level and (missing or not before.is_settled):  # a settled key is not read until the end
-            self._gains_s.append(now_s)
-            self._gained += level - before.level
+        is_awaited = missing > 0 or not before.is_settled  # a settled key is not read until the end
+        self._arrivals.note_read(key, node, content, now_s, is_awaited=is_awaited)
         may_hide_adds = self._is_counter and 0 <= level - sum(adds.acknowledged) < sum(adds.uncertain)
         is_settled = not missing and not (may_hide_adds and now_s - since_s < STEADY_S)
         self._readings[key, node] = _Reading(max(level, before.level), since_s, missing, is_settled)
 
     def forget_reads(self) -> None:
         self._readings.clear()
+        self._arrivals = Arrivals()
 
     def forget_gains(self) -> None:
         """Measure gains from the reads so far."""
-        self._gains_s.clear()
-        self._gained = 0
+        self._arrivals.forget()
 
     def is_settled(self, key: Hashable, node: int) -> bool:
         """Return whether a read has shown that this node has all acknowledged adds to this key."""
@@ -165,13 +161,17 @@ class Backlog:
 
         For example, after gains at 10 s and 20 s the reads are gaining until 40 s.
         """
-        if not self._gains_s:
+        arrivals = self._arrivals
+        if arrivals.are_gaps_closing:
+            return True
+        gains_s = [arrival.at_s for arrival in arrivals.recent]
+        if not gains_s:
             return False
 
         # The time before the first gain may be a pause between batches, or only the delay of a worker that has now
         # finished. It counts while most of the backlog remains.
-        is_mostly_missing = sum(reading.missing for reading in self._readings.values()) > self._gained
-        instants = [began_s, *self._gains_s] if is_mostly_missing else self._gains_s
+        is_mostly_missing = arrivals.outstanding > arrivals.arrived
+        instants = [began_s, *gains_s] if is_mostly_missing else gains_s
         return has_recent_gain(instants, began_s, now_s)
 
 

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from linearizability.values import as_value
-from telegraft.harness.workloads.add_backlog import Backlog, Content, content_of_collection
+from telegraft.harness.workloads.add_backlog import Backlog, content_of_collection
+from telegraft.harness.workloads.arrivals import Content
 from telegraft.harness.workloads.operation_effects import OVERWRITES, READ_STEPS, are_steps
 from telegraft.harness.workloads.recorder import EndType
 from telegraft.harness.workloads.workload import Request
@@ -66,5 +67,10 @@ class WriteBacklog(Backlog):
         if not self._has_transactions:
             return self._writes[as_value(key)].content(reply)
         reads = (step for step in reply if step[0] in READ_STEPS) if are_steps(reply) else ()
-        contents = [self._writes[as_value(name)].content(value) for _, name, value in reads]
-        return Content(sum(content.level for content in contents), sum(content.missing for content in contents))
+        parts = [(as_value(name), self._writes[as_value(name)].content(value)) for _, name, value in reads]
+        return Content(
+            sum(part.amount for _, part in parts),
+            sum(part.missing for _, part in parts),
+            frozenset((name, element) for name, part in parts for element in part.elements),
+            frozenset((name, element) for name, part in parts for element in part.missing_elements),
+        )

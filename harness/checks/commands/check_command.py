@@ -13,15 +13,16 @@ that of the load, or for the application's use of a tier.
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import cycle
+from pathlib import Path
 from typing import NamedTuple
 
 import trio
 
-from linearizability.report.headline import faults_during, listed_faults
+from linearizability.report.headline import FaultContext, faults_during, listed_faults
 from linearizability.shared_output.formatting import NS_PER_S, plural
 from telegraft.harness.checks.check import Context, Found, ServiceCheck
 from telegraft.harness.checks.commands.check_calls import CheckCall, FaultExcuses
@@ -246,7 +247,7 @@ class CheckCommand(ServiceCheck):
 
     async def _judge_complaint(self, complaint: Complaint) -> None:
         said = complaint.last.complaint
-        if obstacle := await self._why_not_recovered():
+        if obstacle := await why_not_recovered(self):
             self._conclude("unknown", f"{obstacle}, which may be why it {said}")
         elif complaint.doubt:
             self._conclude("unknown", complaint.doubt)
@@ -262,18 +263,6 @@ class CheckCommand(ServiceCheck):
         if not call.has_empty_rows:
             moment += ", while no fault was active"
         self._conclude("unknown", joined(f"{moment}, it {call.complaint}", call.advice))
-
-    async def _why_not_recovered(self) -> str:
-        for node in self.cluster.nodes.values():
-            may_exit = node.restart_policy is not None  # like a periodic job; ``CrashLoops`` has seen it work
-            if node.crashed or (node.state != "up" and not may_exit):
-                return f"{node.label} did not keep running"
-        if self.context.shortfall and self.context.shortfall.was_gaining:
-            return "updates were still arriving"
-        with self.run.machine.move_on_after(self.system.patience_s), suppress(NotDone):
-            await self.system.is_healthy(self.cluster.sites)
-            return ""
-        return "the nodes were no longer healthy"
 
     def _conclude(self, verdict: VerdictName, reason: str) -> None:
         self.verdict = verdict
@@ -311,10 +300,8 @@ class CheckCommand(ServiceCheck):
         assert self._last_pass is not None
         passed_ns = self._last_pass.began_ns
         failed_ns = self._complaint.first.ended_ns
-        faults = recorded_faults(self.run.folder.history)
-        active, context = faults_during(faults, [(passed_ns, failed_ns)])
-        if active:
-            context = f"In between: {listed_faults(active)}."
+        history = self.run.folder.history
+        active, context = faults_between(history, passed_ns, failed_ns)
         times = f"`check` last passed at {passed_ns / NS_PER_S:.1f} s, and failed at {failed_ns / NS_PER_S:.1f} s."
         if not self._complaint.last.stdout:
             context += f" {ONLY_STDERR}"
@@ -326,7 +313,7 @@ class CheckCommand(ServiceCheck):
             evidence=list(evidence_of(self._complaint.last)),
             faults=active,
             fault_context=f"{times} {context}",
-            follows_fault=any(fault.start <= passed_ns for fault in faults),
+            follows_fault=any(fault.start <= passed_ns for fault in recorded_faults(history)),
         )
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
@@ -350,6 +337,28 @@ class CheckCommand(ServiceCheck):
             stdout=complaint.last.stdout.first_lines() if complaint else [],
             stderr=complaint.last.stderr.last_lines() if complaint else [],
         )
+
+
+async def why_not_recovered(check: ServiceCheck, excused: Collection[int] = ()) -> str:
+    """Return what may explain a wrong result of a command after the faults, or ""."""
+    for number, node in check.cluster.nodes.items():
+        may_exit = node.restart_policy is not None  # like a periodic job; ``CrashLoops`` has seen it work
+        if number not in excused and (node.crashed or (node.state != "up" and not may_exit)):
+            return f"{node.label} did not keep running"
+    if check.context.shortfall and check.context.shortfall.was_gaining:
+        return "updates were still arriving"
+
+    sites = {number: site for number, site in check.cluster.sites.items() if number not in excused}
+    with check.run.machine.move_on_after(check.system.patience_s), suppress(NotDone):
+        await check.system.is_healthy(sites)
+        return ""
+    return "the nodes were no longer healthy"
+
+
+def faults_between(history: Path, passed_ns: int, failed_ns: int) -> FaultContext:
+    """Describe the faults between a command's last good result and its first wrong one."""
+    active, sentence = faults_during(recorded_faults(history), [(passed_ns, failed_ns)])
+    return FaultContext(active, f"In between: {listed_faults(active)}." if active else sentence)
 
 
 def evidence_of(call: Call) -> Iterator[str]:

@@ -42,7 +42,7 @@ from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse
 from telegraft.harness.verdict.result_keys import SystemKeys
-from telegraft.harness.verdict.violations import FAILED_CHECK, IMPOSSIBLE_STEP
+from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK, IMPOSSIBLE_STEP
 from telegraft.harness.workloads.bank_workload import BANK_TOTAL
 
 POLL_S = 0.2
@@ -259,7 +259,7 @@ class DataFiles(Check):
 
         paths = [printable(path) for path, writers in self.data_files().items() if OTHER_RUN in writers]
         if paths:
-            yield Excuse(doubts.DataFileOfOtherRun(paths=paths[:FILES_NAMED]), only=[FAILED_CHECK])
+            yield Excuse(doubts.DataFileOfOtherRun(paths=paths[:FILES_NAMED]), only=[FAILED_CHECK, DIGEST_MISMATCH])
         if paths and history.verdict == "invalid":
             doubt = doubts.DataFileOfOtherRun(paths=paths[:FILES_NAMED])
             yield Excuse(doubt, from_start=True)
@@ -283,7 +283,7 @@ class DataFiles(Check):
             # Replicas in one file overwrite each other's data. Without replication, the file is simply the only copy.
             if self._replicate(shared.nodes):
                 yield Excuse(shared, from_start=True)
-                yield Excuse(shared, only=[FAILED_CHECK], from_start=True)
+                yield Excuse(shared, only=[FAILED_CHECK, DIGEST_MISMATCH], from_start=True)
         elif history.verdict != "invalid":
             yield warnings.FileShared(paths=shared.paths, detail=shared.finding)
 

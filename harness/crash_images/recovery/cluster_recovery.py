@@ -10,6 +10,8 @@ keep exiting for ``patience_s``.
 
 A member that has lost an acknowledged update does no harm if one that still has it wins the election. So some members
 can be started late, which any cluster must survive.
+
+With a ``digest``, the members are compared last. A difference is an error like others, which must outlast the patience.
 """
 
 from __future__ import annotations
@@ -26,12 +28,21 @@ import trio
 
 from telegraft.harness.checks.check import Context
 from telegraft.harness.checks.commands.check_command import CheckCommand
+from telegraft.harness.checks.commands.digest_calls import End
+from telegraft.harness.checks.commands.digest_command import DigestCommand
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.log_errors import LINES_SEARCHED
 from telegraft.harness.cluster.topology import list_nodes
 from telegraft.harness.crash_images.recovery import rejoining
 from telegraft.harness.crash_images.recovery.recovery_clients import RecoveryClients
-from telegraft.harness.crash_images.recovery.start_nodes import HEALTH_POLL_S, Recovery, Symptom, not_healthy, signature
+from telegraft.harness.crash_images.recovery.start_nodes import (
+    AGREE,
+    HEALTH_POLL_S,
+    Recovery,
+    Symptom,
+    not_healthy,
+    signature,
+)
 from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.service.adapter import DescribedService
 
@@ -40,6 +51,9 @@ FIRST_STALL_SHARE = 0.25
 """A patient attempt examines the cluster after the shorter of these two stalls, then after twice that, and so on."""
 
 RESTART_PAUSE_S = 0.25
+
+BRIEF_DIFFERENCE_S = 2.0
+"""How long members may differ without progress before their image needs a patient attempt."""
 
 KEYS_READ = 48
 """Each member reads this many of the keys that were used last, and a sample of as many others."""
@@ -61,9 +75,15 @@ class ClusterRecovery(Recovery):
     """Stands in for all nodes of a run."""
 
     def __init__(
-        self, context: Context, cluster: SystemCluster, check: CheckCommand | None, clients: RecoveryClients | None
+        self,
+        context: Context,
+        cluster: SystemCluster,
+        check: CheckCommand | None,
+        clients: RecoveryClients | None,
+        digest: DigestCommand | None = None,
     ) -> None:
         super().__init__(context, cluster, cluster.sites, check, clients)
+        self._digest = digest
         self.has_skipped_keys = False
         self.late_members: Collection[int] = ()
         """Those that start only once the others serve, or have had half of the time for a stall."""
@@ -91,9 +111,14 @@ class ClusterRecovery(Recovery):
 
         stall_s = min(slow_s * FIRST_STALL_SHARE, FIRST_STALL_S) if attempt.is_patient else slow_s
         stalled_s = 0.0
-        while symptom := await super().attempt(keys, slow_s=stall_s, errors_s=max(errors_s, stall_s)):
+        while symptom := (
+            await super().attempt(keys, slow_s=stall_s, errors_s=max(errors_s, stall_s))
+            or await self._compare(slow_s, errors_s)
+        ):
             if self.has_exited:
                 symptom = await self._examine_exits(attempt)
+            elif symptom.verb == AGREE:
+                return symptom
             elif not symptom.is_certain and attempt.is_patient and stalled_s + stall_s < slow_s:
                 symptom = await self._examine_stall(attempt)
                 stalled_s += stall_s
@@ -103,6 +128,21 @@ class ClusterRecovery(Recovery):
             if symptom:
                 return symptom
         return None
+
+    async def _compare(self, slow_s: float, errors_s: float) -> Symptom | None:
+        if self._digest is None:
+            return None
+        quiet_s = max(errors_s, min(BRIEF_DIFFERENCE_S, slow_s))
+        comparison = await self._digest.compare(self.nodes, quiet_s=quiet_s, patience_s=max(slow_s, errors_s))
+        if comparison.end is End.EQUAL:
+            return None
+
+        for symptom in self._exits().values():  # the files of a member that is down may still give a digest
+            return symptom
+        if comparison.doubt:
+            return Symptom(AGREE, comparison.doubt, is_certain=False)
+        sample = comparison.sample
+        return Symptom(AGREE, sample.difference, node=sample.outlier or 0, digests=sample)
 
     async def _start_in_two_steps(self, limit_s: float) -> None:
         """Some systems serve only with all members, so the wait for the early ones may be in vain."""

@@ -22,6 +22,7 @@ import trio
 from linearizability.shared_output.formatting import visible
 from telegraft.harness.checks.check import Context
 from telegraft.harness.checks.commands.check_command import CheckCommand, Complaint, evidence_of
+from telegraft.harness.checks.commands.digest_calls import Sample
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.log_errors import LINES_SEARCHED, NUMBER
 from telegraft.harness.cluster.node import SupervisedNode
@@ -74,9 +75,10 @@ ASKS_TO_WAIT = re.compile(r"\b(try again|retry|later|please wait|temporarily|bus
 GENERIC_ERROR = re.compile(r"something went wrong|internal (server )?error|unexpected error", re.IGNORECASE)
 """The text of an error page, which a client may quote without its status."""
 
-Verb = Literal["restart", "rejoin", "read its data", "write", "pass `check`"]
+Verb = Literal["restart", "rejoin", "read its data", "write", "pass `check`", "agree on `digest`"]
 
 PASS_CHECK: Verb = "pass `check`"
+AGREE: Verb = "agree on `digest`"
 
 
 class Symptom(NamedTuple):
@@ -90,6 +92,7 @@ class Symptom(NamedTuple):
     is_wrong_answer: bool = False  # ``check`` has printed rows, although `check_always` promises that it never does
     node: int = 0  # the one that fails, unless all together are not healthy
     has_recurred: bool = False  # it has outlasted a further start already
+    digests: Sample | None = None  # of members that differ
 
 
 def not_healthy(after_s: float) -> Symptom:
@@ -98,6 +101,8 @@ def not_healthy(after_s: float) -> Symptom:
 
 def signature(symptom: Symptom) -> str:
     """Return what the symptoms of one bug have in common."""
+    if symptom.verb == AGREE:  # each image has other digests
+        return symptom.verb
     return f"{symptom.verb} {NUMBER.sub('', symptom.error)}"
 
 

@@ -151,7 +151,7 @@ class DescribedService(System):
         if self.protocol and not any(program.logs_steps for program in self.programs.values()):
             return "the file has a `protocol`, but no node gets $steps. Use it in `command`, [environment] or [files]"
         front = self.programs[FRONT]
-        for key in (LOAD, "check", "client"):
+        for key in (LOAD, "check", "digest", "client"):
             words = getattr(self.description, key)
             if words and (problem := front.missing_executable(words[0]) or front.unsafe_folder(words, {})):
                 return problem if key == "client" else f"`{key}`: {problem}"
@@ -201,8 +201,14 @@ class DescribedService(System):
         return self.programs[FRONT].invocation(self.description.load, site, variables)
 
     async def run_check(self, call: Call, site: Site) -> None:
+        await self._run_at(self.description.check, call, site)
+
+    async def run_digest(self, call: Call, site: Site) -> None:
+        await self._run_at(self.description.digest, call, site)
+
+    async def _run_at(self, words: list[str], call: Call, site: Site) -> None:
         variables = self._address_variables(site, site.bind_host) | {"NODE_DIR": str(site.directory)}
-        invocation = self.programs[FRONT].invocation(self.description.check, site, variables)
+        invocation = self.programs[FRONT].invocation(words, site, variables)
         await call.run(invocation, self.use_direct_addresses)
 
     def stop_clients(self) -> None:

@@ -64,6 +64,7 @@ class Output:
 
     head: bytes = b""
     tail: bytes = b""
+    checksum: int = 0  # of all bytes in their order
     _newlines: int = 0  # from the beginning of ``head``
     _all_newlines: int = 0
     _ends_within_line: bool = False
@@ -71,6 +72,7 @@ class Output:
     _open_line: int = 0  # the checksum of the line that has not ended yet
 
     def add(self, chunk: bytes) -> None:
+        self.checksum = zlib.crc32(chunk, self.checksum)
         *ended, rest = chunk.split(b"\n")
         for line in ended:
             self._sum_of_lines += zlib.crc32(line, self._open_line) ** 2  # plain sums of similar lines often collide

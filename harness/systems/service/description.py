@@ -269,6 +269,11 @@ class Description(NodeKeys):
     """Whether ``check`` also runs during the workload. Any output with the status 0 is then a violation. Another
     failure makes the run *unknown*, unless the command could not connect, or a fault or its recovery may explain it."""
 
+    digest: Words = []
+    """A command that prints something which must be [equal on all members](docs/faults/verdicts.md#compare-the-members)
+    at rest, such as a hash of their data. It runs like ``check``, for each top-level node: before the workload, after
+    the faults, and on each crash image of a cluster. It must exit with 0, and write nothing to stderr."""
+
     # Attributes of ``System``.
     has_leader: bool | None = None
     """Whether the harness asks the nodes which of them leads. Without this key, it asks if ``[http]`` has ``leader``,
@@ -288,7 +293,8 @@ class Description(NodeKeys):
 
     patience_s: Seconds = System.patience_s
     """How many seconds the nodes may take to become healthy, at the start and after the last fault. A run also waits
-    this long for [late updates](docs/faults/workloads.md#late-updates), and for ``check`` to pass in the end."""
+    this long for [late updates](docs/faults/workloads.md#late-updates), for ``check`` to pass in the end, and for the
+    progress of members whose ``digest`` differs."""
 
     @property
     def variables(self) -> tuple[str, ...]:
@@ -417,7 +423,7 @@ def _contradictions(service: Description) -> Iterator[tuple[Location, str]]:
 
 
 def _load_and_check_mistakes(service: Description) -> Iterator[tuple[Location, str]]:
-    for key, words in ((LOAD, service.load), ("check", service.check)):
+    for key, words in ((LOAD, service.load), ("check", service.check), ("digest", service.digest)):
         if key in service.model_fields_set and not words:
             yield [key], f"`{key}` is empty; give a command, or remove the key"
     if service.load and not service.check:
@@ -486,7 +492,7 @@ def _warnings(service: Description) -> Iterator[tuple[Location, str]]:
 def _text_mistakes(service: Description, content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     """Yield what would not do what it seems to do. ``content`` still has the quotes of the commands."""
     yield from _ignored_operators(content)
-    clients = {"client": service.client, LOAD: service.load, "check": service.check}
+    clients = {"client": service.client, LOAD: service.load, "check": service.check, "digest": service.digest}
     yield from _command_mistakes(service, clients, content, service.variables)
     for name, tier in service.tier.items():
         for location, message in _command_mistakes(tier, {}, content["tier"][name], service.variables):
@@ -503,7 +509,7 @@ def _text_mistakes(service: Description, content: dict[str, Any]) -> Iterator[tu
 
 
 def _ignored_operators(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
-    for key in (LOAD, "check"):
+    for key in (LOAD, "check", "digest"):
         text = content.get(key)
         if isinstance(text, str) and (operator := unquoted_operator(text)):
             form = SHELL_FORMS.get(operator, "sh -c '...'")
@@ -517,7 +523,7 @@ def _ignored_operators(content: dict[str, Any]) -> Iterator[tuple[Location, str]
 
 def _broken_scripts(service: Description, folder: Path) -> Iterator[tuple[Location, str]]:
     commands: dict[tuple[str, ...], list[str]] = {(key,): getattr(service, key) for key in ("command", "client")}
-    commands |= {(LOAD,): service.load, ("check",): service.check}
+    commands |= {(LOAD,): service.load, ("check",): service.check, ("digest",): service.digest}
     commands |= {("tier", name, "command"): tier.command for name, tier in service.tier.items()}
     for location, words in commands.items():
         for script in scripts_with_crlf(words, folder):
@@ -527,7 +533,8 @@ def _broken_scripts(service: Description, folder: Path) -> Iterator[tuple[Locati
 def _command_mistakes(
     service: NodeKeys, clients: dict[str, list[str]], content: dict[str, Any], variables: Sequence[str]
 ) -> Iterator[tuple[Location, str]]:
-    for key, own in {"entrypoint": (), "command": (), "client": (), LOAD: OF_LOAD, "check": OF_CHECK}.items():
+    of_commands = {LOAD: OF_LOAD, "check": OF_CHECK, "digest": OF_CHECK}
+    for key, own in {"entrypoint": (), "command": (), "client": (), **of_commands}.items():
         if words := shell_words(content.get(key, ()), (*variables, *own)):
             message = f"no shell runs `{key}`, so the program would get {_some(words)} as plain text"
             advice = "Use sh -c '...' for shell syntax, or write a string and quote what is meant as an argument"

@@ -49,7 +49,7 @@ OF_CLIENT = ("HOST", "PORT", "NODE_NAME")
 
 OF_CHECK = (*OF_CLIENT, "NODE_DIR")
 OF_LOAD = (*OF_CLIENT, "UNIQUE")
-"""These two commands get their variables both in their words and in their environment."""
+"""These commands get their variables both in their words and in their environment. ``digest`` is like ``check``."""
 
 LISTED = ", ".join(f"${name}" for name in NAMES)
 

@@ -55,6 +55,7 @@ LOSSES = [
 
 OTHERS = [
     violations.FailedCheck(detail=f"`check` printed: {ROW}", at_s=4.0, evidence=[ROW]),
+    violations.DigestMismatch(detail=f"node 1 prints {ROW}", outputs={1: [ROW], 2: ["7"]}, evidence=[ROW]),
     violations.ImpossibleStep(detail=f"in line 3: {ROW}"),
     violations.ReplicasDiffer(detail=ROW),
     violations.CrashImage(anomaly="lost-update", reason=ROW, **IMAGE),

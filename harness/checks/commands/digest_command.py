@@ -1,0 +1,157 @@
+"""Runs a file's ``digest``, which must print the same for all members at rest.
+
+Before the workload, a failure or a difference is a mistake in the set-up. After the faults, members that have recovered
+must agree. ``telegraft.harness.checks.commands.digest_calls`` has the rules of that wait.
+
+A member that may exit, such as one with damaged files, is left out. The command reaches the nodes as ``check`` does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import ExitStack
+
+from linearizability.shared_output.formatting import NS_PER_S
+from telegraft.harness.checks.check import Context, Found, ServiceCheck
+from telegraft.harness.checks.commands.check_command import SET_UP_S, faults_between, why_not_recovered
+from telegraft.harness.checks.commands.digest_calls import Comparison, DigestCall, End, Sample, compare
+from telegraft.harness.cluster.topology import list_nodes
+from telegraft.harness.message import joined
+from telegraft.harness.verdict import doubts, warnings
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.result_keys import DigestOutcome, SystemKeys, VerdictName
+from telegraft.harness.verdict.violations import DIGEST_MISMATCH, DigestMismatch
+from telegraft.harness.workloads.recorded_calls import SetUpFailed
+
+RULE = "before the workload, `digest` must exit with 0, write only to stdout, and print the same for all members"
+
+ONLY_SHARED_DATA = "Print only what the members replicate, and no ids, addresses or times"
+
+NEEDS_REST = "Raise `patience_s` if a member is catching up, and leave out what changes while no client writes"
+
+
+class DigestCommand(ServiceCheck):
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self.verdict: VerdictName | None = None
+        """It is None unless the members were compared after the workload."""
+        self._reason = "`digest` did not run after the workload"
+        self._gaps: list[str] = []
+        self._first: Sample | None = None
+        self._last: Sample | None = None
+        self._agreed_ns = 0
+        self._differed_ns = 0
+
+    async def compare(self, members: Collection[int], *, quiet_s: float, patience_s: float) -> Comparison:
+        """Both times are longer on a busy machine."""
+
+        async def ask(call: DigestCall, node: int) -> None:
+            with self.run.machine.move_on_after(patience_s):
+                await self.system.run_digest(call, self.cluster.sites[node])
+            if call.failure:
+                call.log("digest", f"node {node}:")
+
+        scale = self.run.time_scale
+        return await compare(ask, members, quiet_s=quiet_s * scale, patience_s=patience_s * scale)
+
+    # --- the phases ---
+
+    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+        if not self.system.description.digest:
+            return
+        if len(self.cluster.sites) == 1:
+            self._leave_out_all("one node has no peer")
+            return
+
+        self.run.enter("running `digest` before the workload")
+        limit_s = min(SET_UP_S, self.system.patience_s)
+        comparison = await self.compare(self.cluster.sites, quiet_s=limit_s, patience_s=limit_s)
+        sample = comparison.sample
+        if comparison.end is End.FAILING:
+            self._reason = f"{RULE}, but {sample.failure}"
+            raise SetUpFailed(self._reason)
+        if comparison.end is not End.EQUAL:
+            self._reason = joined(RULE, f"Instead, {sample.difference}", ONLY_SHARED_DATA)
+            raise SetUpFailed(self._reason)
+        self._first = sample
+        self._agreed_ns = self.run.recorder.now_ns()
+
+    async def after_final_reads(self) -> None:
+        if not self._first or self.run.liveness or self.context.has_failed_fast:  # either has its own finding
+            return
+        members = self._members()
+        if len(members) < 2:
+            self._leave_out_all("faults have excused too many members")
+            return
+        if excused := sorted(self.cluster.sites.keys() - members):
+            self._gaps.append(f"the `digest` of {list_nodes(excused, {})}, which a fault has excused")
+
+        patience_s = self.system.patience_s
+        self.run.enter("comparing the members by `digest`")
+        self.run.display.expect_delay(patience_s)
+        self._differed_ns = self.run.recorder.now_ns()
+        comparison = await self.compare(members, quiet_s=patience_s, patience_s=patience_s)
+        self._last = comparison.sample
+        self.verdict, self._reason = await self._decide(comparison)
+
+    def _members(self) -> list[int]:
+        serving = self.cluster.serving
+        return [node for node in self.cluster.sites if node in serving and not self.cluster.nodes[node].may_exit]
+
+    def _leave_out_all(self, cause: str) -> None:
+        self._reason = f"nothing was compared, since {cause}"
+        self._gaps.append(f"`digest`, since {cause}")
+
+    async def _decide(self, comparison: Comparison) -> tuple[VerdictName, str]:
+        if comparison.end is End.EQUAL:
+            return "valid", "`digest` was equal on the members before and after the workload"
+        if comparison.end is End.CHANGING:
+            return "unknown", joined(comparison.doubt, NEEDS_REST)
+        if comparison.end is End.FAILING:
+            return "unknown", comparison.doubt
+
+        difference = comparison.sample.difference
+        excused = self.cluster.sites.keys() - comparison.sample.calls.keys()
+        if obstacle := await why_not_recovered(self, excused):
+            return "unknown", f"{obstacle}, which may be why {difference}"
+        return "invalid", f"after {self.system.patience_s:g} s without progress, {difference}"
+
+    # --- the result ---
+
+    def judge(self, history: HistoryCheck) -> Found:
+        if self.verdict == "unknown":
+            yield doubts.DigestUndecided(detail=self._reason)
+        elif self.verdict == "invalid":
+            yield self._violation()
+        elif self._first and self._last and self._last.digests <= self._first.digests:
+            yield warnings.DigestUnchanged()
+
+    def _violation(self) -> DigestMismatch:
+        assert self._last is not None
+        faults = faults_between(self.run.folder.history, self._agreed_ns, self._differed_ns)
+        outputs = self._last.outputs
+        return DigestMismatch(
+            detail=self._reason,
+            outputs=outputs,
+            node=self._last.outlier,
+            since_s=self._agreed_ns / NS_PER_S,
+            at_s=self._differed_ns / NS_PER_S,
+            evidence=[f"node {node}: {line}" for node, lines in outputs.items() for line in lines],
+            faults=faults.active,
+            fault_context=f"The members agreed before the workload, and differed after it. {faults.sentence}",
+        )
+
+    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        if not self.system.description.digest:
+            return
+        findings.not_checked += self._gaps
+        if self.verdict == "valid":
+            findings.cover(self._reason)
+
+        is_excused = self.verdict == "invalid" and not findings.has_anomaly(DIGEST_MISMATCH)
+        keys.digest = DigestOutcome(
+            verdict="unknown" if is_excused else self.verdict,
+            reason=self._violation().excused if is_excused else self._reason,
+            outputs=self._last.outputs if self._last else {},
+        )
