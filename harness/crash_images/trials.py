@@ -23,7 +23,7 @@ from telegraft.harness.crash_images.cluster_disks import ClusterDisks, late_memb
 from telegraft.harness.crash_images.evidence import Evidence, Outcome
 from telegraft.harness.crash_images.histories import Histories
 from telegraft.harness.crash_images.recovery.cluster_recovery import ClusterRecovery
-from telegraft.harness.crash_images.recovery.start_nodes import PASS_CHECK, Recovery, Symptom
+from telegraft.harness.crash_images.recovery.start_nodes import AGREE, PASS_CHECK, Recovery, Symptom
 from telegraft.harness.message import joined, prefixed
 from telegraft.harness.run.disk_findings import FILES_NAMED, printable
 from telegraft.harness.verdict.checker_process import HistoryCheck
@@ -161,6 +161,8 @@ class Trials:
     async def record(self, take: Take, state: CrashState, outcome: Outcome, *, is_patient: bool = True) -> None:
         """Judge an outcome, and add it to its list."""
         check = await self.histories.check(take, outcome.history)
+        if check.verdict == "invalid" and outcome.symptom and outcome.symptom.verb == AGREE:  # that needs no wait
+            outcome = outcome._replace(symptom=None, is_confirmed=True, is_unproven=False)
         trial = Trial(take, state, outcome, check)
         when = _describe(trial)
 

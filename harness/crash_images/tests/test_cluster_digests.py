@@ -20,9 +20,10 @@ def run(tmp_path, monkeypatch, without_threads):
     launch = SimpleNamespace(write=lambda folder: None, note=str)
     monkeypatch.setattr(findings, "launch_of_cluster", lambda system, cluster: launch)
 
-    async def run(answer, *, fail_fast=False, deadline=math.inf):
+    async def run(answer, *, fail_fast=False, deadline=math.inf, lossy=()):
         """On each cut, node 3 prints the ``answer`` to its age and its image's number. All others print 100."""
-        cuts = [Cut((GOOD, GOOD, Files(version=n + 1)), f"write {'abcdef'[n]}", at_ns=50 + n) for n in range(PLACES)]
+        images = [Files(value=1 if n in lossy else 2, version=n) for n in range(1, PLACES + 1)]
+        cuts = [Cut((GOOD, GOOD, files), f"write {'abcdef'[n]}", at_ns=50 + n) for n, files in enumerate(images)]
         check = prepared(tmp_path, cuts)
         check.params = check.params.model_copy(update={"fail_fast": fail_fast})
         check.run.deadline = deadline
@@ -82,11 +83,16 @@ async def test_campaign_waits_for_the_first_difference_at_once(run, autojump_clo
     assert result.asked.count(first) == result.asked.index(others[0])
 
 
+async def test_difference_does_not_hide_a_later_loss(run, autojump_clock):
+    result = await run(diverged, deadline=time.time() + 10**6, lossy=[4])
+    assert len(result.found) == 2
+
+
 @pytest.mark.parametrize(
     ("answer", "expected"),
     [
         pytest.param(lambda age_s, image: "100" if age_s > PATIENCE_S - 2 else "5", "valid", id="late"),
-        pytest.param(lambda age_s, image: "100" if age_s > 30 else f"{age_s // 9}", "valid", id="behind"),
+        pytest.param(lambda age_s, image: "100" if age_s > 30 or image > 1 else f"{age_s // 9}", "valid", id="behind"),
         pytest.param(lambda age_s, image: f"{age_s}", "unknown", id="restless"),
         pytest.param(lambda age_s, image: "", "unknown", id="silent"),
     ],
