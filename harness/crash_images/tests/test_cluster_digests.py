@@ -39,7 +39,8 @@ def run(tmp_path, monkeypatch, without_threads):
                 waited.update([image] if age_s >= PATIENCE_S else [])
                 output = answer(age_s, image)
             call.status = 0
-            call.stdout.add(output.encode())
+            state = "uvwxyz"[check.system.members[3].files.version - 1]  # no two images have the same digests
+            call.stdout.add(f"{state} {output}".encode() if output else b"")
 
         check.system.run_digest = run_digest
         check._digest = DigestCommand(check.context)
@@ -48,13 +49,13 @@ def run(tmp_path, monkeypatch, without_threads):
         await check.before_stop()
         found = check._outcome.findings
         verdict = " ".join(finding.anomaly for finding in found) or ("unknown" if check._doubts else "valid")
-        return SimpleNamespace(verdict=verdict, found=found, asked=asked, waited=waited)
+        return SimpleNamespace(verdict=verdict, found=found, doubts=check._doubts, asked=asked, waited=waited)
 
     return run
 
 
 def diverged(age_s, image):
-    return f"hash {'uvwxyz'[image - 1]}"
+    return "101"
 
 
 async def test_members_that_agree_are_asked_once_for_each_image(run, autojump_clock):
@@ -64,11 +65,11 @@ async def test_members_that_agree_are_asked_once_for_each_image(run, autojump_cl
 
 async def test_lasting_difference_is_waited_for_on_one_image_after_the_others(run, autojump_clock):
     result = await run(diverged)
-    assert result.verdict == "digest-mismatch"
+    assert (result.verdict, result.doubts) == ("digest-mismatch", [])
     assert (len(result.waited), len(set(result.asked))) == (1, PLACES)
     (finding,) = result.found
     assert finding.node == 3
-    assert finding.digests == {1: ["100"], 2: ["100"], 3: [diverged(0, *result.waited)]}
+    assert {node: line.split()[1] for node, (line,) in finding.digests.items()} == {1: "100", 2: "100", 3: "101"}
 
 
 async def test_fail_fast_tries_no_image_after_the_first_difference(run, autojump_clock):
