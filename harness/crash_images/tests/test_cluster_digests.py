@@ -11,6 +11,7 @@ from telegraft.harness.checks.commands.digest_command import DigestCommand
 from telegraft.harness.crash_images import findings
 from telegraft.harness.crash_images.tests.cluster_stand_ins import GOOD, Cut, Files, prepared
 from telegraft.harness.crash_images.tests.stand_ins import PATIENCE_S
+from telegraft.harness.run.phases import TimeLimits
 
 PLACES = 6
 
@@ -26,7 +27,7 @@ def run(tmp_path, monkeypatch, without_threads):
         cuts = [Cut((GOOD, GOOD, files), f"write {'abcdef'[n]}", at_ns=50 + n) for n, files in enumerate(images)]
         check = prepared(tmp_path, cuts)
         check.params = check.params.model_copy(update={"fail_fast": fail_fast})
-        check.run.deadline = deadline
+        check.run.limits = TimeLimits(deadline)
         asked = []  # the images, in order
         waited = set()  # those on which node 3 ran for all of the patience
 
