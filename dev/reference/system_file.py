@@ -10,6 +10,7 @@ from pydantic import BaseModel
 
 from telegraft.dev.reference.declarations import attributes
 from telegraft.dev.reference.markdown import from_docstring, table
+from telegraft.harness.systems.service.action_table import ACTION_KEYS, Action
 from telegraft.harness.systems.service.description import REQUESTS, Description, HttpOperation, NodeKeys, Tier
 from telegraft.harness.systems.service.variables import (
     COMMAND_VARIABLES,
@@ -23,6 +24,7 @@ from telegraft.harness.systems.service.variables import (
 BOUNDS = {"minimum": "at least", "exclusiveMinimum": "above", "maximum": "at most"}
 
 COMMANDS = {"client": OF_CLIENT, "load": OF_LOAD, "check": OF_CHECK}
+COMMANDS |= dict.fromkeys(ACTION_KEYS, OF_CHECK)
 
 
 def blocks() -> Iterator[str]:
@@ -32,6 +34,8 @@ def blocks() -> Iterator[str]:
     yield _keys(Description, inherited=NodeKeys.model_fields)
     yield "## Keys of a tier"
     yield _keys(Tier, inherited=NodeKeys.model_fields)
+    yield "## Keys of an action"
+    yield _keys(Action)
 
     yield "## Operations in `[http]`"
     operations = [

@@ -20,6 +20,7 @@ from telegraft.harness.cluster.tracer.crash_images import END_OF_WORKLOAD, WITHO
 from telegraft.harness.cluster.tracer.cuts import connect_tracers
 from telegraft.harness.cluster.tracer.messages import Restore, Take, Takes
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.crash_images.action_calls import ActionCalls
 from telegraft.harness.crash_images.cluster_disks import ClusterDisks
 from telegraft.harness.crash_images.fault_during_start import FaultyStarter
 from telegraft.harness.crash_images.findings import describe, save, save_image
@@ -93,6 +94,7 @@ class CrashImages(Check):
         self._entries: dict[str, Entry] = {}  # by family
         self._takes_places = Family.name in self.params.image_faults
         self._fails_calls = StartErrors.name in self.params.image_faults
+        self._actions = ActionCalls(context)
         self._is_at_starts = False
         self._has_ended_early = False  # at a finding
         self._was_aborted = False  # since no image can be judged
@@ -115,6 +117,10 @@ class CrashImages(Check):
                 disk.settings = replace(disk.settings, peers=peers)
         self._disk = ClusterDisks(disks) if self._is_cluster else disks[1]
 
+    async def during_workload(self) -> None:
+        if self._takes_places:
+            await self._actions.run()
+
     async def before_clients(self, clients: KeyedWorkload) -> None:
         if self._disk:
             self._clients = RecoveryClients(self.system, keeps_programs=not self._is_cluster)
@@ -123,8 +129,11 @@ class CrashImages(Check):
         if self._disk:
             ledger = self.run.recorder.ledger
             self._entries = {name: ledger.start(name, name.replace("-", " ")) for name in self.params.image_faults}
+            self._actions.begin()
 
     def node_changed(self, node: SupervisedNode) -> None:
+        if self.cluster.all_exited:  # which ends the faults without ``after_faults``
+            self._actions.cancel()
         updates = self.run.recorder.ledger.updates
         if node.state == "down":
             self._updates_at_kill.setdefault(node.node_id, updates)
@@ -135,8 +144,10 @@ class CrashImages(Check):
         if not (disk := self._disk):
             return
         if self.context.has_failed_fast:  # the history has a violation, so no image will be tried
+            self._actions.cancel()
             await trio.to_thread.run_sync(disk.end_workload)
         else:
+            await self._actions.finish()
             await self._finish_workload(disk)
         for entry in self._entries.values():
             self.run.recorder.ledger.healed(entry)
@@ -239,7 +250,7 @@ class CrashImages(Check):
     def _announce(self, trials: Trials, failure: Trial) -> None:
         """A later failure may be a better example, or show that two findings are one."""
         if any(len(bug) == 1 and bug[0] is failure for bug in group(trials.failures, trials.passes)):
-            finding = describe([failure], trials)
+            finding = self._actions.named_in(describe([failure], trials), failure.take)
             if failure.check.verdict == "invalid":  # that reason refers to calls which only the verdict lists
                 finding.reason = ""
             self.context.announce(announcement(finding.violation))
@@ -366,7 +377,10 @@ class CrashImages(Check):
 
         outcome = self._count_places(search, takes, bool(groups)) if self._takes_places else CrashOutcome()
         outcome.starts = started
-        outcome.findings = [save(number, bug, self.context, trials) for number, bug in enumerate(groups, 1)]
+        outcome.findings = [
+            self._actions.named_in(save(number, bug, self.context, trials), bug[0].take)
+            for number, bug in enumerate(groups, 1)
+        ]
         if starts and self._takes_places:
             outcome.start_kills = starts.count(kills=True)
         if starts and self._fails_calls:
@@ -386,7 +400,7 @@ class CrashImages(Check):
 
         visits: Counter[str] = Counter()
         for take in search.rounds.first:
-            if take.place not in WITHOUT_CALL:
+            if take.place not in WITHOUT_CALL and not take.place.is_moment:
                 visits[printable(take.place.call)] += takes.visits[take.place]
         if not visits and not has_findings and not self._doubts:
             self._doubt(

@@ -124,17 +124,18 @@ class Episodes:
     async def wait_for_members(self, restarted: tuple[int, ...], replies: Counter[int]) -> bool:
         """Return whether the cluster is healthy. A member may call itself so before it has caught up."""
         before = replies.copy()
-        if not await self._becomes_healthy():
+        if not await becomes_healthy(self._target):
             return False
         await wait_until(lambda: all(replies[node] > before[node] for node in restarted), self._target, SERVING_S)
         return True
 
-    async def _becomes_healthy(self) -> bool:
-        with trio.move_on_after(UNDER_LOAD_S):
-            if await self._target.wait_until_healthy():
-                return True
-        with self._target.resting():
-            return await self._target.wait_until_healthy()
+
+async def becomes_healthy(target: Target) -> bool:
+    with trio.move_on_after(UNDER_LOAD_S):
+        if await target.wait_until_healthy():
+            return True
+    with target.resting():
+        return await target.wait_until_healthy()
 
 
 def _stall_s(plan: FaultPlan) -> float:

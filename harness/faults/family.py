@@ -16,7 +16,7 @@ import random
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, ClassVar, Literal, Protocol, TypeAlias, get_args
 
@@ -25,6 +25,7 @@ import msgspec
 from telegraft.harness.cluster.fault_interface import FaultableCluster
 from telegraft.harness.cluster.topology import ALL_TIERS, NO_TIERS, Topology, list_nodes
 from telegraft.harness.cluster.tracer.crash_points import Count, CrashPoint
+from telegraft.harness.faults.action_log import ActionLog
 from telegraft.harness.randomness import substream
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
@@ -162,6 +163,9 @@ class Target:
     """Makes them begin no operation."""
     wait_until_healthy: Callable[[], Awaitable[bool]] = _assume_health
     """Returns whether the cluster has become healthy in time."""
+    patience_s: float = 0.0
+    """The time limit of that wait, and of each call of the adapter."""
+    actions: ActionLog = field(default_factory=ActionLog)
 
 
 @dataclass(frozen=True)
@@ -240,6 +244,8 @@ class Family(ABC):
     """Whether its faults pause nodes."""
     is_between_nodes: ClassVar[bool] = False
     """Whether its faults disturb what nodes send to each other."""
+    is_action: ClassVar[bool] = False
+    """Whether it is an administrator's command. ``telegraft.harness.faults.action_schedule`` places those."""
     variants: ClassVar[tuple[str, ...]] = ()
     """The values of ``FaultPlan.kind``, if the kind selects what the fault does."""
     longest_extension_s: ClassVar[float] = 0.0

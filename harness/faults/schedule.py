@@ -13,7 +13,8 @@ If the run has the family ``power-loss``, that slot is one of its faults. Some k
 (``telegraft.harness.faults.chain``), and may then hit a follower instead of the leader.
 
 A system with tiers needs other faults, which ``telegraft.harness.faults.tier_schedule`` places. With only
-``crash-images``, a cluster gets those of ``telegraft.harness.faults.episodes``.
+``crash-images``, a cluster gets those of ``telegraft.harness.faults.episodes``. Actions are added last, by
+``telegraft.harness.faults.action_schedule``.
 """
 
 from __future__ import annotations
@@ -25,13 +26,22 @@ from dataclasses import asdict, replace
 
 import msgspec
 
+from telegraft.harness.faults.action_schedule import with_actions
 from telegraft.harness.faults.chain import draw_chain
 from telegraft.harness.faults.episodes import plan_episodes
 from telegraft.harness.faults.families.kill import Kill, draw_crashes
 from telegraft.harness.faults.family import Draw, FaultPlan, Track
 from telegraft.harness.faults.journal_timer import with_timers
 from telegraft.harness.faults.outage import is_outage
-from telegraft.harness.faults.schedule_slots import Placed, ScheduleParams, Slot, fault_interval, track_slots, tracks_of
+from telegraft.harness.faults.schedule_slots import (
+    Placed,
+    ScheduleParams,
+    Slot,
+    fault_interval,
+    track_slots,
+    tracks_of,
+    without_actions,
+)
 from telegraft.harness.faults.tier_schedule import place_tier_faults
 from telegraft.harness.randomness import substream
 
@@ -87,7 +97,7 @@ def _total_kill_family(params: ScheduleParams) -> str:
 
 def _place_quorum_faults(params: ScheduleParams) -> list[Placed]:
     """Fill the timeline of the faults that take nodes out of the quorum."""
-    families = (params.families[name] for name in params.faults)
+    families = without_actions(params)
     removing = [family.name for family in families if family.removes_nodes and family.requires != "images"]
     if not removing:
         return []
@@ -125,7 +135,7 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
     """Generate the fault schedule from the seed. The same parameters always give the same schedule."""
     if params.schedule is not None:
         return Schedule(params.seed, params.duration_s, params.schedule)
-    if params.faults and all(params.families[name].requires == "images" for name in params.faults):
+    if {family.requires for family in without_actions(params)} == {"images"}:
         return Schedule(params.seed, params.duration_s, plan_episodes(params) if params.nodes > 1 else ())
 
     topology = params.topology
@@ -148,7 +158,7 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
     )
     faults = tuple(_with_crashes(plan, params) for plan in faults)
     faults = with_timers(faults, [plan for plan in faults if plan.crashes and _cuts_power(plan, params)])
-    return Schedule(params.seed, params.duration_s, _with_chains(faults, params))
+    return Schedule(params.seed, params.duration_s, with_actions(_with_chains(faults, params), params))
 
 
 def _with_chains(plans: tuple[FaultPlan, ...], params: ScheduleParams) -> tuple[FaultPlan, ...]:

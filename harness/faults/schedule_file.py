@@ -12,6 +12,7 @@ import msgspec
 
 from telegraft.harness.cluster.topology import ALL_TIERS, FRONT, Topology
 from telegraft.harness.cluster.tracer.crash_points import CrashPoint
+from telegraft.harness.faults.families.action import AT_ONCE, DownAction
 from telegraft.harness.faults.families.client_link import ENDINGS, ClientLink
 from telegraft.harness.faults.families.crash_images import NOT_SCHEDULED
 from telegraft.harness.faults.families.kill import Kill
@@ -52,6 +53,7 @@ def read_schedule(path: Path, params: ScheduleParams) -> tuple[FaultPlan, ...]:
     """Return the faults in the file, in the order in which they start. Raises ``InvalidSchedule``."""
     plans: list[FaultPlan] = []
     indices: set[int] = set()
+    without_kind: set[int] = set()
     for index, fields in enumerate(_read_entries(path)):
         try:
             if "start_ms" in fields:
@@ -68,7 +70,19 @@ def read_schedule(path: Path, params: ScheduleParams) -> tuple[FaultPlan, ...]:
             raise InvalidSchedule(f"{path}, fault {index + 1}: {error}") from None
         plans.append(plan)
         indices.add(plan.index)
-    return tuple(sorted(plans, key=lambda plan: plan.start_ms))
+        if not fields.get("kind"):
+            without_kind.add(plan.index)
+    completed = (_beside_others(plan, plans, params) if plan.index in without_kind else plan for plan in plans)
+    return tuple(sorted(completed, key=lambda plan: plan.start_ms))
+
+
+def _beside_others(plan: FaultPlan, plans: list[FaultPlan], params: ScheduleParams) -> FaultPlan:
+    """A ``while_down`` that is to start during another fault on the quorum asks for a peer that lags."""
+    families = params.families
+    others = (other for other in plans if families[other.family].removes_nodes and not families[other.family].is_action)
+    is_during = any(other.start_ms <= plan.start_ms < other.end_ms for other in others)
+    is_at_once = is_during and isinstance(families[plan.family], DownAction)
+    return msgspec.structs.replace(plan, kind=AT_ONCE) if is_at_once else plan
 
 
 def _read_entries(path: Path) -> list[dict[str, Any]]:
@@ -177,6 +191,8 @@ def _check(plan: FaultPlan, params: ScheduleParams) -> None:
         raise ValueError("the last of its `crashes` has `keeps_power`; for a plain kill, use the family kill")
     if plan.chain and (not isinstance(family, Kill) or plan.count != 1 or len(plan.order) == 1):
         raise ValueError("a chain must begin with the kill of one node that has peers; remove `chain`")
+    if family.is_action and (plan.count != 1 or plan.tier != (FRONT if params.topology.tiers else ALL_TIERS)):
+        raise ValueError(f"the action {plan.family} addresses one top-level node; name one, or a leader or a follower")
     if params.topology.tiers or plan.tier or plan.callers:
         _check_tiers(plan, family, params.topology)
     _check_victims(plan, family, params.topology.nodes_of(plan.tier))

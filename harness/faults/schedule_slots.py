@@ -92,11 +92,17 @@ def fault_room_s(duration_s: float) -> float:
     return end_s - begin_s
 
 
+def without_actions(params: ScheduleParams) -> list[Family]:
+    """Return the run's families, apart from its actions."""
+    families = (params.families[name] for name in params.faults)
+    return [family for family in families if not family.is_action]
+
+
 def tracks_of(params: ScheduleParams) -> dict[Track, list[str]]:
     """Return the run's families that have timelines of their own, by timeline."""
     tracks: dict[Track, list[str]] = {}
     for name, family in params.families.items():
-        if family.track is not None and name in params.faults:
+        if family.track is not None and name in params.faults and not family.is_action:
             tracks.setdefault(family.track, []).append(name)
     return tracks
 

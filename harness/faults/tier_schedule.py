@@ -35,6 +35,7 @@ from telegraft.harness.faults.schedule_slots import (
     fault_length_s,
     track_slots,
     tracks_of,
+    without_actions,
 )
 from telegraft.harness.randomness import substream
 
@@ -117,7 +118,7 @@ class _Planner:
         self._endings = cycle(ENDINGS)
         self._brief_s = params.fault_duration_s or BRIEF_S
 
-        families = [params.families[name] for name in params.faults]
+        families = without_actions(params)
         self._victims = {family.name: self._ranked_victims(family) for family in families}
         self._families = [
             family

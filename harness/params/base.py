@@ -20,7 +20,10 @@ from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidat
 from linearizability.models.transactions.levels import LEVELS, SEQUENTIAL, allows_stale_reads
 from telegraft.harness.cluster.network.wire import Distance
 from telegraft.harness.cluster.topology import Topology
-from telegraft.harness.faults.families.adapter_fault import AdapterFamily, AdapterFault
+from telegraft.harness.faults.chain import STEP
+from telegraft.harness.faults.families.action import CallAction, family_of
+from telegraft.harness.faults.families.adapter_fault import AdapterFault
+from telegraft.harness.faults.families.crash_images import CrashImages
 from telegraft.harness.faults.family import Family, FaultPlan, target_names
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import FAULT_S
@@ -48,6 +51,9 @@ OPTIONAL_FAULTS = tuple(name for name in FAMILIES if name not in DEFAULT_FAULTS)
 
 ALL_FAULTS = "all"
 """In ``--faults``: every family that the system under test has by default."""
+
+RESERVED_FAULT_NAMES = (*FAMILIES, ALL_FAULTS, "none", STEP)
+"""No action may have these names."""
 
 MIN_DURATION_S = 2.0
 """Shorter runs end before the first fault does."""
@@ -260,11 +266,21 @@ class Params(BaseModel):
     @property
     def families(self) -> Mapping[str, Family]:
         """The fault families that the run can name."""
-        return FAMILIES | {fault.name: AdapterFamily(fault) for fault in self.subject.own_faults}
+        return FAMILIES | {fault.name: family_of(fault) for fault in self.subject.own_faults}
 
     @property
     def default_faults(self) -> tuple[str, ...]:
         return self.subject.default_faults
+
+    @property
+    def actions(self) -> tuple[str, ...]:
+        """The run's actions: the selected ones, and with ``crash-images`` all that have only ``run``."""
+        has_images = CrashImages.name in self.image_faults
+        return tuple(
+            name
+            for name, family in self.families.items()
+            if family.is_action and (name in self.faults or (has_images and isinstance(family, CallAction)))
+        )
 
     @property
     def required_faults(self) -> tuple[str, ...]:

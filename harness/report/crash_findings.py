@@ -128,7 +128,7 @@ class ShownFinding(msgspec.Struct, kw_only=True):
         return f"node{self.node}.log" if self.node else "a member's log"
 
     def _calls(self, first: int) -> dict[str, list[str]]:
-        crash = f"before {self.next_call}" if self.next_call else "at the end of the workload"
+        crash = f"before {self.next_call}" if self.next_call else self.violation.moment
         is_error = self.start_fault not in ("", "kill")
         fault = f"{self.start_fault} in {self.next_call}" if is_error else f"CRASH {crash}"
         return {"Last file calls": [*self.calls[first:], f">>> {fault}"]}

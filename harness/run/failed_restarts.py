@@ -3,6 +3,7 @@
 A crash alone is only a doubt. It becomes a violation on this evidence:
 
 1. The node was killed, with or without a power loss, and no other fault has damaged its files or failed its syncs.
+   An action counts as damage only if it has removed files or broken off, and the node has not caught up since.
    Failed syncs are no excuse if the node went on syncing the file without writing the dropped pages again.
 2. The node exited before it had served a client again, and its ports are free.
 3. It exits again when it is started once more. If the harness has refused one of its system calls, it must also exit

@@ -11,6 +11,7 @@ from typing import Any
 import pydantic
 import typer
 
+from telegraft.harness.faults.families.action import CallAction
 from telegraft.harness.faults.families.corrupt_file import DamageFamily
 from telegraft.harness.faults.families.double_request import DoubleRequest
 from telegraft.harness.faults.families.kill import Kill
@@ -139,6 +140,7 @@ def _check_crash_images(params: Params, source: str) -> None:
     has_kills = Kill.name in others
     if StartErrors.name in params.image_faults and not params.topology.tiers:
         _check_start_errors(params, others)
+    others -= {name for name in others if isinstance(params.families[name], CallAction)}
     refusals = [
         (not params.subject.has_adapter, "--faults", "needs --system; for the chat, use --system chat"),
         (

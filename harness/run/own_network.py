@@ -71,7 +71,7 @@ class OwnNetwork:
 
         self._scratch.mkdir()
         self._resources.callback(remove_tree, self._scratch)
-        if isinstance(self._system, DescribedService) and self._system.description.check:
+        if isinstance(self._system, DescribedService) and (self._system.description.check or self._system.faults):
             file = self._scratch / "direct-hosts"
             write_host_names({site.host_name: address_of(site.node, direct=True) for site in sites.values()}, file)
             self._system.use_direct_addresses = partial(use_own_host_names, file)

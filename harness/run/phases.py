@@ -41,6 +41,7 @@ from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFail
 from telegraft.harness.cluster.node import CRASH_POLL_S, Failure, NodeState, SupervisedCluster, SupervisedNode
 from telegraft.harness.cluster.topology import node_label
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.action_log import ActionLog
 from telegraft.harness.faults.families.adapter_fault import AdapterFamily
 from telegraft.harness.faults.families.kill import PowerCut
 from telegraft.harness.faults.families.start_errors import StartErrors
@@ -150,6 +151,7 @@ class Run(ABC, Generic[C]):
         self.cluster: C | None = None
         self.observer: StatusObserver | None = None
         self.nemesis: Nemesis | None = None
+        self.actions = ActionLog(lambda: recorder.records)
         self.doubts: list[Doubt] = []
         self.crashes: list[NodeCrashed] = []
         self.restarts = RestartCheck(recorder.replies_by_node, self.enter)
@@ -424,6 +426,7 @@ class Run(ABC, Generic[C]):
         # An adapter's own fault may have changed the files or the membership of a node that it restarts.
         own = {name for name, family in self.params.families.items() if isinstance(family, AdapterFamily)}
         excused = {node for entry in self.recorder.ledger.entries if entry.family in own for node in entry.kills}
+        excused |= self.actions.unsettled
         if self.params.topology.tiers:  # what keeps a node from starting may be in a tier that it calls
             excused |= calling_nodes(cluster.links, self.params.topology)
         return excused
@@ -589,7 +592,7 @@ class Run(ABC, Generic[C]):
         params = self.params
         if params.planned_s is None:  # a scripted scenario has its own faults
             return []
-        tried = set(params.faults)
+        tried = {*params.faults, *params.actions}
         if params.lose_unsynced and params.kills_nodes:
             tried.add(PowerCut.name)
         return [name for name, family in params.families.items() if name not in tried and self.supports(family)]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -12,7 +11,8 @@ import pydantic
 
 from linearizability.history import CheckError
 from linearizability.models import stable_name
-from telegraft.harness.faults.families.adapter_fault import AdapterFault
+from telegraft.harness.faults.families.adapter_fault import NAME, AdapterFault, check_declaration
+from telegraft.harness.faults.families.crash_images import CrashImages
 from telegraft.harness.faults.families.rolling_restart import RollingRestart
 from telegraft.harness.faults.registry import FAMILIES
 from telegraft.harness.faults.schedule import FAULT_S
@@ -134,19 +134,17 @@ class SystemParams(Params):
         for fault in declared:
             if not isinstance(fault, AdapterFault):
                 raise ValueError(f"`faults` of the adapter must list AdapterFault objects, but has {fault!r}")
-            if not re.fullmatch("[a-z][a-z0-9-]*", str(fault.name)) or fault.name in taken:
+            if not NAME.fullmatch(str(fault.name)) or fault.name in taken:
                 raise ValueError(f"the adapter's fault {fault.name!r} needs an unused name of a-z, 0-9 and dashes")
             taken.add(fault.name)
-            for method in (fault.start, *filter(None, (fault.heal, fault.recovered))):
-                if not callable(getattr(adapter, str(method), None)):
-                    raise ValueError(
-                        f"the fault {fault.name} must name, in a string, a method of the adapter, not {method!r}"
-                    )
+            check_declaration(fault, adapter)
         params = self.model_copy(update={"adapter_faults": tuple(declared)})
         params._check_families(name for name in named if name != ALL_FAULTS)
         wanted = set(named)
         if ALL_FAULTS in named:
             wanted.update(fault.name for fault in declared if fault.by_default)
+        if CrashImages.name in self.faults:  # they call these anyway
+            wanted -= {fault.name for fault in declared if fault.run and not fault.while_down}
         chosen = [fault.name for fault in declared if fault.name in wanted]
         spelled_out = (*self.named_faults, *(name for name in chosen if name in named))
         faults = tuple(dict.fromkeys((*self.faults, *chosen)))
@@ -195,6 +193,9 @@ class SystemParams(Params):
         params = self.model_copy(update={"adapter": file or self.adapter, "options": options})
         if list(_tiers(params.adapter).items()) != list(self.tiers.items()):
             raise SystemUnusable(f"the tiers of {params.adapter} have changed, so the run's faults do not fit them")
+        for fault in self.adapter_faults:
+            if fault.name in self.actions and not _has_action(load(params.adapter), fault):
+                raise SystemUnusable(f"the run's action {fault.name} is gone from {params.adapter}, or has other keys")
         if not (".py:" in self.checker.model or self.checker.model.endswith(".py")):
             return params
 
@@ -277,6 +278,12 @@ def params_for(
         except ValueError as error:
             raise SystemUnusable(str(error), at_fault) from error
     return complete.with_seed(params.seed)
+
+
+def _has_action(adapter: type[System], action: AdapterFault) -> bool:
+    return any(
+        (one.name, one.run, one.while_down) == (action.name, action.run, action.while_down) for one in adapter.faults
+    )
 
 
 def _tiers(system: str) -> dict[str, int]:

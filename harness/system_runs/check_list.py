@@ -5,7 +5,7 @@ from __future__ import annotations
 from pkgutil import resolve_name
 
 from telegraft.harness.checks.check import Check
-from telegraft.harness.checks.commands import check_command, doubled_requests, load_command, steps
+from telegraft.harness.checks.commands import actions, check_command, doubled_requests, load_command, steps
 from telegraft.harness.checks.history import (
     client_retries,
     fail_fast,
@@ -34,6 +34,7 @@ from telegraft.harness.systems.system import System
 from telegraft.harness.workloads.workload import BuiltInWorkload
 
 OF_EVERY_SYSTEM: list[type[Check]] = [
+    actions.Actions,
     client_retries.ClientRetries,
     CrashImages,
     crash_loops.CrashLoops,

@@ -32,6 +32,8 @@ from telegraft.harness.checks.setup.smoke_test import next_command
 from telegraft.harness.cluster.log_errors import LINES_READ, LINES_SEARCHED, error_line
 from telegraft.harness.cluster.node import NodeState, SupervisedNode
 from telegraft.harness.faults import outage
+from telegraft.harness.faults.action_schedule import USUAL_STOP_S
+from telegraft.harness.faults.families.action import is_alone
 from telegraft.harness.faults.families.crash_images import CrashImages
 from telegraft.harness.faults.families.double_request import DoubleRequest
 from telegraft.harness.faults.family import Family, FaultMissed, Target
@@ -284,6 +286,7 @@ class SystemRun(Run[SystemCluster]):
         if self._clients:
             target = replace(target, hurrying=self._clients.hurrying, resting=self._clients.resting)
         target = replace(target, jobs=self._jobs, copier=self._check_context.copier)
+        target = replace(target, patience_s=self.system.patience_s, actions=self.actions)
         return replace(target, call_adapter=call_adapter, wait_until_healthy=wait_until_healthy)
 
     async def inject_faults(self, cluster: SystemCluster, observer: StatusObserver) -> None:
@@ -292,6 +295,8 @@ class SystemRun(Run[SystemCluster]):
         outages_s = outage.usual_time_s(self.schedule.faults, self._schedule_scale)
         if outages_s:
             self.display.expect_delay(outages_s)
+        if stops := sum(is_alone(plan, self.params.families[plan.family]) for plan in self.schedule.faults):
+            self.display.expect_delay(stops * USUAL_STOP_S)
         with trio.move_on_at(self._faults_deadline_s + outages_s) as limit, self._letting_checks_end(limit):
             for check in self._run_checks:
                 await check.before_faults()

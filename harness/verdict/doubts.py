@@ -72,6 +72,36 @@ class FaultNotHealed(Doubt, code="fault-not-healed"):
     detail: Detail
 
 
+class ActionNeverSucceeded(Doubt, code="action-never-succeeded"):
+    """No call of the ``action`` has succeeded. ``detail`` has its last error, and is empty if it never had one."""
+
+    action: str
+    detail: Detail
+
+    def message(self, command: Command) -> Message:
+        if not self.detail:
+            return as_message(f"the action {self.action} never ran to its end")
+        return as_message(f"the action {self.action} never succeeded: {self.detail}")
+
+
+class NotCaughtUp(Doubt, code="not-caught-up"):
+    """The members did not catch up before or after an action with ``while_down``, so the faults ended there."""
+
+    detail: Detail
+
+
+class DataRemoved(Doubt, code="data-removed"):
+    """Data is missing after the ``action`` removed files of a ``node``, in a cluster of fewer than three members."""
+
+    template = (
+        "data is missing, but the action {action} has removed files of node {node}, and with fewer than three members "
+        "no majority keeps a copy"
+    )
+    remedy = "Use at least three nodes, or leave out that action"
+    action: str
+    node: int
+
+
 class SetUpIncomplete(Doubt, code="set-up-failed"):
     """The cluster did not become healthy, or could not be set up for the workload."""
 

@@ -36,6 +36,9 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.NodeCrashed,
     doubts.ReadsPaged,
     Problem,  # stands for the others of the run's own phases, which keep the order in which they occurred
+    doubts.DataRemoved,
+    doubts.NotCaughtUp,
+    doubts.ActionNeverSucceeded,
     doubts.OnlyErrorResponses,  # such a load may never make the application use a tier
     doubts.TiersUnused,
     doubts.AllNodesLead,

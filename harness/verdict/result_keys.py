@@ -327,6 +327,10 @@ class CrashFinding(Keys):
     start_fault: str = ""
     """If a fault hit ``next_call`` during a start, ``kill`` or the error, such as ``EIO``. The image is then what that
     start has left, ``lost`` says what it has changed, and its output is in ``faulty-start.log``."""
+    action: str = ""
+    """The last action that had begun when the image was taken, or empty. It need not be the cause."""
+    is_during_action: bool = False
+    """Whether that action was still running."""
     lost: str = ""
     """What the power loss has discarded, or empty after a kill."""
     lost_files: list[str] = []
@@ -368,6 +372,8 @@ class CrashFinding(Keys):
             cannot=self.cannot,
             reason=self.reason,
             start_fault=self.start_fault,
+            action=self.action,
+            is_during_action=self.is_during_action,
         )
 
 

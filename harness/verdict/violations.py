@@ -316,6 +316,8 @@ class CrashImage(Violation, code="crash-image"):
     reason: str
     start_fault: str = ""
     place_node: int | None = None
+    action: str = ""
+    is_during_action: bool = False
 
     @property
     def is_of_cluster(self) -> bool:
@@ -336,6 +338,13 @@ class CrashImage(Violation, code="crash-image"):
     @property
     def moment(self) -> str:
         """When the crash struck, as a phrase."""
+        if not self.action:
+            return self._among_calls
+        action = f"{'during' if self.is_during_action else 'after'} the action {self.action}"
+        return f"{self._among_calls}, {action}" if self.next_call else action
+
+    @property
+    def _among_calls(self) -> str:
         if self.has_failed_call:
             return f"({self.start_fault} in `{self.next_call}`)"
         if self.place_node and self.next_call:

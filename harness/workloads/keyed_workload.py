@@ -140,7 +140,7 @@ class KeyedWorkload:
         self._ledger = recorder.ledger
         self._pool = pool = KeyPool(params.shape, first_generation)
         self._is_hurrying = False
-        self._is_resting = False
+        self._rests = 0  # they may overlap
         self._progress_key = progress_key(pool)
         self._effects = OperationEffects(workload, self._workload.read_request(self._progress_key))
         recorder.effects_of = self._effects
@@ -186,11 +186,11 @@ class KeyedWorkload:
     @contextmanager
     def resting(self) -> Iterator[None]:
         """Make the clients begin no operation."""
-        self._is_resting = True
+        self._rests += 1
         try:
             yield
         finally:
-            self._is_resting = False
+            self._rests -= 1
 
     async def run_first_updates(self, updates: int, longest_s: float) -> None:
         """Run all clients until this many updates have succeeded, and let their pending operations finish.
@@ -210,7 +210,7 @@ class KeyedWorkload:
 
     async def _work(self, lane: Lane) -> None:
         async def act() -> bool:
-            if self._is_resting or (self._jobs and not await self._take_turn(lane, self._jobs)):
+            if self._rests or (self._jobs and not await self._take_turn(lane, self._jobs)):
                 return False
             has_succeeded = await self._act(lane)
             while has_succeeded and self._is_hurrying and not self._stopping and lane.client.number >= self._readers:

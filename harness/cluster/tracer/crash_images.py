@@ -169,7 +169,7 @@ class CrashImages:
         if not (file_call := places.decode(call, self._settings.directory)):
             return
         coming = self._steps.new_step(call.thread, file_call)
-        if not self._places:
+        if FIRST_CALL not in self._places:
             self._visit(FIRST_CALL, None, coming)
         self._visit_steps(coming, busy)
         self._steps.begin(coming, busy)
@@ -180,6 +180,11 @@ class CrashImages:
         if step and step.call.changes_names and not step.is_visited:
             self._moment = None
             self._visit(step.place._replace(is_return=True), step)
+
+    def visit_moment(self, name: str) -> None:
+        self._moment = None
+        self._visit(Place(name, is_moment=True))
+        self._moment = None
 
     def end_workload(self) -> None:
         self._visit_steps(None, ())

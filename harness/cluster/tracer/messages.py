@@ -63,6 +63,7 @@ class Place(NamedTuple):
     after: str = ""  # the kind of a recent change of names, or of the same call if this repeats it
     distance: int = 0  # from that call
     is_return: bool = False  # the call is a rename that has not yet returned to the program
+    is_moment: bool = False  # ``call`` names a moment that the harness has chosen, such as the end of an action
 
 
 class Effect(NamedTuple):
@@ -221,6 +222,13 @@ class TakeWritten:
 
 
 @dataclass(frozen=True)
+class VisitMoment:
+    """Count this moment as a visit of the place with this name."""
+
+    name: str
+
+
+@dataclass(frozen=True)
 class EndWorkload:
     """Take crash images now, and at no later call."""
 
@@ -268,6 +276,7 @@ Request = (
     | PowerOff
     | Query
     | TakeWritten
+    | VisitMoment
     | EndWorkload
     | ListTakes
     | Restore

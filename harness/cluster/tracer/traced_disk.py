@@ -44,6 +44,7 @@ from telegraft.harness.cluster.tracer.messages import (
     TracerSettings,
     TracerStatus,
     UnjudgedFile,
+    VisitMoment,
     WatchStart,
 )
 from telegraft.harness.cluster.tracer.system_calls import aimed_calls, ptrace, seccomp, sync_calls
@@ -184,6 +185,10 @@ class TracedDisk:
     def begin_workload(self) -> None:
         self.has_workload_begun = True
         self._ask(BeginWorkload())
+
+    def visit_moment(self, name: str) -> None:
+        """Make this moment a place of the crash images."""
+        self._ask(VisitMoment(name))
 
     def end_workload(self) -> None:
         self._ask(EndWorkload())

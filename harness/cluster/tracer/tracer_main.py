@@ -49,6 +49,7 @@ from telegraft.harness.cluster.tracer.messages import (
     TracerSettings,
     TracerStatus,
     UnjudgedFile,
+    VisitMoment,
     WatchStart,
 )
 from telegraft.harness.cluster.tracer.outside_files import OutsideFiles
@@ -173,6 +174,8 @@ class NodeTracer:
                 case TakeWritten():
                     written.update(self._written)
                     self._written.clear()
+                case VisitMoment(name) if self._images:
+                    self._images.visit_moment(name)
                 case EndWorkload() if self._images:
                     self._images.end_workload()
                 case ListTakes() if self._images:

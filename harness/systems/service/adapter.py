@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
 from pathlib import Path
@@ -20,12 +20,14 @@ from telegraft.harness.cluster.topology import FRONT, host_names
 from telegraft.harness.params.defaults import DEFAULT_CLIENTS
 from telegraft.harness.systems.adapter_calls import FAILOVER_SHARE
 from telegraft.harness.systems.reply_limits import noting_refusals
+from telegraft.harness.systems.service.action_table import action_commands, declared_faults, method_name
 from telegraft.harness.systems.service.client_program import ClientProgram, ProgramSettings
 from telegraft.harness.systems.service.commands import Call, Invocation
 from telegraft.harness.systems.service.description import (
     HEALTHY,
     LEADER,
     Description,
+    at_line,
     own_protocol,
     own_workload,
     read_description,
@@ -60,11 +62,15 @@ def adapter_for(file: Path) -> type[DescribedService]:
     # The instances of an application rarely elect a leader, so its client is asked only if the file says so.
     asks_client = bool(description.client) and (bool(description.has_leader) or not description.tier)
     can_name_leader = asks_client or LEADER in description.http
+    commands = action_commands(description.action)
     attributes = description.model_dump(include=ATTRIBUTES) | {
         "description": description,
         "workload_class": own_workload(file, description),
         "protocol": own_protocol(file, description),
         "warnings": tuple(warnings),
+        "faults": tuple(declared_faults(description.action)),
+        **{method_name(place): _action_method(place, words) for place, words in commands.items()},
+        "file": file.resolve(),
         "folder": file.resolve().parent,
         "name": file.stem,
         "_message_words": _words(file, description),
@@ -74,6 +80,20 @@ def adapter_for(file: Path) -> type[DescribedService]:
     if description.load and "operation_timeout_s" not in description.model_fields_set:
         attributes["operation_timeout_s"] = LOAD_TIMEOUT_S
     return type(DescribedService.__name__, (DescribedService,), attributes)
+
+
+def _action_method(place: tuple[str, ...], words: list[str]) -> Callable[[DescribedService, Site], Awaitable[None]]:
+    async def method(service: DescribedService, site: Site) -> None:
+        call = Call()
+        try:
+            await service.run_command(words, call, site)
+        finally:
+            if call.status != 0:
+                call.log(method_name(place), f"{site.host_name}:")
+        if call.status != 0:
+            raise NotDone(call.describe_failure())
+
+    return method
 
 
 def _words(file: Path, description: Description) -> Words:
@@ -92,6 +112,7 @@ def _words(file: Path, description: Description) -> Words:
             "connect": "connecting to `port`",
             "is_healthy": f"`{HEALTHY}`",
             "leader": f"`{LEADER}`",
+            **{method_name(place): f"`{place[-1]}`" for place in action_commands(description.action)},
         },
     )
 
@@ -103,6 +124,7 @@ class DescribedService(System):
     workload_class: ClassVar[type[Workload] | None]  # if ``model`` names a Python file
     protocol: ClassVar[Path | None]  # the model of the steps
     warnings: ClassVar[tuple[str, ...]]  # about the file
+    file: ClassVar[Path]
     folder: ClassVar[Path]  # that of the file
 
     _message_words: Words
@@ -155,6 +177,9 @@ class DescribedService(System):
             words = getattr(self.description, key)
             if words and (problem := front.missing_executable(words[0]) or front.unsafe_folder(words, {})):
                 return problem if key == "client" else f"`{key}`: {problem}"
+        for place, words in action_commands(self.description.action).items():
+            if problem := front.missing_executable(words[0]) or front.unsafe_folder(words, {}):
+                return at_line(self.file, place, f"`{place[-1]}`: {problem}")
         return ""
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
@@ -201,8 +226,12 @@ class DescribedService(System):
         return self.programs[FRONT].invocation(self.description.load, site, variables)
 
     async def run_check(self, call: Call, site: Site) -> None:
+        await self.run_command(self.description.check, call, site)
+
+    async def run_command(self, words: Sequence[str], call: Call, site: Site) -> None:
+        """Run a command that has the variables of ``check``. No link fault affects it."""
         variables = self._address_variables(site, site.bind_host) | {"NODE_DIR": str(site.directory)}
-        invocation = self.programs[FRONT].invocation(self.description.check, site, variables)
+        invocation = self.programs[FRONT].invocation(words, site, variables)
         await call.run(invocation, self.use_direct_addresses)
 
     def stop_clients(self) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 import tomllib
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -13,15 +12,17 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Annotated, Any, NamedTuple
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
 
 from linearizability.shared_output.formatting import visible
 from telegraft.harness.cluster.topology import FRONT, host_names
 from telegraft.harness.faults.family import TARGETS
 from telegraft.harness.params.base import MAX_NODES, MAX_OPERATION_TIMEOUT_S
+from telegraft.harness.systems.service.action_table import ACTION_KEYS, Action, action_commands, action_mistakes
 from telegraft.harness.systems.service.http_request import RequestTemplate, body_text
 from telegraft.harness.systems.service.protocol_file import protocol_path, why_unusable
 from telegraft.harness.systems.service.shell_syntax import ASSIGNMENT, scripts_with_crlf, shell_words, unquoted_operator
+from telegraft.harness.systems.service.value_types import Location, Seconds, Text, Words, matching
 from telegraft.harness.systems.service.variables import (
     DOLLAR,
     LISTED,
@@ -91,6 +92,7 @@ ADVICE_FOR_KEYS = {
     "nodes": "the option --nodes sets the number of top-level nodes",
     "depends_on": "all nodes start at once. If one exits without its database, give it restart = true",
     "port": "only the top level has one, before the first table. Nodes reach all ports of each other",
+    **dict.fromkeys(ACTION_KEYS, "it belongs in a table such as [action.compact]"),
 }
 
 SEE_REFERENCE = "See `telegraft manual reference/system_file`"
@@ -100,37 +102,9 @@ MAX_OCCURRENCES = 50
 
 WORDS_SHOWN = 4
 
-Location = Sequence[str | int]
-
 
 def request_variables(model: str, f: str) -> tuple[str, ...]:
     return () if (model, f) == (BANK_TOTAL, "read") else REQUEST_VARIABLES[f]
-
-
-def _split(command: object) -> object:
-    if isinstance(command, str):
-        if "\N{NO-BREAK SPACE}" in command:
-            raise ValueError("it has a no-break space; use a plain one, or write the command as a list")
-        return shlex.split(command.replace("\\\n", ""))
-    return [_as_text(word) for word in command] if isinstance(command, list) else command
-
-
-def _as_text(value: object) -> object:
-    return str(value).lower() if isinstance(value, int | float) else value
-
-
-def _matching(pattern: str, expected: str) -> AfterValidator:
-    def validate(text: str) -> str:
-        if not re.fullmatch(pattern, text):
-            raise ValueError(f"expected {expected}, not {text!r}")
-        return text
-
-    return AfterValidator(validate)
-
-
-Text = Annotated[str, BeforeValidator(_as_text), _matching(r"[^\0]*", "text without a null character")]
-Words = Annotated[list[Text], BeforeValidator(_split, json_schema_input_type=str | list[str])]
-Seconds = Annotated[float, Field(gt=0, allow_inf_nan=False)]
 
 
 class _Table(BaseModel):
@@ -138,7 +112,7 @@ class _Table(BaseModel):
 
 
 class HttpOperation(_Table):
-    request: Annotated[str, _matching(r"[A-Z]+ /[!-~]*", 'a method and a path, as in "GET /keys/$key"')]
+    request: Annotated[str, matching(r"[A-Z]+ /[!-~]*", 'a method and a path, as in "GET /keys/$key"')]
     """The method and the path, as in ``"GET /keys/$key"``. The path, ``headers`` and ``body`` together must use all
     variables of the operation. Values in the path are URL-encoded."""
 
@@ -180,7 +154,7 @@ class NodeKeys(_Table):
     """Runs one node in the foreground. Without an ``image``, it is required, and runs in a folder of its own that
     begins empty and survives restarts. With one, it replaces the image's command, as with ``docker run``."""
 
-    environment: dict[Annotated[str, _matching(r"[^=\0]+", "the name of a variable")], Text] = {}
+    environment: dict[Annotated[str, matching(r"[^=\0]+", "the name of a variable")], Text] = {}
     """Environment variables, in addition to those of the image, or else to your own. A tier also gets those of the top
     level."""
 
@@ -188,7 +162,7 @@ class NodeKeys(_Table):
     """The contents of files, by their paths, as in ``"/etc/store.conf" = "id = $id"``. They are written before the
     first start, and each node sees only its own."""
 
-    volumes: list[Annotated[str, _matching(r"/[^\0]+|\$(here|\{here\})(/[^\0]*)?", "an absolute path")]] = []
+    volumes: list[Annotated[str, matching(r"/[^\0]+|\$(here|\{here\})(/[^\0]*)?", "an absolute path")]] = []
     """Absolute paths at which each node gets a folder of its own. They need not exist on this machine. A power loss
     rolls back these folders, the image's volumes and the node's own folder."""
 
@@ -232,6 +206,10 @@ class Description(NodeKeys):
     tier: dict[str, Tier] = {}
     """Each ``[tier.NAME]`` adds [nodes that run another program](docs/faults/tiers.md), such as a database. The name
     begins with a letter, and has up to 32 lower-case letters, digits, dashes and underscores."""
+
+    action: dict[str, Action] = {}
+    """Each ``[action.NAME]`` adds [a command of an administrator](docs/faults/actions.md) to the default faults. The
+    name begins with a letter, and has lower-case letters, digits and dashes."""
 
     port: int = Field(ge=1, le=65_535)
     """The TCP port at which the top-level nodes serve clients. They must listen at 0.0.0.0 or at their own address.
@@ -336,8 +314,7 @@ def own_workload(path: Path, service: Description) -> type[Workload] | None:
     try:
         return load_workload(service.model, path.resolve().parent, reserved=(HEALTHY, LEADER))
     except WorkloadUnusable as error:
-        text, _ = read_toml_text(path, "--system")
-        raise ConfigError(_located(str(path), text, ["model"], f"`model`: {error}")) from error
+        raise ConfigError(at_line(path, ["model"], f"`model`: {error}")) from error
 
 
 def own_protocol(path: Path, service: Description) -> Path | None:
@@ -346,9 +323,14 @@ def own_protocol(path: Path, service: Description) -> Path | None:
         return None
     model = protocol_path(service.protocol, path.resolve().parent)
     if problem := why_unusable(model):
-        text, _ = read_toml_text(path, "--system")
-        raise ConfigError(_located(str(path), text, ["protocol"], f"`protocol`: {problem}"))
+        raise ConfigError(at_line(path, ["protocol"], f"`protocol`: {problem}"))
     return model
+
+
+def at_line(path: Path, location: Location, message: str) -> str:
+    """Return a message about a key, with its file and its line."""
+    text, _ = read_toml_text(path, "--system")
+    return _located(str(path), text, location, message)
 
 
 def _located(file: str, text: str, location: Location, message: str) -> str:
@@ -361,9 +343,11 @@ def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
         yield ["http"], "[http] serves only the built-in models. A workload of your own needs a `client` program"
 
     tiers = [("tier", name) for name in _keys(content, ["tier"])]
+    actions = [("action", name) for name in _keys(content, ["action"])]
     misplaced = Description.model_fields.keys() - content.keys()
-    outer_keys: dict[tuple[str, ...], set[str]] = {("http",): misplaced}
+    outer_keys: dict[tuple[str, ...], set[str]] = dict.fromkeys([("http",), *actions], misplaced)
     free_names = {"protocol"} if tiers else {"protocol", "tier", "restart"}  # older files may use them
+    free_names.add("action")
     for name in ("environment", "files"):
         outer_keys[name,] = misplaced - free_names
         for tier in tiers:
@@ -376,6 +360,7 @@ def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
 
     expected: dict[tuple[str, ...], list[str]] = {(): list(Description.model_fields), ("http",): HTTP_OPERATIONS}
     expected |= {table: list(Tier.model_fields) for table in tiers}
+    expected |= {table: list(ACTION_KEYS) for table in actions}
     expected |= {("http", name): list(HttpOperation.model_fields) for name in HTTP_OPERATIONS}
     for location, known in expected.items():
         for key in _keys(content, location):
@@ -393,6 +378,8 @@ def _wrong_value(invalid: ValidationError) -> tuple[Location, str]:
     reason = error["msg"].removeprefix("Value error, ").replace("tuple", "list")
     if error["loc"][0] == "tier" and len(error["loc"]) <= 2:
         reason = "expected a table with the tier's name, as in [tier.db]"
+    elif error["loc"][0] == "action" and len(error["loc"]) <= 2:
+        reason = "expected a table with the action's name, as in [action.compact]"
     elif error["type"] == "model_type":
         reason = 'expected a table, as in { request = "GET /keys/$key" }'
     elif error["type"] == "missing":
@@ -404,6 +391,7 @@ def _contradictions(service: Description) -> Iterator[tuple[Location, str]]:
     if not service.command and not service.image:
         yield ["command"], "give a `command` or an `image`" + (" before the first table" if service.tier else "")
     yield from _tier_mistakes(service.tier)
+    yield from action_mistakes(service.action)
     yield from _load_and_check_mistakes(service)
     if (service.client and service.http) or not (service.client or service.http or service.load):
         yield ["client"], "give either a `client` program or an [http] table" + _or_load(service)
@@ -491,6 +479,11 @@ def _text_mistakes(service: Description, content: dict[str, Any]) -> Iterator[tu
     for name, tier in service.tier.items():
         for location, message in _command_mistakes(tier, {}, content["tier"][name], service.variables):
             yield ["tier", name, *location], message
+    for name, action in service.action.items():
+        written = content["action"][name]
+        in_words = _command_mistakes(NodeKeys(), action.commands, written, service.variables)
+        for location, message in chain(_ignored_operators(written), in_words):
+            yield ["action", name, *location], message
     yield from _constants_in_requests(service)
 
     if service.protocol is None and uses_steps(str(content)):
@@ -503,7 +496,7 @@ def _text_mistakes(service: Description, content: dict[str, Any]) -> Iterator[tu
 
 
 def _ignored_operators(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
-    for key in (LOAD, "check"):
+    for key in (LOAD, "check", *ACTION_KEYS):
         text = content.get(key)
         if isinstance(text, str) and (operator := unquoted_operator(text)):
             form = SHELL_FORMS.get(operator, "sh -c '...'")
@@ -519,6 +512,7 @@ def _broken_scripts(service: Description, folder: Path) -> Iterator[tuple[Locati
     commands: dict[tuple[str, ...], list[str]] = {(key,): getattr(service, key) for key in ("command", "client")}
     commands |= {(LOAD,): service.load, ("check",): service.check}
     commands |= {("tier", name, "command"): tier.command for name, tier in service.tier.items()}
+    commands |= action_commands(service.action)
     for location, words in commands.items():
         for script in scripts_with_crlf(words, folder):
             yield location, f"{script} has Windows line endings (CRLF), which break a script. Save it with LF"
@@ -527,7 +521,8 @@ def _broken_scripts(service: Description, folder: Path) -> Iterator[tuple[Locati
 def _command_mistakes(
     service: NodeKeys, clients: dict[str, list[str]], content: dict[str, Any], variables: Sequence[str]
 ) -> Iterator[tuple[Location, str]]:
-    for key, own in {"entrypoint": (), "command": (), "client": (), LOAD: OF_LOAD, "check": OF_CHECK}.items():
+    own_variables = {"entrypoint": (), "command": (), "client": (), LOAD: OF_LOAD, "check": OF_CHECK}
+    for key, own in (own_variables | dict.fromkeys(ACTION_KEYS, OF_CHECK)).items():
         if words := shell_words(content.get(key, ()), (*variables, *own)):
             message = f"no shell runs `{key}`, so the program would get {_some(words)} as plain text"
             advice = "Use sh -c '...' for shell syntax, or write a string and quote what is meant as an argument"

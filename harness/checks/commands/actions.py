@@ -1,0 +1,42 @@
+"""Judges a run's actions: each must have succeeded, and one that removes files may explain a loss."""
+
+from __future__ import annotations
+
+from telegraft.harness.checks.check import Check, Found
+from telegraft.harness.checks.commands.check_command import CheckCommand
+from telegraft.harness.verdict import doubts
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse
+from telegraft.harness.verdict.violations import FAILED_CHECK
+
+MIN_MEMBERS = 3
+"""With fewer, no majority is left that has the data of a member."""
+
+
+class Actions(Check):
+    _have_faults_begun = False
+
+    async def before_faults(self) -> None:
+        self._have_faults_begun = True
+
+    def judge(self, history: HistoryCheck) -> Found:
+        log = self.run.actions
+        if log.obstacle:
+            yield doubts.NotCaughtUp(detail=log.obstacle)
+        for name in self.params.actions if self._have_faults_begun else ():
+            if not log.successes[name]:
+                yield doubts.ActionNeverSucceeded(action=name, detail=log.failures.get(name, ""))
+        if log.removals and self.params.nodes < MIN_MEMBERS:
+            yield from self._excuse_losses(history)
+
+    def _excuse_losses(self, history: HistoryCheck) -> Found:
+        first = self.run.actions.removals[0]
+        doubt = doubts.DataRemoved(action=first.action, node=first.node)
+        is_earlier = bool(history.core) and max(history.core) < first.index
+        if not is_earlier:
+            yield Excuse(doubt, never=NEVER_LOSSES, reason="the history lacks data that an action may have removed")
+
+        check = self.context.checks.get(CheckCommand)
+        if isinstance(check, CheckCommand) and check.verdict == "invalid":
+            yield Excuse(doubt, only=(FAILED_CHECK,))
+            yield doubt

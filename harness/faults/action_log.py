@@ -1,0 +1,30 @@
+"""Records what the actions of a run have done, for the rules of its verdict."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+
+class Removal(NamedTuple):
+    """A ``while_down`` has removed, replaced or shortened files of its member."""
+
+    action: str
+    node: int
+    index: int  # the length of the history at that time
+
+
+@dataclass
+class ActionLog:
+    history_length: Callable[[], int] = int
+    running: set[str] = field(default_factory=set)
+    successes: Counter[str] = field(default_factory=Counter)
+    failures: dict[str, str] = field(default_factory=dict)
+    """The last error of each action's commands."""
+    removals: list[Removal] = field(default_factory=list)
+    unsettled: set[int] = field(default_factory=set)
+    """The members that have not caught up since an action removed their files, or broke off. They may refuse to run."""
+    obstacle: str = ""
+    """Why the schedule has ended at an action."""

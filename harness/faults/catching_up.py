@@ -1,0 +1,65 @@
+"""Waits until the members of a cluster have caught up, so that one of them may lose its data.
+
+No system tells the harness how far its members are. So they count as caught up once the cluster is healthy, each has
+served a client, and the clients have rested for a moment.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Protocol
+
+import trio
+
+from telegraft.harness.faults.activity import wait_until
+from telegraft.harness.faults.episodes import becomes_healthy
+from telegraft.harness.faults.family import Target
+
+DRAIN_S = 1.0
+"""How long the clients rest, so that their last updates reach every member."""
+
+FLAWLESS_S = 5.0
+"""A member may have no client. It is not waited for once no operation has failed for this long."""
+
+
+class Operations(Protocol):
+    replies_by_node: Counter[int]
+
+    @property
+    def operations_succeeded(self) -> int: ...
+
+    @property
+    def operations_completed(self) -> int: ...
+
+
+async def drain(target: Target) -> None:
+    """The clients must be resting."""
+    await wait_until(lambda: False, target, DRAIN_S)
+
+
+async def have_served(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
+    """Wait until the cluster is healthy and each of these members has served a client. Return False if it does not."""
+    if not await becomes_healthy(target):
+        return False
+
+    nodes = target.cluster.nodes
+    before = operations.replies_by_node.copy()
+    failures = -1
+    failed_s = 0.0
+
+    def are_serving() -> bool:
+        nonlocal failures, failed_s
+        if (latest := operations.operations_completed - operations.operations_succeeded) != failures:
+            failures = latest
+            failed_s = trio.current_time()
+        expected = [number for number in members if not nodes[number].may_exit]  # damage may keep the others down
+        if any(nodes[number].state != "up" for number in expected):
+            return False
+        have_replied = all(operations.replies_by_node[number] > before[number] for number in expected)
+        return have_replied or trio.current_time() - failed_s >= FLAWLESS_S
+
+    def has_member_crashed() -> bool:
+        return any(nodes[number].crashed and not nodes[number].may_exit for number in members)
+
+    await wait_until(lambda: are_serving() or has_member_crashed(), target, target.patience_s + FLAWLESS_S)
+    return are_serving()

@@ -1,0 +1,181 @@
+"""Runs an *action*: an administrator's command, which an ``AdapterFault`` names in ``run`` or ``while_down``.
+
+An action addresses one top-level node, its *member*. With only ``run``, it is a *call*, and other faults may hit it.
+With ``while_down``, the steps are ``run`` if there is one, a graceful stop, ``while_down`` and a start.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from telegraft.harness.faults.action_log import Removal
+from telegraft.harness.faults.activity import POLL_S
+from telegraft.harness.faults.catching_up import drain
+from telegraft.harness.faults.families.adapter_fault import AdapterFamily, AdapterFault, killed_afterwards
+from telegraft.harness.faults.families.rolling_restart import GRACE_S
+from telegraft.harness.faults.family import Family, FaultMissed, FaultPlan, NodeFamily, Target, Track, format_nodes
+
+CALLS = Track("actions", window_s=4.0, fault_s=(0.1, 0.1))
+"""Each action has such a timeline of its own. A call lasts as long as its command."""
+
+ALONE = "alone"
+AT_ONCE = "at-once"
+"""The values of ``FaultPlan.kind`` with ``while_down``. The second waits for nothing, so a peer may lag."""
+
+AFTER_KILL_S = 5.0
+"""How long a call may outlast its member. After a power loss, nothing tells it that its connection is gone."""
+
+
+def family_of(declared: AdapterFault) -> Family:
+    if declared.while_down:
+        return DownAction(declared)
+    return CallAction(declared) if declared.run else AdapterFamily(declared)
+
+
+def is_alone(plan: FaultPlan, family: Family) -> bool:
+    """Return whether the members must catch up before and after this fault, and no other may be active meanwhile."""
+    return isinstance(family, DownAction) and plan.kind != AT_ONCE
+
+
+class Action(NodeFamily):
+    kinds = ("one",)
+    is_action = True
+
+    def __init__(self, declared: AdapterFault) -> None:
+        self._declared = declared
+        self.name = declared.name
+
+    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        return f"{self.name} on {format_nodes(hit, target)}"
+
+    async def _call(self, method: str, member: int, target: Target) -> None:
+        try:
+            if await target.call_adapter(method, member, False) is False:
+                raise FaultMissed(f"`{method}` of the adapter returned False")
+        except FaultMissed as error:
+            target.actions.failures[self.name] = str(error)
+            raise
+
+
+class CallAction(Action):
+    track = CALLS
+
+    def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
+        """If the planned member is not up, another takes its place."""
+        planned = super().choose(plan, target)
+        running = (number for number in (*planned, *plan.order) if target.cluster.nodes[number].state == "up")
+        return (next(running, planned[0]),)
+
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        await self.call(hit[0], target)
+
+    async def call(self, member: int, target: Target) -> None:
+        """Raises ``FaultMissed``."""
+        log = target.actions
+        node = target.cluster.nodes[member]
+        if self.name in log.running:
+            raise FaultMissed("its previous call was still running")
+        if node.state == "down":
+            raise FaultMissed("no member was up")
+
+        failure: FaultMissed | None = FaultMissed(f"it had not ended {AFTER_KILL_S:g} s after its member went down")
+        log.running.add(self.name)
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_cancel_after_kill, node, node.starts, nursery.cancel_scope)
+                try:
+                    await self._call(self._declared.run, member, target)
+                    failure = None
+                except FaultMissed as error:  # the nursery would wrap it in a group
+                    failure = error
+                nursery.cancel_scope.cancel()
+        finally:
+            log.running.remove(self.name)
+        if failure:
+            raise failure
+        log.successes[self.name] += 1
+
+    async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        """Do nothing."""
+
+
+async def _cancel_after_kill(node: Any, starts: int, call: trio.CancelScope) -> None:
+    while node.state != "down" and node.starts == starts:  # noqa: ASYNC110
+        await trio.sleep(POLL_S)
+    await trio.sleep(AFTER_KILL_S)
+    call.cancel()
+
+
+class DownAction(Action):
+    kills = True
+    exclusive = True
+    variants = (ALONE, AT_ONCE)
+
+    def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
+        """Prefer a member with damaged files. Together with another that loses its data, it might be a majority."""
+        damaged = tuple(number for number in plan.order if target.cluster.nodes[number].may_exit)
+        return damaged[:1] or super().choose(plan, target)
+
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str | None:
+        [member] = hit
+        log = target.actions
+        node = target.cluster.nodes[member]
+        was_unsettled = member in log.unsettled
+        log.unsettled.add(member)  # a command that breaks off may leave it in any state
+        await self._take_down(plan, member, target)
+
+        before = await trio.to_thread.run_sync(_file_states, node.data_files())
+        try:
+            await self._call(self._declared.while_down, member, target)
+        finally:
+            if removed := _count_removed(before):
+                log.removals.append(Removal(self.name, member, log.history_length()))
+        if not removed and not was_unsettled:
+            log.unsettled.remove(member)
+        log.successes[self.name] += 1
+        return f"files removed: {removed:,}" if removed else None
+
+    async def _take_down(self, plan: FaultPlan, member: int, target: Target) -> None:
+        node = target.cluster.nodes[member]
+        if self._declared.run:
+            async with killed_afterwards(node):  # a member that is removed from its cluster exits
+                await self._call(self._declared.run, member, target)
+                await self._stop(plan, node, target)
+        else:
+            await self._stop(plan, node, target)
+            await node.kill()
+
+    async def _stop(self, plan: FaultPlan, node: Any, target: Target) -> None:
+        if plan.kind == AT_ONCE:
+            await node.shut_down(GRACE_S)
+            return
+        with target.resting():  # otherwise a majority might need this member for the latest updates
+            await drain(target)
+            await node.shut_down(GRACE_S)
+
+    async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        await target.cluster.start(hit)
+
+
+def _file_states(paths: Iterable[Path]) -> dict[Path, os.stat_result]:
+    states = {}
+    for path in paths:
+        with suppress(OSError):
+            states[path] = path.lstat()
+    return {path: state for path, state in states.items() if stat.S_ISREG(state.st_mode)}
+
+
+def _count_removed(before: dict[Path, os.stat_result]) -> int:
+    """A file that is shorter, or is another one of the same name, may lack data too."""
+    after = _file_states(before)
+    return sum(
+        path not in after or after[path].st_ino != old.st_ino or after[path].st_size < old.st_size
+        for path, old in before.items()
+    )

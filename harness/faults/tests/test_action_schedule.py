@@ -1,0 +1,121 @@
+"""Drawn and written schedules give each action its turns, and leave the other faults as they are."""
+
+import json
+from collections import Counter
+
+import pytest
+
+from telegraft.harness.faults.action_schedule import CLOSING, LEADS_MS
+from telegraft.harness.faults.families.action import ALONE, AT_ONCE
+from telegraft.harness.faults.families.adapter_fault import AdapterFault
+from telegraft.harness.faults.outage import is_outage
+from telegraft.harness.faults.schedule import draw_schedule
+from telegraft.harness.faults.schedule_file import InvalidSchedule, read_schedule
+from telegraft.harness.faults.tests.support import system
+from telegraft.harness.run.options import check_faults
+
+CALLS = ("compact", "backup", "grant")
+STOPS = ("wipe", "upgrade")
+ACTIONS = (
+    *(AdapterFault(name, run="step", by_default=True) for name in CALLS),
+    *(AdapterFault(name, while_down="step", by_default=True) for name in STOPS),
+)
+
+
+class Methods:
+    step = print
+
+
+def with_actions(*named, declared=ACTIONS, **changes):
+    return system(**changes).with_adapter_faults(Methods, declared, named or ["all"])
+
+
+def drawn(*named, **changes):
+    return draw_schedule(with_actions(*named, **changes)).faults
+
+
+def written(tmp_path, entries, **changes):
+    (tmp_path / "faults.json").write_text(json.dumps(entries))
+    return read_schedule(tmp_path / "faults.json", with_actions(**changes))
+
+
+@pytest.mark.parametrize("changes", [{}, {"nodes": 1}, {"duration_s": 2}, {"tiers": {"db": 1}}, {"targets": ("all",)}])
+def test_each_action_gets_a_turn_and_displaces_nothing(changes, tmp_path):
+    for seed in range(3):
+        params = with_actions(seed=seed, **changes)
+        schedule = draw_schedule(params)
+        others = tuple(plan for plan in schedule.faults if plan.family not in CALLS + STOPS and plan.kind != CLOSING)
+        assert others == draw_schedule(system(seed=seed, **changes)).faults
+        assert {plan.family for plan in schedule.faults} >= {*CALLS, *STOPS}
+        assert {plan.kind for plan in schedule.faults if plan.family in STOPS} == {ALONE}
+        assert sorted(schedule.faults, key=is_outage) == list(schedule.faults)
+
+        (tmp_path / "schedule.json").write_bytes(schedule.encode())
+        assert read_schedule(tmp_path / "schedule.json", params) == schedule.faults
+
+
+def test_calls_are_frequent_and_reach_every_member():
+    faults = drawn()
+    for name in CALLS:
+        members = Counter(plan.order[0] for plan in faults if plan.family == name)
+        assert (len(members), members.total() >= 6) == (3, True)
+
+
+def test_an_upgrade_goes_through_the_members():
+    assert sorted(plan.order[0] for plan in drawn("upgrade") if plan.family == "upgrade") == [1, 2, 3]
+
+
+def test_each_fault_on_the_quorum_closely_follows_a_call_on_its_victim():
+    faults = drawn()
+    calls = [plan for plan in faults if plan.family in CALLS]
+    for fault in (plan for plan in faults if plan.family in ("kill", "pause", "partition")):
+        before = [call for call in calls if fault.start_ms - call.start_ms in LEADS_MS]
+        assert (fault.aim, fault.order) in [(call.aim, call.order) for call in before]
+
+
+@pytest.mark.parametrize(
+    ("changes", "kills"),
+    [
+        ({}, [("kill", 3)]),
+        ({"faults": ("power-loss",)}, [("power-loss", 3)]),
+        ({"targets": ("minority",)}, [("kill", 1)]),
+        ({"faults": ("pause",)}, []),
+    ],
+)
+def test_a_kill_follows_the_calls_if_the_run_allows_it(changes, kills):
+    assert [(plan.family, plan.count) for plan in drawn(**changes) if plan.kind == CLOSING] == kills
+
+
+@pytest.mark.parametrize("named", ["none", "compact"])
+def test_crash_images_have_all_calls_and_keep_their_episodes(named):
+    params = system(faults=("crash-images",)).with_adapter_faults(Methods, ACTIONS, {named} - {"none"})
+    check_faults(params, "--faults")
+    assert (params.faults, params.actions) == (("crash-images",), CALLS)
+    assert draw_schedule(params) == draw_schedule(system(faults=("crash-images",)))
+
+
+@pytest.mark.parametrize(
+    ("keys", "kind"),
+    [({"start_s": 4}, AT_ONCE), ({}, ALONE), ({"kind": AT_ONCE}, AT_ONCE), ({"start_s": 4, "kind": ALONE}, ALONE)],
+)
+def test_a_written_schedule_may_ask_for_a_peer_that_lags(keys, kind, tmp_path):
+    assert written(tmp_path, [{"family": "partition"}, {"family": "wipe", **keys}])[1].kind == kind
+
+
+@pytest.mark.parametrize("keys", [{"nodes": [1, 2]}, {"target": "db"}])
+def test_a_written_action_addresses_one_top_level_node(keys, tmp_path):
+    with pytest.raises(InvalidSchedule, match="addresses one top-level node"):
+        written(tmp_path, [{"family": "compact", **keys}], tiers={"db": 1})
+
+
+@pytest.mark.parametrize(
+    ("fault", "message"),
+    [
+        (AdapterFault("a"), "needs a `start`, a `run` or a `while_down`"),
+        (AdapterFault("a", "step", run="step"), "takes only `run`"),
+        (AdapterFault("a", while_down="stop"), "a method of the adapter, not 'stop'"),
+    ],
+)
+def test_mistakes_in_an_adapters_action_are_explained(fault, message):
+    with pytest.raises(ValueError, match=message):
+        with_actions(declared=[fault])

@@ -1,0 +1,201 @@
+"""The nemesis runs actions on a cluster without processes, and the verdict follows from what they have done."""
+
+import io
+from contextlib import contextmanager
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from telegraft.harness.checks.commands.actions import Actions
+from telegraft.harness.faults.action_log import ActionLog, Removal
+from telegraft.harness.faults.action_schedule import CLOSING
+from telegraft.harness.faults.families.action import ALONE, AT_ONCE
+from telegraft.harness.faults.families.adapter_fault import AdapterFault
+from telegraft.harness.faults.family import FaultMissed, Target
+from telegraft.harness.faults.nemesis import Nemesis
+from telegraft.harness.faults.schedule import Schedule
+from telegraft.harness.faults.tests.support import plan, system, target
+from telegraft.harness.run.phases import Run
+from telegraft.harness.verdict import doubts
+from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.harness.verdict.decide import Findings
+from telegraft.harness.verdict.merge import merge
+from telegraft.harness.workloads.recorder import Recorder, Tally
+
+DECLARED = (
+    AdapterFault("compact", run="compact"),
+    AdapterFault("wipe", while_down="wipe"),
+    AdapterFault("upgrade", while_down="upgrade"),
+    AdapterFault("replace", run="leave", while_down="wipe"),
+)
+PARAMS = system(adapter_faults=DECLARED)
+
+
+class World:
+    """Three members with one file each. A member whose file was removed serves again after ``copy_s``."""
+
+    def __init__(self, folder):
+        self.cluster = target().cluster
+        self.recorder = Recorder(io.BytesIO(), lanes=1)
+        self.target = Target(self.cluster, lambda: 2, call_adapter=self._call, resting=self._resting, patience_s=20)
+        self.log = self.target.actions
+        self.events = []
+        self.copy_s = 3
+        self.command_s = 0.2
+        self.failures = {}  # how many calls of each method fail
+        self._folder = folder
+        self._serves_from_s = dict.fromkeys(self.cluster.nodes, 0)
+        self._is_resting = False
+        for number, node in self.cluster.nodes.items():
+            (folder / str(number)).write_text("data")
+            node.data_files = lambda number=number: [folder / str(number)]
+            node.shut_down = lambda grace_s, node=node: self._shut_down(node)
+
+    @contextmanager
+    def _resting(self):
+        self._is_resting = True
+        yield
+        self._is_resting = False
+
+    async def _shut_down(self, node):
+        self.events.append("stop at rest" if self._is_resting else "stop")
+        node.state = "down"
+
+    def _absent(self):
+        now_s = trio.current_time()
+        return [n for n, node in self.cluster.nodes.items() if node.state != "up" or now_s < self._serves_from_s[n]]
+
+    async def _call(self, method, node, poll):
+        self.events.append(f"{method} without {self._absent()}")
+        await trio.sleep(self.command_s)
+        if self.failures.get(method):
+            self.failures[method] -= 1
+            raise FaultMissed("refused")
+        if method == "wipe":
+            (self._folder / str(node)).unlink()
+            self._serves_from_s[node] = trio.current_time() + self.copy_s
+
+    async def _serve(self):
+        tally = self.recorder.tallies["read"] = Tally()
+        while True:
+            await trio.sleep(0.1)
+            self.recorder.replies_by_node.update(self.cluster.nodes.keys() - self._absent())
+            tally.fail += len(self._absent())
+
+    def _announce(self, fault, description, has_started):
+        if has_started and fault.family == "kill":
+            self.events.append(f"kill without {self._absent()}")
+
+    async def run(self, *plans, retried=()):
+        schedule = Schedule(1, 4, plans)
+        nemesis = Nemesis(schedule, self.target, self.recorder, self._announce, 1, PARAMS.families, retried=retried)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._serve)
+            await nemesis.run()
+            nursery.cancel_scope.cancel()
+        return nemesis
+
+    @property
+    def excused(self):
+        run = SimpleNamespace(params=PARAMS, recorder=self.recorder, actions=self.log)
+        return Run.excused_from_restarting(run, self.cluster)
+
+
+@pytest.fixture
+def world(tmp_path, autojump_clock):
+    return World(tmp_path)
+
+
+def kill(index, start_ms, kind="one"):
+    return plan("kill", kind, index=index, start_ms=start_ms, aim="anyone")
+
+
+async def test_data_is_destroyed_only_between_two_complete_clusters(world):
+    await world.run(kill(1, 500), plan("wipe", ALONE), kill(2, 1100))
+    assert world.events == ["kill without []", "stop at rest", "wipe without [2]", "kill without []"]
+    assert (world.log.removals, world.log.successes, world.excused) == ([Removal("wipe", 2, 0)], {"wipe": 1}, set())
+
+
+async def test_two_members_never_lose_their_data_together(world):
+    await world.run(plan("wipe", ALONE), plan("wipe", ALONE, index=1, aim="anyone"))
+    assert sorted(world.events) == ["stop at rest", "stop at rest", "wipe without [2]", "wipe without [3]"]
+
+
+async def test_an_action_at_once_meets_a_peer_that_is_down(world):
+    await world.run(kill(1, 500), plan("wipe", AT_ONCE))
+    assert world.events == ["kill without []", "stop", "wipe without [2, 3]"]
+
+
+async def test_no_fault_follows_a_member_that_never_catches_up(world):
+    world.copy_s = 1000
+    await world.run(plan("wipe", ALONE), kill(1, 1100))
+    assert world.events == ["stop at rest", "wipe without [2]"]
+    assert world.log.obstacle.endswith("did not catch up after the action wipe")
+
+
+@pytest.mark.parametrize(
+    ("name", "failures", "excused"), [("upgrade", 0, set()), ("upgrade", 1, {2}), ("wipe", 0, {2})]
+)
+async def test_only_removed_files_or_a_failed_command_excuse_a_failed_restart(name, failures, excused, world):
+    world.cluster.nodes[2].comes_back = False
+    world.failures[name] = failures
+    await world.run(plan(name, ALONE))
+    assert world.excused == excused
+
+
+@pytest.mark.parametrize(("failures", "rest"), [(0, ["stop at rest", "wipe without [2]"]), (1, [])])
+async def test_with_both_commands_the_second_needs_the_success_of_the_first(failures, rest, world):
+    world.failures["leave"] = failures
+    await world.run(plan("replace", ALONE))
+    assert world.events == ["leave without []", *rest]
+    assert (world.log.successes["replace"], world.cluster.nodes[2].state) == (1 - failures, "up")
+
+
+async def test_the_closing_kill_waits_for_slow_calls_and_their_retries(world):
+    world.command_s = 10
+    world.failures["compact"] = 1
+    await world.run(plan("compact", "one"), kill(1, 1100, CLOSING), retried=["compact"])
+    assert world.events == ["compact without []", "compact without []", "kill without []"]
+    assert (world.log.successes, world.log.failures) == ({"compact": 1}, {"compact": "refused"})
+
+
+async def test_calls_of_one_action_do_not_overlap(world):
+    world.command_s = 10
+    nemesis = await world.run(plan("compact", "one"), plan("compact", "one", index=1, start_ms=2000))
+    assert nemesis.notes == ["compact on node 2 (leader) (missed: its previous call was still running)"]
+
+
+async def test_a_call_that_hangs_after_the_kill_of_its_member_is_ended(world):
+    world.command_s = 1000
+    await world.run(plan("compact", "one", aim="anyone"), kill(1, 1100))
+    assert (world.events, world.log.successes) == (["compact without []", "kill without []"], {})
+
+
+async def test_a_call_goes_to_another_member_if_its_own_is_down(world):
+    nemesis = await world.run(kill(1, 500), plan("compact", "one", aim="anyone"))
+    assert [entry.description for entry in nemesis.started.values()][1:] == ["compact on node 1"]
+
+
+async def judged(log, history, nodes=3):
+    params = system(adapter_faults=DECLARED, nodes=nodes).model_copy(update={"faults": ("wipe",)})
+    check = Actions(SimpleNamespace(run=SimpleNamespace(actions=log), system=None, params=params, checks={}))
+    await check.before_faults()
+    return merge(Findings(history, {}, {}, 0), list(check.judge(history)))
+
+
+async def test_an_action_that_never_succeeded_is_a_doubt_with_its_error():
+    findings = await judged(ActionLog(failures={"wipe": "no such file"}), HistoryCheck("valid", ""))
+    assert findings.doubts == [doubts.ActionNeverSucceeded(action="wipe", detail="no such file")]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "removed_at", "verdict"),
+    [(2, [10], "unknown"), (3, [10], "invalid"), (2, [30], "invalid"), (1, [], "invalid")],
+)
+async def test_a_loss_is_unknown_only_after_a_removal_in_a_small_cluster(nodes, removed_at, verdict):
+    log = ActionLog(removals=[Removal("wipe", 1, index) for index in removed_at])
+    log.successes["wipe"] += 1
+    findings = await judged(log, HistoryCheck("invalid", "", anomaly="lost-write", core=[5, 20]), nodes)
+    assert findings.history_check.verdict == verdict
+    assert findings.doubts == ([doubts.DataRemoved(action="wipe", node=1)] if verdict == "unknown" else [])
