@@ -90,6 +90,7 @@ class ShownFinding(msgspec.Struct, kw_only=True):
     log: list[str] = []
     check_output: list[str] = []
     start_fault: str = ""
+    action_moment: str = ""
     seeds: list[int] = []  # those of a campaign that have shown it
     node: int = 0
     place_node: int | None = None  # None unless the image is of a cluster
@@ -128,7 +129,9 @@ class ShownFinding(msgspec.Struct, kw_only=True):
         return f"node{self.node}.log" if self.node else "a member's log"
 
     def _calls(self, first: int) -> dict[str, list[str]]:
-        crash = f"before {self.next_call}" if self.next_call else self.violation.moment
+        crash = f"before {self.next_call}" if self.next_call else self.action_moment or "at the end of the workload"
+        if self.next_call and self.action_moment:
+            crash += f", {self.action_moment}"
         is_error = self.start_fault not in ("", "kill")
         fault = f"{self.start_fault} in {self.next_call}" if is_error else f"CRASH {crash}"
         return {"Last file calls": [*self.calls[first:], f">>> {fault}"]}
@@ -170,6 +173,7 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
                 reason=sentence(finding.reason),
                 state=_state(finding),
                 start_fault=finding.start_fault,
+                action_moment=finding.violation.action_moment,
                 calls=finding.calls,
                 next_call=finding.next_call,
                 lost=finding.lost,

@@ -340,8 +340,11 @@ class CrashImage(Violation, code="crash-image"):
         """When the crash struck, as a phrase."""
         if not self.action:
             return self._among_calls
-        action = f"{'during' if self.is_during_action else 'after'} the action {self.action}"
-        return f"{self._among_calls}, {action}" if self.next_call else action
+        return f"{self._among_calls}, {self.action_moment}" if self.next_call else self.action_moment
+
+    @property
+    def action_moment(self) -> str:
+        return f"{'during' if self.is_during_action else 'after'} the action {self.action}" if self.action else ""
 
     @property
     def _among_calls(self) -> str:

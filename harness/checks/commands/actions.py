@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
+from telegraft.harness.message import joined
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse
@@ -11,6 +12,8 @@ from telegraft.harness.verdict.violations import FAILED_CHECK
 
 MIN_MEMBERS = 3
 """With fewer, no majority is left that has the data of a member."""
+
+MAY_REFUSE = "Its member may rightly refuse to run, since the action has removed its files, or has failed"
 
 
 class Actions(Check):
@@ -22,7 +25,7 @@ class Actions(Check):
     def judge(self, history: HistoryCheck) -> Found:
         log = self.run.actions
         if log.obstacle:
-            yield doubts.NotCaughtUp(detail=log.obstacle)
+            yield doubts.NotCaughtUp(detail=joined(log.obstacle, MAY_REFUSE if log.unsettled else ""))
         for name in self.params.actions if self._have_faults_begun else ():
             if not log.successes[name]:
                 yield doubts.ActionNeverSucceeded(action=name, detail=log.failures.get(name, ""))

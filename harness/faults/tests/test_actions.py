@@ -78,6 +78,7 @@ class World:
 
     async def _serve(self):
         tally = self.recorder.tallies["read"] = Tally()
+        self.recorder.ledger.acknowledge([("add", "key")], 0)
         while True:
             await trio.sleep(0.1)
             self.recorder.replies_by_node.update(self.cluster.nodes.keys() - self._absent())
