@@ -13,12 +13,13 @@ class Removal(NamedTuple):
 
     action: str
     node: int
-    index: int  # the length of the history at that time
+    began_s: float  # when the command began
 
 
 @dataclass
 class ActionLog:
-    history_length: Callable[[], int] = int
+    now_s: Callable[[], float] = float
+    """The clock of the history."""
     running: set[str] = field(default_factory=set)
     successes: Counter[str] = field(default_factory=Counter)
     failures: dict[str, str] = field(default_factory=dict)

@@ -35,7 +35,7 @@ from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 import trio
 
-from linearizability.shared_output.formatting import visible
+from linearizability.shared_output.formatting import NS_PER_S, visible
 from telegraft.harness.cluster import log_timestamps
 from telegraft.harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from telegraft.harness.cluster.node import CRASH_POLL_S, Failure, NodeState, SupervisedCluster, SupervisedNode
@@ -151,7 +151,7 @@ class Run(ABC, Generic[C]):
         self.cluster: C | None = None
         self.observer: StatusObserver | None = None
         self.nemesis: Nemesis | None = None
-        self.actions = ActionLog(lambda: recorder.records)
+        self.actions = ActionLog(lambda: recorder.now_ns() / NS_PER_S)
         self.doubts: list[Doubt] = []
         self.crashes: list[NodeCrashed] = []
         self.restarts = RestartCheck(recorder.replies_by_node, self.enter)

@@ -35,7 +35,7 @@ class Actions(Check):
     def _excuse_losses(self, history: HistoryCheck) -> Found:
         first = self.run.actions.removals[0]
         doubt = doubts.DataRemoved(action=first.action, node=first.node)
-        is_earlier = bool(history.core) and max(history.core) < first.index
+        is_earlier = history.at_s is not None and history.at_s < first.began_s
         if not is_earlier:
             yield Excuse(doubt, never=NEVER_LOSSES, reason="the history lacks data that an action may have removed")
 

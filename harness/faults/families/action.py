@@ -132,11 +132,12 @@ class DownAction(Action):
         await self._take_down(plan, member, target)
 
         before = await trio.to_thread.run_sync(_file_states, node.data_files())
+        began_s = log.now_s()
         try:
             await self._call(self._declared.while_down, member, target)
         finally:
             if removed := _count_removed(before):
-                log.removals.append(Removal(self.name, member, log.history_length()))
+                log.removals.append(Removal(self.name, member, began_s))
         if not removed and not was_unsettled:
             log.unsettled.remove(member)
         log.successes[self.name] += 1

@@ -195,8 +195,8 @@ async def test_an_action_that_never_succeeded_is_a_doubt_with_its_error():
     [(2, [10], "unknown"), (3, [10], "invalid"), (2, [30], "invalid"), (1, [], "invalid")],
 )
 async def test_a_loss_is_unknown_only_after_a_removal_in_a_small_cluster(nodes, removed_at, verdict):
-    log = ActionLog(removals=[Removal("wipe", 1, index) for index in removed_at])
+    log = ActionLog(removals=[Removal("wipe", 1, at_s) for at_s in removed_at])
     log.successes["wipe"] += 1
-    findings = await judged(log, HistoryCheck("invalid", "", anomaly="lost-write", core=[5, 20]), nodes)
+    findings = await judged(log, HistoryCheck("invalid", "", anomaly="lost-write", at_s=20), nodes)
     assert findings.history_check.verdict == verdict
     assert findings.doubts == ([doubts.DataRemoved(action="wipe", node=1)] if verdict == "unknown" else [])
