@@ -47,26 +47,26 @@ async def called(workload_s, failing=""):
 
 
 @pytest.fixture(autouse=True)
-def without_threads(monkeypatch, autojump_clock):
+def without_threads(monkeypatch):
     async def run_sync(function, *arguments):
         return function(*arguments)
 
     monkeypatch.setattr(trio.to_thread, "run_sync", run_sync)
 
 
-async def test_the_actions_take_turns_on_the_members_and_their_ends_are_places():
+async def test_the_actions_take_turns_on_the_members_and_their_ends_are_places(autojump_clock):
     seen = await called(5)
     assert seen.calls == [("a", 1), ("b", 1), ("a", 2), ("b", 2)]
     assert seen.moments == [f"{when} the action {name}" for when in ("a rest after", "the end of") for name in "ab"]
 
 
-async def test_a_short_workload_still_calls_each_and_counts_its_outcomes():
+async def test_a_short_workload_still_calls_each_and_counts_its_outcomes(autojump_clock):
     seen = await called(0.1, failing="b")
     assert seen.calls == [("a", 1), ("b", 1), ("b", 2), ("b", 3)]
     assert {name: row["missed"] for name, row in seen.recorder.ledger.outcomes().items()} == {"a": 0, "b": 3}
 
 
-async def test_a_finding_names_the_last_action_that_had_begun():
+async def test_a_finding_names_the_last_action_that_had_begun(autojump_clock):
     seen = await called(0.1)
 
     def moment(at_ns):

@@ -104,7 +104,7 @@ class World:
 
 
 @pytest.fixture
-def world(tmp_path, autojump_clock):
+def world(tmp_path):
     return World(tmp_path)
 
 
@@ -112,23 +112,23 @@ def kill(index, start_ms, kind="one"):
     return plan("kill", kind, index=index, start_ms=start_ms, aim="anyone")
 
 
-async def test_data_is_destroyed_only_between_two_complete_clusters(world):
+async def test_data_is_destroyed_only_between_two_complete_clusters(world, autojump_clock):
     await world.run(kill(1, 500), plan("wipe", ALONE), kill(2, 1100))
     assert world.events == ["kill without []", "stop at rest", "wipe without [2]", "kill without []"]
     assert (world.log.removals, world.log.successes, world.excused) == ([Removal("wipe", 2, 0)], {"wipe": 1}, set())
 
 
-async def test_two_members_never_lose_their_data_together(world):
+async def test_two_members_never_lose_their_data_together(world, autojump_clock):
     await world.run(plan("wipe", ALONE), plan("wipe", ALONE, index=1, aim="anyone"))
     assert sorted(world.events) == ["stop at rest", "stop at rest", "wipe without [2]", "wipe without [3]"]
 
 
-async def test_an_action_at_once_meets_a_peer_that_is_down(world):
+async def test_an_action_at_once_meets_a_peer_that_is_down(world, autojump_clock):
     await world.run(kill(1, 500), plan("wipe", AT_ONCE))
     assert world.events == ["kill without []", "stop", "wipe without [2, 3]"]
 
 
-async def test_no_fault_follows_a_member_that_never_catches_up(world):
+async def test_no_fault_follows_a_member_that_never_catches_up(world, autojump_clock):
     world.copy_s = 1000
     await world.run(plan("wipe", ALONE), kill(1, 1100))
     assert world.events == ["stop at rest", "wipe without [2]"]
@@ -138,7 +138,9 @@ async def test_no_fault_follows_a_member_that_never_catches_up(world):
 @pytest.mark.parametrize(
     ("name", "failures", "excused"), [("upgrade", 0, set()), ("upgrade", 1, {2}), ("wipe", 0, {2})]
 )
-async def test_only_removed_files_or_a_failed_command_excuse_a_failed_restart(name, failures, excused, world):
+async def test_only_removed_files_or_a_failed_command_excuse_a_failed_restart(
+    name, failures, excused, world, autojump_clock
+):
     world.cluster.nodes[2].comes_back = False
     world.failures[name] = failures
     await world.run(plan(name, ALONE))
@@ -146,14 +148,14 @@ async def test_only_removed_files_or_a_failed_command_excuse_a_failed_restart(na
 
 
 @pytest.mark.parametrize(("failures", "rest"), [(0, ["stop at rest", "wipe without [2]"]), (1, [])])
-async def test_with_both_commands_the_second_needs_the_success_of_the_first(failures, rest, world):
+async def test_with_both_commands_the_second_needs_the_success_of_the_first(failures, rest, world, autojump_clock):
     world.failures["leave"] = failures
     await world.run(plan("replace", ALONE))
     assert world.events == ["leave without []", *rest]
     assert (world.log.successes["replace"], world.cluster.nodes[2].state) == (1 - failures, "up")
 
 
-async def test_the_closing_kill_waits_for_slow_calls_and_their_retries(world):
+async def test_the_closing_kill_waits_for_slow_calls_and_their_retries(world, autojump_clock):
     world.command_s = 10
     world.failures["compact"] = 1
     await world.run(plan("compact", "one"), kill(1, 1100, CLOSING), retried=["compact"])
@@ -161,19 +163,19 @@ async def test_the_closing_kill_waits_for_slow_calls_and_their_retries(world):
     assert (world.log.successes, world.log.failures) == ({"compact": 1}, {"compact": "refused"})
 
 
-async def test_calls_of_one_action_do_not_overlap(world):
+async def test_calls_of_one_action_do_not_overlap(world, autojump_clock):
     world.command_s = 10
     nemesis = await world.run(plan("compact", "one"), plan("compact", "one", index=1, start_ms=2000))
     assert nemesis.notes == ["compact on node 2 (leader) (missed: its previous call was still running)"]
 
 
-async def test_a_call_that_hangs_after_the_kill_of_its_member_is_ended(world):
+async def test_a_call_that_hangs_after_the_kill_of_its_member_is_ended(world, autojump_clock):
     world.command_s = 1000
     await world.run(plan("compact", "one", aim="anyone"), kill(1, 1100))
     assert (world.events, world.log.successes) == (["compact without []", "kill without []"], {})
 
 
-async def test_a_call_goes_to_another_member_if_its_own_is_down(world):
+async def test_a_call_goes_to_another_member_if_its_own_is_down(world, autojump_clock):
     nemesis = await world.run(kill(1, 500), plan("compact", "one", aim="anyone"))
     assert [entry.description for entry in nemesis.started.values()][1:] == ["compact on node 1"]
 

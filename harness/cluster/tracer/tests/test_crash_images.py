@@ -58,6 +58,20 @@ def test_repeated_calls_and_the_end_are_places_with_an_image_of_each_state(machi
 
 
 @pytest.mark.long
+def test_a_named_moment_is_a_place_with_the_files_of_that_time(machine):
+    with machine.running("put('a', b'a')\nsay('set up')\ninput()\nput('b', b'b')") as program:
+        assert program.stdout.readline() == b"set up\n"
+        machine.disk.begin_workload()
+        machine.disk.visit_moment("the end of an action")
+        proceed(program)
+        assert program.stdout.readline() == b"ready\n"
+    machine.disk.end()
+    moment, first_call, *_ = machine.disk.list_takes().takes
+    assert (moment.place, files_at(machine, moment)) == (Place("the end of an action", is_moment=True), {"a": b"a"})
+    assert first_call.place == Place("the beginning of the workload")
+
+
+@pytest.mark.long
 def test_msync_of_each_file_inside_is_a_place(machine):
     set_up = "maps = [mmap.mmap(put(name, b'o'), 0) for name in ('a', 'b', '../c')] + [mmap.mmap(-1, 1)]"
     workload = """
