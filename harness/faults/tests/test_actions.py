@@ -45,7 +45,7 @@ class World:
         self.command_s = 0.2
         self.failures = {}  # how many calls of each method fail
         self._folder = folder
-        self._serves_from_s = dict.fromkeys(self.cluster.nodes, 0)
+        self.serves_from_s = dict.fromkeys(self.cluster.nodes, 0)
         self._is_resting = False
         for number, node in self.cluster.nodes.items():
             (folder / str(number)).write_text("data")
@@ -64,7 +64,7 @@ class World:
 
     def _absent(self):
         now_s = trio.current_time()
-        return [n for n, node in self.cluster.nodes.items() if node.state != "up" or now_s < self._serves_from_s[n]]
+        return [n for n, node in self.cluster.nodes.items() if node.state != "up" or now_s < self.serves_from_s[n]]
 
     async def _call(self, method, node, poll):
         self.events.append(f"{method} without {self._absent()}")
@@ -74,7 +74,7 @@ class World:
             raise FaultMissed("refused")
         if method == "wipe":
             (self._folder / str(node)).unlink()
-            self._serves_from_s[node] = trio.current_time() + self.copy_s
+            self.serves_from_s[node] = trio.current_time() + self.copy_s
 
     async def _serve(self):
         tally = self.recorder.tallies["read"] = Tally()
@@ -116,6 +116,19 @@ async def test_data_is_destroyed_only_between_two_complete_clusters(world, autoj
     await world.run(kill(1, 500), plan("wipe", ALONE), kill(2, 1100))
     assert world.events == ["kill without []", "stop at rest", "wipe without [2]", "kill without []"]
     assert (world.log.removals, world.log.successes, world.excused) == ([Removal("wipe", 2, 0)], {"wipe": 1}, set())
+
+
+async def test_the_stop_waits_for_a_peer_that_lags(world, autojump_clock):
+    world.serves_from_s[3] = trio.current_time() + 8
+    await world.run(plan("upgrade", ALONE))
+    assert world.events == ["stop at rest", "upgrade without [2]"]
+
+
+async def test_the_stop_waits_for_a_call_that_is_running(world, autojump_clock):
+    world.command_s = 8
+    nemesis = await world.run(plan("compact", "one", index=1, start_ms=500), plan("upgrade", ALONE))
+    call, stop = nemesis.started.values()
+    assert call.healed_at < stop.exposed_from
 
 
 async def test_two_members_never_lose_their_data_together(world, autojump_clock):
