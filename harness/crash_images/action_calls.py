@@ -1,8 +1,8 @@
 """Calls the actions that have only ``run`` while crash images are taken, so that their file calls are places.
 
 An action may also change something with the node's usual calls. So the end of each action is a place of its own. The
-next update can hide what an action has left undone. During every other round, the clients therefore rest, and the image
-is taken once the node has had time to save its state.
+next update can hide what an action has left undone. During every other round, the clients therefore rest, and images
+are taken while the node saves its state, and afterwards.
 """
 
 from __future__ import annotations
@@ -25,8 +25,10 @@ from telegraft.harness.verdict.result_keys import CrashFinding
 PAUSE_S = 1.0
 """Before each call."""
 
-SAVING_S = 0.3
-"""From the end of a call to the image, while the clients rest."""
+MOMENTS_AT_REST = {"a brief rest after": 0.03, "a rest after": 0.3}
+"""The wait before each image. Members that save their state on timers differ at the first, and agree at the second."""
+
+MOMENTS_UNDER_LOAD = {"the end of": 0.0}
 
 MAX_REST_S = 2.0
 """A longer rest would look like an outage to the episodes."""
@@ -96,11 +98,12 @@ class ActionCalls:
             if is_at_rest:
                 nursery.start_soon(_rest, target)
             if await self._call(action, member, target):
-                await trio.sleep(SAVING_S if is_at_rest else 0)
                 node = run.cluster.nodes[member]
-                if node.traced_disk and node.state == "up":
-                    moment = f"{'a rest after' if is_at_rest else 'the end of'} the action {action.name}"
-                    await trio.to_thread.run_sync(node.traced_disk.visit_moment, moment)
+                for moment, wait_s in (MOMENTS_AT_REST if is_at_rest else MOMENTS_UNDER_LOAD).items():
+                    await trio.sleep(wait_s)
+                    if node.traced_disk and node.state == "up":
+                        name = f"{moment} the action {action.name}"
+                        await trio.to_thread.run_sync(node.traced_disk.visit_moment, name)
             nursery.cancel_scope.cancel()
 
     async def _call(self, action: CallAction, member: int, target: Target) -> bool:

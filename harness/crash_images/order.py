@@ -123,6 +123,8 @@ def _in_order(visits: Mapping[Place, int], *, is_cluster: bool) -> list[Place]:
     def rank(place: Place) -> tuple[bool, int, bool, int, Place]:
         is_main = place == main[place.call]
         count = max(of_call[place.call], visits[place]) if is_main else visits[place]
+        if place.is_moment:  # it is rare in a deployment, however often the harness has brought it about
+            count = 1
         follows_change = place.is_return or place.after not in ("", place.call)
         has_reshaped = place.call.partition(" ")[0] in RESHAPING_CALLS
         is_ahead = is_main or (is_cluster and follows_change)  # a member installs a snapshot with its usual calls

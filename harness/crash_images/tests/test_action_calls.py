@@ -57,7 +57,8 @@ def without_threads(monkeypatch):
 async def test_the_actions_take_turns_on_the_members_and_their_ends_are_places(autojump_clock):
     seen = await called(5)
     assert seen.calls == [("a", 1), ("b", 1), ("a", 2), ("b", 2)]
-    assert seen.moments == [f"{when} the action {name}" for when in ("a rest after", "the end of") for name in "ab"]
+    at_rest = [f"{rest} after the action {name}" for name in "ab" for rest in ("a brief rest", "a rest")]
+    assert seen.moments == [*at_rest, "the end of the action a", "the end of the action b"]
 
 
 async def test_a_short_workload_still_calls_each_and_counts_its_outcomes(autojump_clock):

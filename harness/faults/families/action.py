@@ -131,7 +131,7 @@ class DownAction(Action):
         log.unsettled.add(member)  # a command that breaks off may leave it in any state
         await self._take_down(plan, member, target)
 
-        before = await trio.to_thread.run_sync(_file_states, node.data_files())
+        before = _file_states(node.data_files())
         began_s = log.now_s()
         try:
             await self._call(self._declared.while_down, member, target)
