@@ -296,6 +296,8 @@ class SystemRun(Run[SystemCluster]):
     async def inject_faults(self, cluster: SystemCluster, observer: StatusObserver) -> None:
         cluster.links.replies_before_workload = cluster.links.reply_bytes()
         self._faults_deadline_s = trio.current_time() + self._time_for_faults_s()
+        if self._faults_deadline_s < math.inf:  # healing its last fault may take long too
+            self._expect_closing()
         outages_s = outage.usual_time_s(self.schedule.faults, self._schedule_scale)
         if outages_s:
             self.display.expect_delay(outages_s)
@@ -307,10 +309,15 @@ class SystemRun(Run[SystemCluster]):
             await super().inject_faults(cluster, observer)
         if limit.cancelled_caught:
             self.has_run_out_of_time = not self._check_context.has_ended_faults
-        if self.limits.deadline < math.inf:  # only the verdict is missing, and a system that does not recover needs one
-            self.display.expect_delay(CLOSING_S + CLOSING_PATIENCES * self.system.patience_s)
+        if self._faults_deadline_s == math.inf:
+            self._expect_closing()
         for check in self._run_checks:
             await check.after_faults()
+
+    def _expect_closing(self) -> None:
+        """Keep a campaign from canceling a run that lacks only its verdict. A system that hangs needs one most."""
+        if self.limits.deadline < math.inf:
+            self.display.expect_delay(CLOSING_S + CLOSING_PATIENCES * self.system.patience_s)
 
     @contextmanager
     def _letting_checks_end(self, faults: trio.CancelScope) -> Iterator[None]:

@@ -21,7 +21,7 @@ from telegraft.harness.campaign.real.incomplete_runs import NO_EFFECT, TIME_ENDE
 from telegraft.harness.campaign.real.processes import OutOfTime, RunOutcome
 from telegraft.harness.campaign.real.searches import Search
 from telegraft.harness.params.base import Params
-from telegraft.harness.verdict.doubts import FaultsMissed
+from telegraft.harness.verdict.doubts import ActionNeverSucceeded, FaultsMissed
 from telegraft.harness.verdict.result import Result
 
 FIRST_RUN_SHARE = 0.2
@@ -120,7 +120,8 @@ class Survey:
             return ""
 
         result = outcome.result
-        excuse = why_incomplete(result) if result.verdict == "unknown" else ""
+        proven = [name for name, row in self._rows.items() if row.tried]
+        excuse = why_incomplete(result, proven) if result.verdict == "unknown" else ""
         if search.is_default and excuse != TIME_ENDED:  # every system must be able to take these
             excuse = ""
         if excuse in ("", TIME_ENDED, NO_EFFECT):
@@ -200,6 +201,6 @@ class Survey:
 
 def _in_doubt(search: Search, result: Result) -> Sequence[str]:
     """Return the families of an unknown run, or only those that it has missed if that is its only doubt."""
-    if all(isinstance(doubt, FaultsMissed) for doubt in result.coded_doubts):
+    if all(isinstance(doubt, FaultsMissed | ActionNeverSucceeded) for doubt in result.coded_doubts):
         return [name for name in search.rows if name in result.faults_missed] or search.rows
     return search.rows

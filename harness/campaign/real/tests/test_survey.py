@@ -149,6 +149,8 @@ def test_families_without_time_are_listed_and_leave_the_campaign_valid(survey):
 
 UNSUPPORTED = doubts.FaultNotSupported(detail="no gcc")
 CRASH = doubts.NodeCrashed(detail="node 1 exited")
+NEVER_CALLED = doubts.ActionNeverSucceeded(action="compact", detail="")
+ALWAYS_FAILED = doubts.ActionNeverSucceeded(action="compact", detail="it exited with status 1")
 PLACES_LEFT = doubts.ImagesLeft(checked=10, places=40, detail="")
 SOME_PLACES = {"nodes": 3, "places": 40, "checked": 10}
 NOTHING = {"faults": {}, "fault_outcomes": {}}
@@ -169,6 +171,9 @@ NOTHING = {"faults": {}, "fault_outcomes": {}}
         ("crash-images", unknown(CRASH, PLACES_LEFT, crash_images=SOME_PLACES), "unknown", "unknown"),
         ("power-loss", unknown(missed(), coded_hints=[TimeEnded()], **NOTHING), "not tried: no time", "valid"),
         ("power-loss", unknown(doubts.NoProgress(detail=""), coded_hints=[TimeEnded()]), "unknown", "unknown"),
+        ("power-loss", unknown(NEVER_CALLED, coded_hints=[TimeEnded()]), "valid", "valid"),
+        ("power-loss", unknown(ALWAYS_FAILED, coded_hints=[TimeEnded()]), "unknown", "unknown"),
+        ("power-loss", unknown(NEVER_CALLED), "unknown", "unknown"),
         ("power-loss", OutOfTime("canceled"), "not tried: no time", "valid"),
         ("power-loss", NoResult("its process died"), "unknown", "unknown"),
     ],
