@@ -39,6 +39,9 @@ from telegraft.harness.cluster.topology import NO_TIERS, short_name
 from telegraft.harness.cluster.tracer.files.lost_files import DATA_DROPPED
 from telegraft.harness.cluster.tracer.messages import LostFile
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.harness.faults.families.rolling_restart import GRACEFUL
+from telegraft.harness.faults.family import Family, FaultPlan
+from telegraft.harness.faults.ledger import Entry
 from telegraft.harness.run.disk_findings import describe_files, lost_files
 from telegraft.harness.verdict.violations import FailedRestart
 from telegraft.impl.runtime.processes.supervisor import describe_exit
@@ -73,6 +76,20 @@ def describe_failure(node: SupervisedNode, verb: str, error: str, answer: str = 
     """Say what a node cannot do, such as ``restart``, and what its last crash has discarded."""
     lost = describe_files(_lost(node), f"{error} {node.log_tail(LINES_SEARCHED)}")
     return FailedRestart(node=node.node_id, name=node.label, cannot=verb, lost=lost, error=error, answer=answer)
+
+
+def with_stop(
+    failure: FailedRestart, started: Mapping[FaultPlan, Entry], families: Mapping[str, Family]
+) -> FailedRestart:
+    """Name the last of the ``started`` faults that took the node down, unless that has killed it."""
+    stop = ""
+    for plan, entry in started.items():
+        if failure.node not in entry.kills:
+            continue
+        stop = "a graceful restart" if plan.kind == GRACEFUL else ""
+        if families[plan.family].is_action:
+            stop = f"the action {plan.family}"
+    return failure.model_copy(update={"stop": stop})
 
 
 def _lost(node: SupervisedNode) -> list[LostFile]:

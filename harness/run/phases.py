@@ -52,7 +52,7 @@ from telegraft.harness.message import as_message
 from telegraft.harness.params.base import Params
 from telegraft.harness.run import disk_findings
 from telegraft.harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
-from telegraft.harness.run.failed_restarts import RestartCheck
+from telegraft.harness.run.failed_restarts import RestartCheck, with_stop
 from telegraft.harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
 from telegraft.harness.run.node_status import StatusObserver
 from telegraft.harness.run.power_losses import set_up_power_losses
@@ -558,6 +558,8 @@ class Run(ABC, Generic[C]):
         nemesis_notes = self.nemesis.notes if self.nemesis is not None else []
         loss_notes = disk_findings.loss_notes(self._traced_disks, self.recorder.started_ns, names)
         split_terms = self.observer.split_terms if self.observer is not None else []
+        started = self.nemesis.started if self.nemesis is not None else {}
+        failed_restarts = [with_stop(failure, started, self.params.families) for failure in self.restarts.found]
         findings = Findings(
             history_check=history_check,
             operations=self.recorder.tallies,
@@ -577,7 +579,7 @@ class Run(ABC, Generic[C]):
             ],
             faults_required=self._required_faults,
             leader_changes=self.observer.leader_changes if self.observer is not None else 0,
-            violations=[*split_terms, *self.restarts.found],
+            violations=[*split_terms, *failed_restarts],
             crashes=list(self.crashes),
             doubts=list(self.doubts),
             hints=disk_findings.hints(self._traced_disks, self.params.topology),

@@ -430,22 +430,24 @@ class TwoLeaders(Violation, code=TWO_LEADERS):
 class FailedRestart(Violation, code=FAILED_RESTART):
     """After a crash, the node with the ``name`` gives this ``error``. ``cannot`` is ``restart``, ``read its data``,
     ``write`` or ``rejoin``, and ``lost`` names what a power loss has discarded. For ``rejoin``, the ``error`` is a line
-    of its log or empty, and ``answer`` is the error that a client gets."""
+    of its log or empty, and ``answer`` is the error that a client gets. ``stop`` says what took the node down last, if
+    that was an action or a graceful restart."""
 
     name: str
     cannot: str
     lost: str
     error: str
     answer: str = ""
+    stop: str = ""
 
     @property
     def title(self) -> str:
         verb = REJOIN if self.cannot == REJOIN else "restart"
-        return f"a node cannot {verb} after {'a power loss' if self.lost else 'a kill'}"
+        return f"a node cannot {verb} after {'a power loss' if self.lost else self.stop or 'a kill'}"
 
     @property
     def claim(self) -> str:
-        crash = f"a power loss: {self.lost}" if self.lost else "kill -9"
+        crash = f"a power loss: {self.lost}" if self.lost else self.stop or "kill -9"
         return f"{self.name} cannot {self.cannot} after {crash}"
 
     @property

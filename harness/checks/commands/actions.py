@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
+from telegraft.harness.checks.commands.digest_command import DigestCommand
 from telegraft.harness.message import joined
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse
-from telegraft.harness.verdict.violations import FAILED_CHECK
+from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK
 
 MIN_MEMBERS = 3
 """With fewer, no majority is left that has the data of a member."""
@@ -39,7 +40,8 @@ class Actions(Check):
         if not is_earlier:
             yield Excuse(doubt, never=NEVER_LOSSES, reason="the history lacks data that an action may have removed")
 
-        check = self.context.checks.get(CheckCommand)
-        if isinstance(check, CheckCommand) and check.verdict == "invalid":
-            yield Excuse(doubt, only=(FAILED_CHECK,))
-            yield doubt
+        for kind, anomaly in ((CheckCommand, FAILED_CHECK), (DigestCommand, DIGEST_MISMATCH)):
+            check = self.context.checks.get(kind)
+            if isinstance(check, CheckCommand | DigestCommand) and check.verdict == "invalid":
+                yield Excuse(doubt, only=(anomaly,))
+                yield doubt

@@ -125,6 +125,11 @@ class DownAction(Action):
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str | None:
         [member] = hit
+        # The end of the faults must not leave a member half replaced. Each step has a time limit of its own.
+        with trio.CancelScope(shield=True):
+            return await self._execute(plan, member, target)
+
+    async def _execute(self, plan: FaultPlan, member: int, target: Target) -> str | None:
         log = target.actions
         node = target.cluster.nodes[member]
         was_unsettled = member in log.unsettled

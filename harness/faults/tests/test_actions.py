@@ -16,11 +16,13 @@ from telegraft.harness.faults.family import FaultMissed, Target
 from telegraft.harness.faults.nemesis import Nemesis
 from telegraft.harness.faults.schedule import Schedule
 from telegraft.harness.faults.tests.support import plan, system, target
+from telegraft.harness.run.failed_restarts import with_stop
 from telegraft.harness.run.phases import Run
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.merge import merge
+from telegraft.harness.verdict.violations import FailedRestart
 from telegraft.harness.workloads.recorder import Recorder, Tally
 
 DECLARED = (
@@ -166,6 +168,23 @@ async def test_with_both_commands_the_second_needs_the_success_of_the_first(fail
     await world.run(plan("replace", ALONE))
     assert world.events == ["leave without []", *rest]
     assert (world.log.successes["replace"], world.cluster.nodes[2].state) == (1 - failures, "up")
+
+
+async def test_the_end_of_the_faults_does_not_leave_a_member_half_replaced(world, autojump_clock):
+    world.command_s = 10
+    with trio.move_on_after(8):
+        await world.run(plan("replace", ALONE))
+    assert world.events == ["leave without []", "stop at rest", "wipe without [2]"]
+    assert world.cluster.nodes[2].state == "up"
+
+
+@pytest.mark.parametrize(
+    ("later", "cause"), [([], "the action upgrade"), ([plan("kill", "one", index=1, start_ms=3000)], "kill -9")]
+)
+async def test_a_failed_restart_names_what_took_its_member_down_last(later, cause, world, autojump_clock):
+    nemesis = await world.run(plan("upgrade", ALONE), *later)
+    failure = FailedRestart(node=2, name="node 2", cannot="restart", lost="", error="unknown format")
+    assert with_stop(failure, nemesis.started, PARAMS.families).claim == f"node 2 cannot restart after {cause}"
 
 
 async def test_the_closing_kill_waits_for_slow_calls_and_their_retries(world, autojump_clock):

@@ -37,7 +37,7 @@ OTHER_VARIABLES = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIAB
 
 OTHER_PROGRAMS = re.compile(
     r"\b(python|pip|pytest|make|chrome|chromium|curl|jq|tsc|java|elle-cli|dask|docker|git|kubectl|systemctl|useradd)\b.*"
-    r"|\bminio server .*"
+    r"|\b(minio server|etcdctl) .*"
     r'|command = """[^"]*'
 )
 """The rest of such a line, or the command in a service's file, has the flags of that program."""
