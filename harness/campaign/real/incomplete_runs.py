@@ -5,8 +5,6 @@ Both are unknown. When ``--minutes`` tries every family, only the latter makes t
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.hints import TimeEnded
 from telegraft.harness.verdict.remarks import HARNESS_RUN, Doubt
@@ -19,9 +17,9 @@ _TOO_LITTLE = (doubts.FaultsMissed, doubts.TooFew)
 _SEARCH_LEFT = (doubts.ImagesLeft, doubts.StartErrorsLeft)
 
 
-def why_incomplete(result: Result, proven: Collection[str]) -> str:
+def why_incomplete(result: Result) -> str:
     """Return why the families of an unknown run cannot work here, or had too little time. "" if it has a doubt."""
-    if is_short_of_time(result, proven):
+    if is_short_of_time(result):
         return TIME_ENDED
 
     found = result.coded_doubts
@@ -34,12 +32,9 @@ def why_incomplete(result: Result, proven: Collection[str]) -> str:
     return ""
 
 
-def is_short_of_time(result: Result, proven: Collection[str] = ()) -> bool:
-    """Return whether the end of a search or of the campaign explains all doubts of a run.
-
-    The ``proven`` actions have succeeded in other runs, so their failures were those that faults cause.
-    """
-    found = [doubt for doubt in result.coded_doubts if not _had_no_turn(doubt, proven)]
+def is_short_of_time(result: Result) -> bool:
+    """Return whether the end of a search or of the campaign explains all doubts of a run."""
+    found = [doubt for doubt in result.coded_doubts if not _had_no_turn(doubt)]
     if interruption := next((doubt for doubt in found if isinstance(doubt, doubts.Interrupted)), None):
         if not result.operations:  # the nodes were still starting
             return not result.crashes
@@ -50,8 +45,8 @@ def is_short_of_time(result: Result, proven: Collection[str] = ()) -> bool:
     return has_ended and all(isinstance(doubt, (*_TOO_LITTLE, *_SEARCH_LEFT)) for doubt in found)
 
 
-def _had_no_turn(doubt: Doubt, proven: Collection[str]) -> bool:
-    return isinstance(doubt, doubts.ActionNeverSucceeded) and (not doubt.detail or doubt.action in proven)
+def _had_no_turn(doubt: Doubt) -> bool:
+    return isinstance(doubt, doubts.ActionNeverSucceeded) and not doubt.detail
 
 
 def _is_without_effect(doubt: Doubt) -> bool:

@@ -120,8 +120,7 @@ class Survey:
             return ""
 
         result = outcome.result
-        proven = [name for name, row in self._rows.items() if row.tried]
-        excuse = why_incomplete(result, proven) if result.verdict == "unknown" else ""
+        excuse = why_incomplete(result) if result.verdict == "unknown" else ""
         if search.is_default and excuse != TIME_ENDED:  # every system must be able to take these
             excuse = ""
         if excuse in ("", TIME_ENDED, NO_EFFECT):

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.checks.commands.digest_command import DigestCommand
+from telegraft.harness.faults.families.action import CallAction
+from telegraft.harness.faults.family import FaultMissed
 from telegraft.harness.message import joined
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
@@ -22,6 +26,20 @@ class Actions(Check):
 
     async def before_faults(self) -> None:
         self._have_faults_begun = True
+
+    async def after_faults(self) -> None:
+        """If the time has ended before their retries, find out whether the calls have failed only because of faults."""
+        run = self.run
+        failed = [name for name in run.actions.failures if not run.actions.successes[name]]
+        if not (failed and run.has_run_out_of_time and run.observer):
+            return
+        target = run.fault_target(self.cluster, run.observer)
+        if not await target.wait_until_healthy():
+            return
+        for family in map(self.params.families.get, failed):
+            if isinstance(family, CallAction):
+                with suppress(FaultMissed):  # the log of actions has the error
+                    await family.call(min(self.cluster.sites), target)
 
     def judge(self, history: HistoryCheck) -> Found:
         log = self.run.actions

@@ -234,3 +234,16 @@ async def test_a_loss_is_unknown_only_after_a_removal_in_a_small_cluster(nodes, 
     findings = await judged(log, HistoryCheck("invalid", "", anomaly="lost-write", at_s=20), nodes)
     assert findings.history_check.verdict == verdict
     assert findings.doubts == ([doubts.DataRemoved(action="wipe", node=1)] if verdict == "unknown" else [])
+
+
+@pytest.mark.parametrize(("is_late", "failures", "successes"), [(True, 1, 1), (True, 2, 0), (False, 1, 0)])
+async def test_a_run_without_time_for_retries_repeats_a_failed_call_once(
+    is_late, failures, successes, world, autojump_clock
+):
+    world.failures["compact"] = failures
+    await world.run(plan("compact", "one"))
+    cluster = SimpleNamespace(sites=world.cluster.nodes)
+    run = SimpleNamespace(actions=world.log, has_run_out_of_time=is_late, observer=True, cluster=cluster)
+    run.fault_target = lambda cluster, observer: world.target
+    await Actions(SimpleNamespace(run=run, system=None, params=PARAMS)).after_faults()
+    assert world.log.successes["compact"] == successes
