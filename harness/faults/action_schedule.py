@@ -3,6 +3,8 @@
 A call takes no time from other faults. Each action is called in every window of a timeline of its own, on one member
 after the other. Just before each fault on the quorum, one action is called on its victim, so that the fault strikes
 during the call or shortly after it. Some damage shows only at the next start, so a *closing kill* follows all actions.
+Most of those calls meet a fault, and may fail. So each action is also called when the cluster is known to be whole:
+before the first fault, and after each action with ``while_down``.
 
 The schedule stops for an action with ``while_down``. Those go through the members too, between the other faults.
 """
@@ -34,6 +36,8 @@ LEADS_MS = (30, 80, 200, 500)
 APART_MS = 1000
 """A regular call is left out if it is this close to one before a fault, which would find it still running."""
 
+AFTER_STOP_MS = 50
+
 RUN_PER_STOP_S = 10.0
 """A run has one action with ``while_down`` for each such interval, but at least one of each."""
 
@@ -53,7 +57,8 @@ def with_actions(plans: tuple[FaultPlan, ...], params: ScheduleParams) -> tuple[
         return plans
 
     planner = _Planner(plans, params)
-    added = [*planner.stops(stops), *planner.calls_and_kill(calls)]
+    stopping = list(planner.stops(stops))
+    added = [*stopping, *planner.calls_and_kill(calls, stopping)]
     added.sort(key=lambda plan: plan.start_ms)
     numbered = (replace(plan, index=index) for index, plan in enumerate(added, len(plans)))
     return tuple(sorted((*plans, *numbered), key=lambda plan: (is_outage(plan), plan.start_ms)))
@@ -103,7 +108,7 @@ class _Planner:
             at_ms = max([at_ms, *(plan.end_ms for plan in self._on_quorum if plan.start_ms <= at_ms)])
             yield replace(self._plan(name, min(at_ms, self._end_ms), down_s, *next(turns[name])), kind=ALONE)
 
-    def calls_and_kill(self, names: list[str]) -> Iterator[FaultPlan]:
+    def calls_and_kill(self, names: list[str], stops: Sequence[FaultPlan]) -> Iterator[FaultPlan]:
         if not names:
             return
         self._rng.shuffle(names)
@@ -112,9 +117,13 @@ class _Planner:
             aimed += [self._call_before(kill, name) for name in names]
         yield from aimed
 
+        calm_ms = [self._begin_ms // 2, *(stop.start_ms + AFTER_STOP_MS for stop in stops)]
         for name in names:
             turns = self._turns(self._rng)
-            taken_ms = [plan.start_ms for plan in aimed if plan.family == name]
+            yield from (
+                self._plan(name, at_ms, CALLS.fault_s[0], *next(turns)) for at_ms in calm_ms if at_ms < self._end_ms
+            )
+            taken_ms = [*calm_ms, *(plan.start_ms for plan in aimed if plan.family == name)]
             for slot in one_per_window(self._rng, self._params.duration_s, CALLS.window_s, CALLS.fault_s, 2, 0):
                 at_ms = round(1000 * slot.start_s)
                 if all(abs(at_ms - other_ms) >= APART_MS for other_ms in taken_ms):

@@ -119,3 +119,14 @@ def test_a_written_action_addresses_one_top_level_node(keys, tmp_path):
 def test_mistakes_in_an_adapters_action_are_explained(fault, message):
     with pytest.raises(ValueError, match=message):
         with_actions(declared=[fault])
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_each_action_is_also_called_while_no_fault_is_on_the_quorum(seed):
+    faults = drawn(seed=seed)
+    first_ms = min(plan.start_ms for plan in faults if plan.family not in CALLS)
+    first_stop_ms = min(plan.start_ms for plan in faults if plan.family in STOPS)
+    for name in CALLS:
+        times_ms = [plan.start_ms for plan in faults if plan.family == name]
+        assert first_ms - times_ms[0] > max(LEADS_MS)
+        assert any(0 < at_ms - first_stop_ms < 100 for at_ms in times_ms)
