@@ -2,7 +2,8 @@
 
 An update *arrives* when a read has it, and no earlier read of its key had it through any node. A replica that catches
 up gets only what its peers have shown already, so an update also arrives at a node whose reads only grow. Once a read
-lacks what the last one through its node had, that node mixes replicas, and what was new only to it no longer counts.
+lacks what the last one through its node had, that node mixes replicas. What was new only to it then no longer counts,
+unless so many reads had lacked it that none of those replicas can have had it.
 
 Mixed reads still show a replica that catches up: the updates that it has received never go missing again.
 """
@@ -10,12 +11,15 @@ Mixed reads still show a replica that catches up: the updates that it has receiv
 from __future__ import annotations
 
 import math
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Hashable, Sequence
 from typing import NamedTuple
 
 DEVIATIONS = 3
 """The missing updates are dwindling if chance would need this many standard deviations to explain it."""
+
+READS_OF_ALL = 12
+"""After this many reads of a key through a node, each of a few replicas behind it has very probably answered."""
 
 
 class Content(NamedTuple):
@@ -42,6 +46,7 @@ class Arrival(NamedTuple):
     at_s: float
     updates: int
     only_at: int | None  # the node, if others had shown them before
+    may_be_chance: bool = False  # they may come from a replica that had not answered yet
 
 
 class Arrivals:
@@ -53,19 +58,21 @@ class Arrivals:
         self._anywhere: defaultdict[Hashable, Content] = defaultdict(Content)
         self._through: defaultdict[tuple[Hashable, int], Content] = defaultdict(Content)
         self._last: defaultdict[tuple[Hashable, int], Content] = defaultdict(Content)
+        self._counts: Counter[tuple[Hashable, int]] = Counter()  # of reads
         self._mixing: set[int] = set()
         self._reads: defaultdict[Hashable, list[Content]] = defaultdict(list)  # the recent ones, without elements
 
     def note_read(self, key: Hashable, node: int, content: Content, now_s: float, *, is_awaited: bool) -> None:
         """Only what ``is_awaited`` counts as an arrival."""
+        if is_awaited and (updates := content.beyond(self._through[key, node])):
+            self.recent.append(Arrival(now_s, updates, node, may_be_chance=self._counts[key, node] < READS_OF_ALL))
         if self._last[key, node].beyond(content):
             self._mixing.add(node)
-            self.recent = [arrival for arrival in self.recent if arrival.only_at != node]
-        elif is_awaited and (updates := content.beyond(self._through[key, node])):
-            self.recent.append(Arrival(now_s, updates, only_at=node))
+            self.recent = [one for one in self.recent if not (one.only_at == node and one.may_be_chance)]
         if is_awaited and (updates := content.beyond(self._anywhere[key])):
             self.recent.append(Arrival(now_s, updates, only_at=None))
 
+        self._counts[key, node] += 1
         self._last[key, node] = content
         self._through[key, node] = self._through[key, node].united(content)
         self._anywhere[key] = self._anywhere[key].united(content)

@@ -38,21 +38,21 @@ def any_replica_for_each_element(copies, node, rng):
     return {value for value in ADDS if value in rng.choice(copies)}
 
 
-def is_gaining(replicas, read, seed=0, *, is_counter=False):
+def is_gaining(replicas, read, seed=0, *, is_counter=False, wait_s=WAIT_S):
     """Read each key through each node once a second, as the wait for a backlog does."""
     rng = Random(seed)
     backlog = Backlog(is_counter=is_counter)
     for add in (Request("add", key, 1 if is_counter else value) for key in KEYS for value in ADDS):
         backlog.note_call(add)
         backlog.note_outcome(add, "ok")
-    for at_s in range(WAIT_S + 1):
+    for at_s in range(wait_s + 1):
         for key, node in backlog.unsettled(KEYS, NODES):
             shown = read([replica(at_s) for replica in replicas], node, rng)
             backlog.note_read(key, node, len(shown) if is_counter else shown, at_s)
         if not at_s:
             backlog.forget_gains()
     assert backlog.missing()
-    return backlog.is_gaining(-SETTLE_S, WAIT_S)
+    return backlog.is_gaining(-SETTLE_S, wait_s)
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -73,6 +73,17 @@ def test_replicas_that_answer_in_turn_are_not_gaining(is_counter):
 def test_replicas_that_catch_up_with_what_a_peer_has_shown_are_gaining(read, is_counter):
     replicas = [complete, lambda at_s: catching_up(at_s, 30), catching_up]
     assert is_gaining(replicas, read, is_counter=is_counter)
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_slow_replicas_that_answer_at_random_are_gaining_in_a_long_wait(seed):
+    replicas = [complete, lambda at_s: set(range(5 + at_s // 4)), lambda at_s: set(range(3))]
+    assert is_gaining(replicas, any_follower, seed, wait_s=30)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_diverged_replicas_are_not_gaining_in_a_long_wait_even_if_only_one_is_complete(seed):
+    assert not is_gaining([complete, diverged, diverged], any_replica_for_each_element, seed, wait_s=60)
 
 
 def test_replica_that_catches_up_by_a_single_element_is_gaining():
