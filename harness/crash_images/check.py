@@ -333,13 +333,15 @@ class CrashImages(Check):
 
     async def _fail_calls(self, starts: Starts, take: Take) -> None:
         limit_s, advice = self._time_limit(CALLS_PER_KIND)
-        detail = f"the time ended; {advice}"
+        is_out_of_time = True
         try:
             with self._move_on_after(limit_s):
                 await starts.check_errors(take)
-                detail = ""
+                is_out_of_time = False
                 await starts.check_errors_between(take)
+            detail = f"the time ended; {advice}" if is_out_of_time else ""
         except FaultUnsupported as error:
+            is_out_of_time = False
             detail = str(error)
 
         errors = starts.count(kills=False)
@@ -349,7 +351,10 @@ class CrashImages(Check):
         elif not is_explained and not errors.injected:
             detail = "no call came again in a later start"
         if detail:
-            self._doubts.append(StartErrorsLeft(injected=errors.injected, kinds=errors.kinds, detail=detail))
+            doubt = StartErrorsLeft(
+                injected=errors.injected, kinds=errors.kinds, detail=detail, is_out_of_time=is_out_of_time
+            )
+            self._doubts.append(doubt)
 
     async def _kill_starts(self, search: Search, starts: Starts, first: Take) -> None:
         takes = [first]

@@ -428,12 +428,16 @@ class ImagesLeft(Doubt, code="images-left"):
 
 
 class StartErrorsLeft(Doubt, code="start-errors-left"):
-    """``start-errors`` has failed no call, or has reached its time limit after ``injected`` of the ``kinds``."""
+    """``start-errors`` has failed no call, or has reached its time limit after ``injected`` of the ``kinds``.
+
+    ``is_out_of_time`` says which.
+    """
 
     template = "start-errors failed only {injected:,} of {kinds:,} kinds of file calls: {detail}"
     injected: int
     kinds: int
     detail: Detail
+    is_out_of_time: bool = False
 
 
 class FaultsMissed(Doubt, Hint, code="faults-missed"):

@@ -16,7 +16,6 @@ TIME_ENDED = "the time ended"
 NO_EFFECT = "its faults had no effect"
 
 _TOO_LITTLE = (doubts.FaultsMissed, doubts.TooFew)
-_SEARCH_LEFT = (doubts.ImagesLeft, doubts.StartErrorsLeft)
 
 
 def why_incomplete(result: Result, proven: Collection[str]) -> str:
@@ -29,8 +28,13 @@ def why_incomplete(result: Result, proven: Collection[str]) -> str:
         is_consequence = (doubts.FaultNotSupported, doubts.DiskNotTracked, *_TOO_LITTLE)
         if not any(result.faults.values()) or all(isinstance(doubt, is_consequence) for doubt in found):
             return str(unsupported[0].message(HARNESS_RUN).summary)
-    if found and all(map(_is_without_effect, found)):
-        return NO_EFFECT
+
+    others = [doubt for doubt in found if not _is_without_effect(doubt)]
+    match others:
+        case []:
+            return NO_EFFECT if found else ""
+        case [doubts.StartErrorsLeft(injected=0, detail=detail)]:
+            return str(detail)
     return ""
 
 
@@ -39,15 +43,21 @@ def is_short_of_time(result: Result, proven: Collection[str] = ()) -> bool:
 
     The ``proven`` actions have succeeded in other runs, so their failures were those that faults cause.
     """
-    found = [doubt for doubt in result.coded_doubts if not _had_no_turn(doubt, proven)]
+    found = [doubt for doubt in result.coded_doubts if not (_had_no_turn(doubt, proven) or _is_search_cut(doubt))]
     if interruption := next((doubt for doubt in found if isinstance(doubt, doubts.Interrupted)), None):
         if not result.operations:  # the nodes were still starting
             return not result.crashes
-        unfinished = (doubts.Interrupted, doubts.HistoryUndecided, *_TOO_LITTLE, *_SEARCH_LEFT)
+        unfinished = (doubts.Interrupted, doubts.HistoryUndecided, *_TOO_LITTLE)
         return not interruption.obstacle and all(isinstance(doubt, unfinished) for doubt in found)
 
-    has_ended = any(isinstance(doubt, _SEARCH_LEFT) for doubt in found) or TimeEnded() in result.coded_hints
-    return has_ended and all(isinstance(doubt, (*_TOO_LITTLE, *_SEARCH_LEFT)) for doubt in found)
+    if TimeEnded() in result.coded_hints:
+        return all(isinstance(doubt, _TOO_LITTLE) for doubt in found)
+    # A search follows a complete workload, so its end does not explain what that has lacked.
+    return any(map(_is_search_cut, result.coded_doubts)) and all(map(_is_without_effect, found))
+
+
+def _is_search_cut(doubt: Doubt) -> bool:
+    return isinstance(doubt, doubts.ImagesLeft) or (isinstance(doubt, doubts.StartErrorsLeft) and doubt.is_out_of_time)
 
 
 def _had_no_turn(doubt: Doubt, proven: Collection[str]) -> bool:

@@ -59,6 +59,7 @@ class Pace:
 
     def watch(self, plans: Iterable[RunPlan]) -> Iterator[RunPlan]:
         """Yield the plans, and note the rate of each as it starts."""
+        self._busy_cores = 0  # the runs of earlier plans have ended, or were canceled without a result
         for plan in plans:
             if self._is_apart(plan):
                 self._busy_cores += 1

@@ -34,6 +34,9 @@ IMAGES_WITH_POWER_LOSS = f"{CrashImages.name} with {PowerCut.name}"
 BRIEF_FAULTS = 4
 """A brief run has room for about this many of the system's longest faults."""
 
+LEAST_BRIEF_S = 8
+"""However short the faults are, each family of a search needs its turn."""
+
 
 @dataclass(frozen=True, eq=False)
 class Search:
@@ -67,7 +70,7 @@ def searches_of(params: Params, given: Collection[str], *, keep_going: bool) -> 
     """Return the searches in the order of their first runs. ``given`` has the options that the user has typed."""
     chose_loss = not {"--lose-unsynced", "--unsynced-loss", "--file-system"}.isdisjoint(given)
     file_system = params.file_system if chose_loss else "ext4"
-    brief_s = BRIEF_FAULTS * (params.fault_duration_s or params.quorum_fault_s)[1]
+    brief_s = max(BRIEF_FAULTS * (params.fault_duration_s or params.quorum_fault_s)[1], LEAST_BRIEF_S)
     brief = {} if "--duration" in given else {"duration_s": min(params.duration_s, round(brief_s))}
     # The campaign ends at the first finding, and each further one may cost minutes.
     images = {"fail_fast": params.fail_fast or not keep_going}

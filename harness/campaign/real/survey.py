@@ -63,6 +63,7 @@ class Survey:
         self._obstacles = {
             name: why for search in searches for name in search.rows if (why := search.obstacle_of(name))
         }
+        self._completed: set[str] = set()  # the rows that a run has tried without running out of time
         self._blamed: dict[int, list[str]] = {}  # by invalid seed
 
     # --- the next run ---
@@ -133,10 +134,10 @@ class Survey:
             self._mark(_in_doubt(search, result), "unknown")
         else:
             self._mark([name for name in search.rows if self._rows[name].tried], "valid")
+        if result.verdict == "valid" or excuse == NO_EFFECT:
+            self._completed.update(name for name in search.rows if search.has_images or _tested(result, name))
         if excuse and excuse != TIME_ENDED:
             self._set_aside(search, excuse)
-        elif search.has_images:
-            self._rows[search.rows[0]].reason = excuse
         return excuse
 
     def _set_aside(self, search: Search, reason: str) -> None:
@@ -150,7 +151,7 @@ class Survey:
     def _count(self, search: Search, result: Result) -> None:
         if not search.has_images:
             for name in search.rows:
-                self._rows[name].tried += result.fault_outcomes.get(name, {}).get("tested", 0)
+                self._rows[name].tried += _tested(result, name)
         elif images := result.crash_images:
             row = self._rows[search.rows[0]]
             errors = images.start_errors
@@ -189,14 +190,20 @@ class Survey:
         for name, row in self._rows.items():
             if name in blamed:
                 row = replace(row, result="invalid", reason="")
-            elif name in self._obstacles:
+            elif name in self._obstacles and row.result != "unknown":
                 row = FamilyResult(name, reason=self._obstacles[name])
             elif row.result == "not-tried" and row.tried:
                 row = replace(row, result="unknown", reason=ONLY_BESIDE_VIOLATION)
             elif row.result == "not-tried":
                 row = replace(row, reason=ENDED_EARLY if has_ended_early else NO_TIME)
+            elif row.result == "valid" and name not in self._completed:
+                row = replace(row, reason=TIME_ENDED)
             rows.append(row)
         return sorted(rows, key=lambda row: row.result == "not-tried")
+
+
+def _tested(result: Result, family: str) -> int:
+    return result.fault_outcomes.get(family, {}).get("tested", 0)
 
 
 def _in_doubt(search: Search, result: Result) -> Sequence[str]:

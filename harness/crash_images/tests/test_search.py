@@ -37,6 +37,7 @@ def search(tmp_path, monkeypatch, without_threads):
         return SimpleNamespace(
             verdict=verdict,
             doubts=doubts,
+            coded_doubts=check._doubts,
             found=found,
             store=check.system,
             outcome=check._outcome,

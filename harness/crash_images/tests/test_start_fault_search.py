@@ -186,6 +186,7 @@ async def test_only_errors_must_finish_in_time(search, autojump_clock, family, e
     injected, kinds = counts(result.outcome.start_kills if error == KILL else result.outcome.start_errors)
     assert result.verdict == verdict
     assert 0 < injected < kinds == 30
+    assert all(doubt.is_out_of_time for doubt in result.coded_doubts)
 
 
 async def test_change_that_only_the_recovery_from_an_earlier_image_makes_gets_a_kill(search, autojump_clock):
@@ -223,7 +224,9 @@ async def test_start_that_has_answered_shares_no_next_start(errors, autojump_clo
 
 @pytest.mark.parametrize(("misses", "took_effect"), [(0, True), (math.inf, False)])
 async def test_family_takes_effect_only_if_a_call_has_failed(errors, autojump_clock, misses, took_effect):
-    assert (await errors(Hit(OPEN, misses=misses))).entries["start-errors"].took_effect is took_effect
+    result = await errors(Hit(OPEN, misses=misses))
+    assert result.entries["start-errors"].took_effect is took_effect
+    assert [doubt.is_out_of_time for doubt in result.coded_doubts] == ([] if took_effect else [False])
 
 
 async def test_tracer_that_gives_up_midway_leaves_the_run_unknown(errors, autojump_clock, monkeypatch):

@@ -153,6 +153,7 @@ NEVER_CALLED = doubts.ActionNeverSucceeded(action="compact", detail="")
 ALWAYS_FAILED = doubts.ActionNeverSucceeded(action="compact", detail="it exited with status 1")
 PLACES_LEFT = doubts.ImagesLeft(checked=10, places=40, detail="")
 SOME_PLACES = {"nodes": 3, "places": 40, "checked": 10}
+NO_SUCCESS = doubts.TooFew(event="cas that succeeded", required=1, observed=0, advice=None)
 NOTHING = {"faults": {}, "fault_outcomes": {}}
 
 
@@ -169,6 +170,8 @@ NOTHING = {"faults": {}, "fault_outcomes": {}}
         ("disk-slow", unknown(missed(untested=["disk-slow"]), **NOTHING), "unknown", "unknown"),
         ("crash-images", unknown(PLACES_LEFT, crash_images=SOME_PLACES), "valid so far: the time ended", "valid"),
         ("crash-images", unknown(CRASH, PLACES_LEFT, crash_images=SOME_PLACES), "unknown", "unknown"),
+        ("crash-images", unknown(PLACES_LEFT, NO_SUCCESS, crash_images=SOME_PLACES), "unknown", "unknown"),
+        ("power-loss", unknown(NO_SUCCESS, coded_hints=[TimeEnded()]), "valid so far: the time ended", "valid"),
         ("power-loss", unknown(missed(), coded_hints=[TimeEnded()], **NOTHING), "not tried: no time", "valid"),
         ("power-loss", unknown(doubts.NoProgress(detail=""), coded_hints=[TimeEnded()]), "unknown", "unknown"),
         ("power-loss", unknown(NEVER_CALLED, coded_hints=[TimeEnded()]), "valid", "valid"),
@@ -182,6 +185,43 @@ def test_only_a_family_that_ran_and_left_a_doubt_makes_the_campaign_unknown(surv
     summary = survey(Families({family: change}), minutes=5)
     assert (summary.verdict, table(summary)[family][: len(row)]) == (verdict, row)
     assert bool(summary.incomplete) == (verdict == "valid")
+
+
+@pytest.mark.parametrize(
+    ("injected", "is_out_of_time", "row"),
+    [(0, False, "not tried: no call"), (0, True, "not tried: no time was left"), (4, False, "unknown")],
+)
+def test_start_errors_blame_the_time_only_if_it_has_ended(survey, injected, is_out_of_time, row):
+    left = doubts.StartErrorsLeft(injected=injected, kinds=9, detail="no call", is_out_of_time=is_out_of_time)
+    found = [left] if injected else [left, missed(ineffective=["start-errors"])]
+    change = unknown(*found, crash_images={"start_errors": {"kinds": 9, "injected": injected}})
+    assert table(survey(Families({"start-errors": change}), "--nodes", "1"))["start-errors"] == row
+
+
+def test_a_doubt_stays_in_the_table_if_its_family_is_given_up_later(campaign_of, tmp_path):
+    survey = campaign_of("--system", STORE, "--minutes", "10").survey
+    runs = {seed: survey.choose(seed, 0, 2, lambda params, earlier_s: True) for seed in range(30)}
+    seeds = [seed for seed, params in runs.items() if params.faults == ("power-loss",)]
+    for seed, doubt in zip(seeds, (CRASH, UNSUPPORTED), strict=False):
+        result = saved_result(verdict="unknown", **NOTHING)
+        result.coded_doubts = [doubt]
+        survey.add(seed, RunOutcome(tmp_path, result), 0)
+    assert [row.result for row in survey.rows(has_ended_early=False) if row.family == "power-loss"] == ["unknown"]
+
+
+def test_very_short_faults_leave_room_for_each_family(survey):
+    rows = table(survey(Families(), "--fault-duration", "0.1"))
+    assert rows["rolling-restart"] == rows["disk-slow"] == rows["disk-hung"] == "valid"
+
+
+def test_canceled_crash_images_keep_no_core_from_shrinking(campaign_of, tmp_path):
+    survey = campaign_of("--system", STORE, "--minutes", "10").survey
+    plain, images = (RunPlan(survey.choose(seed, 0, 2, lambda params, earlier_s: True), tmp_path) for seed in (1, 2))
+    pace = Pace(2, adapts=True, is_mixed=True)
+    list(pace.watch([plain, images]))
+    pace.add(plain, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=38, cpu_s=10))
+    list(pace.watch([plain]))
+    assert pace.jobs() == 4
 
 
 def test_a_family_that_cannot_work_is_tried_once(survey):
