@@ -5,8 +5,6 @@ Both are unknown. When ``--minutes`` tries every family, only the latter makes t
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.hints import TimeEnded
 from telegraft.harness.verdict.remarks import HARNESS_RUN, Doubt
@@ -18,9 +16,9 @@ NO_EFFECT = "its faults had no effect"
 _TOO_LITTLE = (doubts.FaultsMissed, doubts.TooFew)
 
 
-def why_incomplete(result: Result, proven: Collection[str]) -> str:
+def why_incomplete(result: Result) -> str:
     """Return why the families of an unknown run cannot work here, or had too little time. "" if it has a doubt."""
-    if is_short_of_time(result, proven):
+    if is_short_of_time(result):
         return TIME_ENDED
 
     found = result.coded_doubts
@@ -38,12 +36,9 @@ def why_incomplete(result: Result, proven: Collection[str]) -> str:
     return ""
 
 
-def is_short_of_time(result: Result, proven: Collection[str] = ()) -> bool:
-    """Return whether the end of a search or of the campaign explains all doubts of a run.
-
-    The ``proven`` actions have succeeded in other runs, so their failures were those that faults cause.
-    """
-    found = [doubt for doubt in result.coded_doubts if not (_had_no_turn(doubt, proven) or _is_search_cut(doubt))]
+def is_short_of_time(result: Result) -> bool:
+    """Return whether the end of a search or of the campaign explains all doubts of a run."""
+    found = [doubt for doubt in result.coded_doubts if not (_had_no_turn(doubt) or _is_search_cut(doubt))]
     if interruption := next((doubt for doubt in found if isinstance(doubt, doubts.Interrupted)), None):
         if not result.operations:  # the nodes were still starting
             return not result.crashes
@@ -60,8 +55,8 @@ def _is_search_cut(doubt: Doubt) -> bool:
     return isinstance(doubt, doubts.ImagesLeft) or (isinstance(doubt, doubts.StartErrorsLeft) and doubt.is_out_of_time)
 
 
-def _had_no_turn(doubt: Doubt, proven: Collection[str]) -> bool:
-    return isinstance(doubt, doubts.ActionNeverSucceeded) and (not doubt.detail or doubt.action in proven)
+def _had_no_turn(doubt: Doubt) -> bool:
+    return isinstance(doubt, doubts.ActionNeverSucceeded) and not doubt.detail
 
 
 def _is_without_effect(doubt: Doubt) -> bool:
