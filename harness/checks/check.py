@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,6 +10,7 @@ from typing import TypeAlias, TypeVar, cast
 
 from telegraft.harness.checks.request_copier import RequestCopier
 from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.faults.family import assume_success
 from telegraft.harness.run.phases import Run
 from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.run.system_params import SystemParams
@@ -43,6 +44,7 @@ class Context:
     first_generation: int = 0  # of the workload's keys
     check_options: dict[str, str] = field(default_factory=dict)  # for the check of the history
     copier: RequestCopier | None = None  # for the faults
+    wait_until_equal: Callable[[], Awaitable[bool]] = assume_success  # likewise; see ``Target``
     ends_early: bool = False  # without the workload, the faults and the final reads
     history_check: HistoryCheck | None = None  # of a run that ends early, instead of the check of its whole history
 

@@ -76,6 +76,9 @@ MAX_EXTENSION_S = 60.0
 CLOSING_S = 10.0
 """What a campaign's time limit must leave for saving the findings and writing the verdict."""
 
+OVERTIME_PATIENCES = 2
+"""The time beyond that limit for the trials that were put off, as a multiple of ``patience_s``."""
+
 UNDECIDED_FOLDER = "undecided"
 """Beside the folders of the findings, it has the image of a recovery that did not end."""
 
@@ -304,6 +307,9 @@ class CrashImages(Check):
                     return False
                 await search.check_extra_states()
                 await search.check_further_visits()
+            if search.limit.cancelled_caught and not self._left_s:  # the campaign's end must not leave a suspect open
+                with trio.move_on_after(OVERTIME_PATIENCES * self.system.patience_s):
+                    await search.repeat_put_off()
         except Undecided as reason:
             self._doubt(as_message(reason))
             self._was_aborted = True

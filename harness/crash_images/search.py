@@ -187,8 +187,8 @@ class Search:
                 errors = [trial.outcome.symptom for trial in trials.put_off if trial.outcome.is_unproven]
                 do_members_differ = any(error and error.verb == AGREE for error in errors)
                 if (must_hurry and errors) or (self.may_end_early and do_members_differ):
-                    await self._repeat_put_off()
-            await self._repeat_put_off()
+                    await self.repeat_put_off()
+            await self.repeat_put_off()
 
     @property
     def _has_hung(self) -> bool:
@@ -206,7 +206,7 @@ class Search:
             return False
         return not any(trial.take is take and trial.state == state for trial in (*trials.passes, *undecided))
 
-    async def _repeat_put_off(self) -> None:
+    async def repeat_put_off(self) -> None:
         """Only the first errors that last are waited for, so begin with the mildest state and the worst symptom."""
         trials = self.trials
 

@@ -1,7 +1,7 @@
 """Waits until the members of a cluster have caught up, so that one of them may lose its data.
 
-No system tells the harness how far its members are. So they count as caught up once the cluster is healthy, each has
-served a client, and the clients have rested for a moment.
+They count as caught up once the cluster is healthy, each has served a client, and the clients have rested for a moment.
+A member that forwards requests serves without the data, so their digests must then be equal too, if they have any.
 """
 
 from __future__ import annotations
@@ -37,7 +37,16 @@ async def drain(target: Target) -> None:
     await wait_until(lambda: False, target, DRAIN_S)
 
 
-async def have_served(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
+async def have_caught_up(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
+    """Wait until these members have caught up. Return False if they do not."""
+    if not await _have_served(members, target, operations):
+        return False
+    with target.resting():
+        await drain(target)
+        return await target.wait_until_equal()
+
+
+async def _have_served(members: tuple[int, ...], target: Target, operations: Operations) -> bool:
     """Wait until the cluster is healthy and each of these members has served a client. Return False if it does not."""
     if not await becomes_healthy(target):
         return False

@@ -105,7 +105,7 @@ async def _no_adapter(method: str, node: int, poll: bool) -> Any:
     raise FaultMissed("the run has no adapter")
 
 
-async def _assume_health() -> bool:
+async def assume_success() -> bool:
     return True
 
 
@@ -161,8 +161,10 @@ class Target:
     """Makes the clients send updates without pauses."""
     resting: Callable[[], AbstractContextManager[None]] = nullcontext
     """Makes them begin no operation."""
-    wait_until_healthy: Callable[[], Awaitable[bool]] = _assume_health
+    wait_until_healthy: Callable[[], Awaitable[bool]] = assume_success
     """Returns whether the cluster has become healthy in time."""
+    wait_until_equal: Callable[[], Awaitable[bool]] = assume_success
+    """The same for equal digests, if the members have any."""
     patience_s: float = 0.0
     """The time limit of that wait, and of each call of the adapter."""
     actions: ActionLog = field(default_factory=ActionLog)

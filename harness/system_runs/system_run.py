@@ -290,6 +290,7 @@ class SystemRun(Run[SystemCluster]):
         if self._clients:
             target = replace(target, hurrying=self._clients.hurrying, resting=self._clients.resting)
         target = replace(target, jobs=self._jobs, copier=self._check_context.copier)
+        target = replace(target, wait_until_equal=self._check_context.wait_until_equal)
         target = replace(target, patience_s=self.system.patience_s, actions=self.actions)
         return replace(target, call_adapter=call_adapter, wait_until_healthy=wait_until_healthy)
 

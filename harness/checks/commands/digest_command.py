@@ -76,6 +76,12 @@ class DigestCommand(ServiceCheck):
             raise SetUpFailed(self._reason)
         self._first = sample
         self._agreed_ns = self.run.recorder.now_ns()
+        self.context.wait_until_equal = self._wait_until_equal
+
+    async def _wait_until_equal(self) -> bool:
+        patience_s = self.system.patience_s
+        comparison = await self.compare(self._members(), quiet_s=patience_s, patience_s=patience_s)
+        return comparison.end is End.EQUAL
 
     async def after_final_reads(self) -> None:
         if not self._first or self.run.liveness or self.context.has_failed_fast:  # either has its own finding

@@ -313,6 +313,20 @@ async def test_time_limit_grows_on_a_busy_machine_within_that_of_a_campaign(
     assert (check._outcome.checked == check._outcome.places) == is_finished
 
 
+async def test_the_end_of_a_campaign_leaves_no_slow_recovery_undecided(
+    tmp_path, without_threads, autojump_clock, monkeypatch
+):
+    monkeypatch.setattr(crash_images, "save_image", lambda *arguments: "")
+    monkeypatch.setattr(crash_images, "time", SimpleNamespace(time=trio.current_time))
+    slow = (take(f"a{n}", kill=Files(loads_s=PATIENCE_S / 4, for_s=n)) for n in range(3))
+    others = (take(f"b{n}", kill=Files(loads_s=2, for_s=n)) for n in range(400))
+    check = prepared(tmp_path, [*slow, *others])
+    check.run.limits = TimeLimits(trio.current_time() + 8 * PATIENCE_S)
+    await check.before_faults()
+    await check.before_stop()
+    assert [doubt.code for doubt in check._doubts] == ["images-left"]
+
+
 async def test_busy_machine_has_time_to_confirm_the_power_losses_too(search, autojump_clock):
     def corrupt(n):
         return Files(value=n, trouble="corrupt", loads_s=2)

@@ -2,6 +2,7 @@
 
 import io
 from contextlib import contextmanager
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -185,6 +186,17 @@ async def test_a_failed_restart_names_what_took_its_member_down_last(later, caus
     nemesis = await world.run(plan("upgrade", ALONE), *later)
     failure = FailedRestart(node=2, name="node 2", cannot="restart", lost="", error="unknown format")
     assert with_stop(failure, nemesis.started, PARAMS.families).claim == f"node 2 cannot restart after {cause}"
+
+
+@pytest.mark.parametrize(("answers", "wipes"), [([False], 0), ([True, False], 1), ([True] * 4, 2)])
+async def test_members_that_serve_have_not_caught_up_while_their_digests_differ(answers, wipes, world, autojump_clock):
+    async def are_equal():
+        return answers.pop(0)
+
+    answers = list(answers)
+    world.target = replace(world.target, wait_until_equal=are_equal)
+    await world.run(plan("wipe", ALONE), plan("wipe", ALONE, index=1, start_ms=2500, aim="follower"))
+    assert (world.log.successes["wipe"], bool(world.log.obstacle)) == (wipes, wipes < 2)
 
 
 async def test_the_closing_kill_waits_for_slow_calls_and_their_retries(world, autojump_clock):
