@@ -44,8 +44,9 @@ from telegraft.harness.systems.service.adapter import DescribedService
 from telegraft.harness.verdict import start_faults
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import MIN_SUCCEEDED, Findings
-from telegraft.harness.verdict.doubts import ImagesLeft, ImagesUndecided, StartErrorsLeft
+from telegraft.harness.verdict.doubts import FaultNotSupported, ImagesLeft, ImagesUndecided, StartErrorsLeft
 from telegraft.harness.verdict.hints import SearchEndedEarly
+from telegraft.harness.verdict.remarks import Doubt
 from telegraft.harness.verdict.result_keys import CrashOutcome, SystemKeys
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
 
@@ -103,7 +104,7 @@ class CrashImages(Check):
         self._has_ended_early = False  # at a finding
         self._was_aborted = False  # since no image can be judged
         self._outcome: CrashOutcome | None = None
-        self._doubts: list[ImagesUndecided | ImagesLeft | StartErrorsLeft] = []
+        self._doubts: list[Doubt] = []
         has_check = isinstance(self.system, DescribedService) and self.system.description.check
         self._check = context.need(CheckCommand) if has_check else None
         self._digest = context.need(DigestCommand) if isinstance(self.system, DescribedService) else None
@@ -420,10 +421,11 @@ class CrashImages(Check):
             if take.place not in WITHOUT_CALL and not take.place.is_moment:
                 visits[printable(take.place.call)] += takes.visits[take.place]
         if not visits and not has_findings and not self._doubts:
-            self._doubt(
+            detail = (
                 f"no image was taken between {self._subject}'s writes, since the workload caused no file call in its "
                 "directory; a store that writes only through a mapping must call `msync` to be tested"
             )
+            self._doubts.append(FaultNotSupported(detail=detail))
 
         # A valid verdict says that every image has passed, which the mere absence of findings and doubts does not show.
         left = len(search.rounds.first) - len(search.passed)

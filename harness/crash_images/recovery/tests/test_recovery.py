@@ -264,6 +264,7 @@ def test_lose_unsynced_without_any_write_is_unknown(tmp_path):
     node.restart_policy = None
     node.crashed = ""
     node.refusal = lambda: ""
+    node.refusal_before_exit = ""
     run.cluster = SimpleNamespace(nodes={1: node}, sites={}, links=links)
     run.recorder.invoke(0, "write", {"key": "a"})
     word, reason = decide(run.findings(VALID), [])

@@ -19,7 +19,7 @@ from telegraft.harness.report.tests.fixtures import History
 from telegraft.harness.report.tests.records import verdict_record
 from telegraft.harness.run.display import Display
 from telegraft.harness.run.failed_restarts import RestartCheck
-from telegraft.harness.run.phases import NO_LIMITS
+from telegraft.harness.run.phases import NO_LIMITS, TimeLimits
 from telegraft.harness.run.system_cluster import SystemCluster
 from telegraft.harness.systems.system import NotDone, Site
 from telegraft.harness.systems.tests.table_system import Table
@@ -258,7 +258,7 @@ EXCUSES = {
     "clock": step_clock_and_lose_power,
     "served since": lambda check: check.run.recorder.replies_by_node.update([3]),
     "not healed": lambda check: setattr(check.run, "nemesis", SimpleNamespace(problems=["a link stays cut"])),
-    "no time": lambda check: setattr(check.run, "deadline", time.time()),
+    "no time": lambda check: setattr(check.run, "limits", TimeLimits(time.time())),
     "removed": hit_by("leave"),
     "disk full": hit_by("disk-full"),
     "disk failing": hit_by("disk-failing"),
