@@ -227,8 +227,8 @@ def run_command(
     Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown.
 
     Examples:
-        telegraft harness run --system app.toml --minutes 10
         telegraft harness run --system app.toml
+        telegraft harness run --system app.toml --minutes 10
         telegraft harness run --system etcd --seeds 1..20
         telegraft harness run --system my_service.py --faults none --duration 5
         telegraft harness run --faults kill,partition --duration 60

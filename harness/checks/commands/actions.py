@@ -7,6 +7,7 @@ from contextlib import suppress
 from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.checks.commands.digest_command import DigestCommand
+from telegraft.harness.faults.episodes import becomes_healthy
 from telegraft.harness.faults.families.action import CallAction
 from telegraft.harness.faults.family import FaultMissed
 from telegraft.harness.message import joined
@@ -34,7 +35,7 @@ class Actions(Check):
         if not (failed and run.has_run_out_of_time and run.observer):
             return
         target = run.fault_target(self.cluster, run.observer)
-        if not await target.wait_until_healthy():
+        if not await becomes_healthy(target):
             return
         for family in map(self.params.families.get, failed):
             if isinstance(family, CallAction):

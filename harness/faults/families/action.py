@@ -127,7 +127,8 @@ class DownAction(Action):
         [member] = hit
         # The end of the faults must not leave a member half replaced. Each step has a time limit of its own.
         with trio.CancelScope(shield=True):
-            return await self._execute(plan, member, target)
+            note = await self._execute(plan, member, target)
+        return note
 
     async def _execute(self, plan: FaultPlan, member: int, target: Target) -> str | None:
         log = target.actions
