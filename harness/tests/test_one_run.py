@@ -66,7 +66,7 @@ def give_disk(run, traced):
 
 
 def give_nemesis(run, problems=(), notes=()):
-    run.nemesis = SimpleNamespace(problems=list(problems), notes=list(notes))
+    run.nemesis = SimpleNamespace(problems=list(problems), notes=list(notes), started={})
 
 
 @pytest.mark.parametrize(

@@ -127,10 +127,11 @@ class DownAction(Action):
         [member] = hit
         # The end of the faults must not leave a member half replaced. Each step has a time limit of its own.
         with trio.CancelScope(shield=True):
-            note = await self._execute(plan, member, target)
-        return note
+            removed = await self._execute(plan, member, target)
+        return f"files removed: {removed:,}" if removed else None
 
-    async def _execute(self, plan: FaultPlan, member: int, target: Target) -> str | None:
+    async def _execute(self, plan: FaultPlan, member: int, target: Target) -> int:
+        """Return the number of files that the action has removed."""
         log = target.actions
         node = target.cluster.nodes[member]
         was_unsettled = member in log.unsettled
@@ -147,7 +148,7 @@ class DownAction(Action):
         if not removed and not was_unsettled:
             log.unsettled.remove(member)
         log.successes[self.name] += 1
-        return f"files removed: {removed:,}" if removed else None
+        return removed
 
     async def _take_down(self, plan: FaultPlan, member: int, target: Target) -> None:
         node = target.cluster.nodes[member]

@@ -143,7 +143,7 @@ async def test_each_observation_of_a_run_reaches_its_verdict(subject: str, obser
         run = ChatRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
     else:
         run = system_run(Table(), tmp_path, io.BytesIO())
-    run.nemesis = SimpleNamespace(problems=[], notes=[])
+    run.nemesis = SimpleNamespace(problems=[], notes=[], started={})
     run.observer = IdleObserver((1, 2, 3), run.recorder)
     run.observer.record_leader(1, term=4)
 
