@@ -138,7 +138,7 @@ class CrashImages(Check):
             self._actions.begin()
 
     def node_changed(self, node: SupervisedNode) -> None:
-        if self.cluster.all_exited:  # which ends the faults without ``after_faults``
+        if self._disk and self.cluster.all_exited:  # which ends the faults without ``after_faults``
             self._actions.cancel()
         updates = self.run.recorder.ledger.updates
         if node.state == "down":
