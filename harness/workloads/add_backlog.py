@@ -118,6 +118,11 @@ class Backlog:
         self._readings.clear()
         self._arrivals = Arrivals()
 
+    @property
+    def has_baseline(self) -> bool:
+        """Whether the reads so far suffice to tell a gain from the reply of another replica."""
+        return not self._arrivals.may_hide_replica
+
     def forget_gains(self) -> None:
         """Measure gains from the reads so far."""
         self._arrivals.forget()

@@ -84,6 +84,15 @@ class Arrivals:
         self._reads.clear()
 
     @property
+    def may_hide_replica(self) -> bool:
+        """Whether reads are mixed, and too few to have shown everything that the replicas of some key already have."""
+        reads: Counter[Hashable] = Counter()
+        for (key, _), count in self._counts.items():
+            reads[key] += count
+        incomplete = {key for (key, _), last in self._last.items() if last.missing}
+        return bool(self._mixing) and any(reads[key] < READS_OF_ALL for key in incomplete)
+
+    @property
     def arrived(self) -> int:
         """The number of recent updates, counted at each node. If reads are mixed, only the first sights count."""
         first_sights = sum(arrival.updates for arrival in self.recent if arrival.only_at is None)

@@ -21,6 +21,7 @@ from telegraft.harness.params.base import Params
 from telegraft.harness.params.shape import KeyPool
 from telegraft.harness.randomness import substream
 from telegraft.harness.workloads.add_backlog import Backlog, Shortfall
+from telegraft.harness.workloads.arrivals import READS_OF_ALL
 from telegraft.harness.workloads.checked_workload import CheckedWorkload
 from telegraft.harness.workloads.job_flow import JobFlow
 from telegraft.harness.workloads.operation_effects import OperationEffects
@@ -450,6 +451,10 @@ class KeyedWorkload:
         began_s = trio.current_time()
         with trio.move_on_after(wait.patience_s):  # not longer on a busy machine: a slow worker is still gaining
             await poll()
+            for _ in range(READS_OF_ALL):  # the bound matters if reads fail
+                if backlog.has_baseline:
+                    break
+                await poll()
             backlog.forget_gains()  # they may be from any time since the adds
             while unsettled():
                 waited_s = trio.current_time() - began_s

@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from telegraft.harness.workloads.add_backlog import Backlog
+from telegraft.harness.workloads.arrivals import READS_OF_ALL
 from telegraft.harness.workloads.workload import Request
 
 KEYS = "abcd"
@@ -98,3 +99,15 @@ def test_replica_that_catches_up_behind_mixed_reads_is_gaining(seed):
 def test_worker_that_delivers_to_mixed_replicas_is_gaining():
     replicas = [lambda at_s: set(range(10 + at_s)), lambda at_s: set(range(5)), lambda at_s: set(range(5))]
     assert is_gaining(replicas, lambda copies, node, rng: rng.choice(copies))
+
+
+@pytest.mark.parametrize(("later", "reads"), [({1}, 2), ({2}, READS_OF_ALL)])
+def test_gains_of_mixed_reads_are_measured_only_once_every_replica_has_answered(later, reads):
+    backlog = Backlog(is_counter=False)
+    for add in (Request("add", "a", value) for value in (1, 2, 3)):
+        backlog.note_call(add)
+        backlog.note_outcome(add, "ok")
+    backlog.note_read("a", 1, {1}, 0)
+    for count in range(2, 2 * READS_OF_ALL):
+        backlog.note_read("a", 1, later, 0)
+        assert backlog.has_baseline == (count >= reads)
