@@ -4,9 +4,9 @@ A call takes no time from other faults. Each action is called in every window of
 after the other. Just before each fault on the quorum, one action is called on its victim, so that the fault strikes
 during the call or shortly after it. Some damage shows only at the next start, so a *closing kill* follows all actions.
 Most of those calls meet a fault, and may fail. So each action is also called when the cluster is known to be whole:
-before the first fault, and after each action with ``while_down``.
+before the first fault, and after each action with ``while_down``. The schedule stops for these calls.
 
-The schedule stops for an action with ``while_down``. Those go through the members too, between the other faults.
+It also stops for an action with ``while_down``. Those go through the members too, between the other faults.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from itertools import cycle
 from msgspec.structs import replace
 
 from telegraft.harness.cluster.topology import ALL_TIERS, FRONT
-from telegraft.harness.faults.families.action import ALONE, CALLS, CallAction, DownAction
+from telegraft.harness.faults.families.action import ALONE, CALLS, UNDISTURBED, CallAction, DownAction
 from telegraft.harness.faults.families.kill import Kill
 from telegraft.harness.faults.family import TARGETS, Aim, FaultPlan
 from telegraft.harness.faults.outage import is_outage
@@ -118,11 +118,11 @@ class _Planner:
         yield from aimed
 
         calm_ms = [self._begin_ms // 2, *(stop.start_ms + AFTER_STOP_MS for stop in stops)]
+        calm_ms = [at_ms for at_ms in calm_ms if at_ms < self._end_ms]
         for name in names:
             turns = self._turns(self._rng)
-            yield from (
-                self._plan(name, at_ms, CALLS.fault_s[0], *next(turns)) for at_ms in calm_ms if at_ms < self._end_ms
-            )
+            for at_ms in calm_ms:
+                yield replace(self._plan(name, at_ms, CALLS.fault_s[0], *next(turns)), kind=UNDISTURBED)
             taken_ms = [*calm_ms, *(plan.start_ms for plan in aimed if plan.family == name)]
             for slot in one_per_window(self._rng, self._params.duration_s, CALLS.window_s, CALLS.fault_s, 2, 0):
                 at_ms = round(1000 * slot.start_s)

@@ -46,7 +46,6 @@ class Search:
     rows: tuple[str, ...]  # of the table that ends the campaign
     share: float
     is_default: bool = False
-    first_runs: int = 1  # before the next search has its first
     obstacle: str = ""  # why it cannot be run
 
     @property
@@ -67,7 +66,7 @@ class Search:
 
 
 def searches_of(params: Params, given: Collection[str], *, keep_going: bool) -> list[Search]:
-    """Return the searches in the order of their first runs. ``given`` has the options that the user has typed."""
+    """Return the search of each of the first runs. ``given`` has the options that the user has typed."""
     chose_loss = not {"--lose-unsynced", "--unsynced-loss", "--file-system"}.isdisjoint(given)
     file_system = params.file_system if chose_loss else "ext4"
     brief_s = max(BRIEF_FAULTS * (params.fault_duration_s or params.quorum_fault_s)[1], LEAST_BRIEF_S)
@@ -79,16 +78,12 @@ def searches_of(params: Params, given: Collection[str], *, keep_going: bool) -> 
     def search(share: float, *families: str, **changes: Any) -> Iterator[Search]:
         return _split(params, [name for name in families if name not in params.faults], share, changes)
 
+    default = Search(_without_idle_options(params), params.faults, share=4, is_default=True)
     found = [
-        # A run of an application takes minutes, and its bugs need the default families, often more than once.
-        Search(
-            _without_idle_options(params),
-            params.faults,
-            share=4,
-            is_default=True,
-            first_runs=2 if params.topology.tiers else 1,
-        ),
+        default,
         *search(3, CrashImages.name, lose_unsynced=False, **images),
+        # The bugs of applications and of actions need the default families, and often more than one run of them.
+        *([default] if params.topology.tiers or params.actions else []),
         *search(2, PowerCut.name, lose_unsynced=False, file_system=file_system),
         *map(_with_kills, search(1, *own)),
         *search(0.5, ClockStep.name),
@@ -99,7 +94,9 @@ def searches_of(params: Params, given: Collection[str], *, keep_going: bool) -> 
     ]
     for each in search(1, CrashImages.name, lose_unsynced=True, file_system=file_system, **images):
         found.append(replace(each, rows=(IMAGES_WITH_POWER_LOSS,)))
-    return [each if each.obstacle else replace(each, obstacle=_refusal(each.params)) for each in found]
+    return [
+        each if each.obstacle or each.is_default else replace(each, obstacle=_refusal(each.params)) for each in found
+    ]
 
 
 def _split(params: Params, families: list[str], share: float, changes: dict[str, Any]) -> Iterator[Search]:

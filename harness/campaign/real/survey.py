@@ -66,6 +66,10 @@ class Survey:
         self._completed: set[str] = set()  # the rows that a run has tried without running out of time
         self._blamed: dict[int, list[str]] = {}  # by invalid seed
 
+    @property
+    def _distinct(self) -> list[Search]:
+        return list(dict.fromkeys(self._searches))
+
     # --- the next run ---
 
     def choose(self, seed: int, now_s: float, cores: int, fits: Callable[[Params, float], bool]) -> Params | None:
@@ -98,11 +102,12 @@ class Survey:
             running = (self._turns[seed] for seed in turns if seed in self._running)
             running_s = sum(max(now_s - turn.began_s, search.params.duration_s) for turn in running)
             would_block = search.has_images and cores == 1 and not turns
-            if len(turns) < search.first_runs:
-                return False, would_block, 0.0
+            places = [place for place, listed in enumerate(self._searches) if listed is search]
+            if len(turns) < len(places):
+                return False, would_block, places[len(turns)]
             return True, False, (self._spent_s[search] + running_s) / search.share
 
-        return sorted((search for search in self._searches if has_room or not search.has_images), key=rank)
+        return sorted((search for search in self._distinct if has_room or not search.has_images), key=rank)
 
     # --- results ---
 
@@ -179,7 +184,7 @@ class Survey:
         """Return the campaigns that try all families but those of a seed's violation."""
         left_out = [*self._blamed[seed], *self._obstacles]
         needs_power_loss = self.params_of_search(seed).loses_power and not self._searches[0].params.loses_power
-        others = filter(None, (search.without(left_out) for search in self._searches))
+        others = filter(None, (search.without(left_out) for search in self._distinct))
         return [self.command(other.params) for other in others if not (needs_power_loss and other.params.loses_power)]
 
     def rows(self, *, has_ended_early: bool) -> list[FamilyResult]:

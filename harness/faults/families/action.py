@@ -29,6 +29,9 @@ ALONE = "alone"
 AT_ONCE = "at-once"
 """The values of ``FaultPlan.kind`` with ``while_down``. The second waits for nothing, so a peer may lag."""
 
+UNDISTURBED = "undisturbed"
+"""The ``FaultPlan.kind`` of a call during which no other fault starts."""
+
 AFTER_KILL_S = 5.0
 """How long a call may outlast its member. After a power loss, nothing tells it that its connection is gone."""
 
@@ -66,6 +69,9 @@ class Action(NodeFamily):
 
 class CallAction(Action):
     track = CALLS
+
+    def longest_start_s(self, plan: FaultPlan) -> float:
+        return CALLS.window_s if plan.kind == UNDISTURBED else 0.0  # the nemesis allows for an action's patience
 
     def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
         """If the planned member is not up, another takes its place."""

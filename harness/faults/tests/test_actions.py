@@ -11,7 +11,7 @@ import trio
 from telegraft.harness.checks.commands.actions import Actions
 from telegraft.harness.faults.action_log import ActionLog, Removal
 from telegraft.harness.faults.action_schedule import CLOSING
-from telegraft.harness.faults.families.action import ALONE, AT_ONCE
+from telegraft.harness.faults.families.action import ALONE, AT_ONCE, UNDISTURBED
 from telegraft.harness.faults.families.adapter_fault import AdapterFault
 from telegraft.harness.faults.family import FaultMissed, Target
 from telegraft.harness.faults.nemesis import Nemesis
@@ -197,6 +197,14 @@ async def test_members_that_serve_have_not_caught_up_while_their_digests_differ(
     world.target = replace(world.target, wait_until_equal=are_equal)
     await world.run(plan("wipe", ALONE), plan("wipe", ALONE, index=1, start_ms=2500, aim="follower"))
     assert (world.log.successes["wipe"], bool(world.log.obstacle)) == (wipes, wipes < 2)
+
+
+@pytest.mark.parametrize(("kind", "later"), [("one", ["kill without []"]), (UNDISTURBED, [])])
+async def test_a_fault_waits_only_for_an_undisturbed_call(kind, later, world, autojump_clock):
+    world.command_s = 10
+    with trio.move_on_after(5):
+        await world.run(plan("compact", kind, start_ms=1000), kill(1, 1100))
+    assert world.events == ["compact without []", *later]
 
 
 async def test_the_closing_kill_waits_for_slow_calls_and_their_retries(world, autojump_clock):

@@ -21,6 +21,16 @@ from telegraft.harness.verdict.hints import TimeEnded
 STORE = small_system.__file__
 DEFAULTS = "kill,pause,partition,client-link"
 
+WITH_ACTION = """
+from telegraft.harness.systems import AdapterFault
+from telegraft.harness.systems.tests import small_system
+
+class Store(small_system.SmallStore):
+    faults = (AdapterFault("compact", run="step", by_default=True), AdapterFault("backup", run="step"))
+
+    def step(self, site): ...
+"""
+
 
 class Families(FakeSystem):
     """Every fault is tested. ``changes`` has, by family, the keys of its runs' results, or their ``NoResult``."""
@@ -105,6 +115,15 @@ def test_every_family_that_a_correct_system_survives_is_tried_and_the_likeliest_
     assert not_tried == {"disk-full": "not tried: only for Telegraft", "start-errors": "not tried: needs --nodes 1"}
     assert summary.verdict == "valid"
     assert list(detail_lines(summary, report=False))[-1].startswith("start-errors ")
+
+
+def test_a_system_with_actions_gets_a_second_default_run_before_the_other_families(survey, tmp_path):
+    (adapter := tmp_path / "with_action.py").write_text(WITH_ACTION)
+    system = Families(broken_by="power-loss")
+    summary = survey(system, "--system", str(adapter), "--no-shrink")
+    assert system.searches == [f"{DEFAULTS},compact", "crash-images", f"{DEFAULTS},compact", "power-loss"]
+    assert table(summary)["compact"] == "valid"
+    assert faults_in(summary.other_families)[:3] == ["all", "crash-images --nodes 3", "kill,backup"]
 
 
 def test_one_node_gets_start_errors_and_no_faults_between_nodes(survey):
