@@ -1,4 +1,4 @@
-# Start with `make demo` and `make test`. They need only Python 3.11+ and make.
+# Start with `make demo` and `make test`. They need only Python 3.15+ and make.
 
 PYTHON ?= python3
 VENV   := .venv
@@ -17,17 +17,14 @@ MINUTES ?= 30
 SEEDS ?= 1..5
 FAILED_LOGS := runs/failed
 REPORTS ?= runs/verify
-NEWEST_PYTHON ?= 3.15
-CONDA ?= $(firstword $(foreach program,micromamba mamba conda,$(shell command -v $(program))))
-NEWEST := $(VENV)/python$(NEWEST_PYTHON)
 
 # Always cache bytecode: these targets start many processes, and each would otherwise recompile every source.
 export PYTHONDONTWRITEBYTECODE :=
 export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-newest-python demo simulate soak verify nightly mutation track-record generate lint check style types clean
-.PHONY: test test-changed test-default test-long test-smoke test-nightly test-newest-python test-slow test-browser test-deploy
+.PHONY: help setup demo simulate soak verify nightly mutation track-record generate lint check style types clean
+.PHONY: test test-changed test-default test-long test-smoke test-nightly test-slow test-browser test-deploy
 
 LOGGED := test test-% check lint style types verify nightly mutation track-record simulate soak generate
 LOG :=
@@ -56,7 +53,6 @@ help:
 	@echo "make test-long     tests that take seconds each: real nodes, whole campaigns, smoke tests"
 	@echo "make test-smoke    one short run of every command"
 	@echo "make test-nightly  the tests that the gate leaves to every nightly run"
-	@echo "make test-newest-python  the default tier of impl and linearizability on Python $(NEWEST_PYTHON); needs micromamba, mamba or conda"
 	@echo "make nightly       the nightly tier, then fresh seeds, slow tests, mutation testing and large models (MINUTES=30, SEED=random)"
 	@echo "make test-slow     the slow tier, an hour or more (SHARE=2/3: its second third)"
 	@echo "make test-browser  the web UI in Chromium while a node is killed (SEEDS=1..50); see docs/internals/browser_test.md"
@@ -75,18 +71,16 @@ PIP_PROGRESS := { printf '  fetching '; while read -r line; do case "$$line" in 
 	Collecting*) printf .;; "Installing collected"*) printf '\n  unpacking ...';; esac; done; }
 
 # RUNTIME marks an environment with the runtime dependencies, READY one with the development tools too.
-# pip is upgraded first because the one bundled with Python 3.11 takes twice as long.
 $(READY): EXTRAS := [dev]
 $(RUNTIME) $(READY): pyproject.toml constraints.txt
-	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Telegraft needs Python 3.11 or newer; " + sys.executable + " is " + sys.version.split()[0] + ". Choose another with: make PYTHON=python3.12 ...")'
+	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 15) else "Telegraft needs Python 3.15 or newer; " + sys.executable + " is " + sys.version.split()[0] + ". Choose another with: make PYTHON=python3.15 ...")'
 	@$(PYTHON) -c 'import ensurepip, venv' 2> /dev/null || \
-		{ echo "FAILED: $(PYTHON) cannot create a virtual environment. On Debian or Ubuntu: apt install python3-venv"; exit 1; }
+		{ echo "FAILED: $(PYTHON) cannot create a virtual environment. On Debian or Ubuntu: apt install python3.15-venv"; exit 1; }
 	@test -d src/telegraft/impl || \
 		{ echo "FAILED: src/ lacks its symbolic links. Use a git clone, made with -c core.symlinks=true"; exit 1; }
 	@echo "Installing Telegraft into $(VENV); this may take a few minutes"
 	@mkdir -p $(VENV) && rm -f $@
 	@{ $(PYTHON) -m venv $(VENV) && \
-		$(PIP_INSTALL) --quiet --upgrade pip && \
 		$(PIP_INSTALL) --no-compile --editable '.$(EXTRAS)' && \
 		touch $(RUNTIME) $@; } 2>&1 | tee $(INSTALL_LOG) | $(PIP_PROGRESS)
 	@test -e $@ || { echo; cat $(INSTALL_LOG); echo "FAILED: Telegraft could not be installed; see $(INSTALL_LOG)"; exit 1; }
@@ -158,21 +152,6 @@ test-nightly: $(READY)
 test-smoke: $(READY)
 	$(BIN)/python -m pytest -m smoke -n $(WORKERS) --dist worksteal -o faulthandler_timeout=$(TEST_LIMIT_S) \
 		harness/tests/commands/test_smoke.py
-
-setup-newest-python:
-ifneq ($(CONDA),)
-	test -x $(NEWEST)/bin/python || \
-		$(CONDA) create --yes --quiet --prefix $(CURDIR)/$(NEWEST) --override-channels -c conda-forge python=$(NEWEST_PYTHON)
-	$(MAKE) --no-print-directory setup PYTHON=$(NEWEST)/bin/python VENV=$(NEWEST)-venv
-endif
-
-test-newest-python: setup-newest-python
-ifeq ($(CONDA),)
-	@echo "NOT RUN: the tests on Python $(NEWEST_PYTHON) need micromamba, mamba or conda to install it from conda-forge"
-	@test "$$FAIL_ON_SKIP" != 1
-else
-	$(MAKE) --no-print-directory test-default PACKAGES="impl linearizability" PYTHON=$(NEWEST)/bin/python VENV=$(NEWEST)-venv
-endif
 
 test-slow: $(READY)
 	$(BIN)/python -m pytest -m slow --share $(SHARE) -n $(WORKERS) --dist worksteal

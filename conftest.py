@@ -48,14 +48,14 @@ settings.register_profile("telegraft", derandomize=True, database=None, deadline
 settings.register_profile("fresh", derandomize=False, database=None, deadline=None)
 settings.load_profile("telegraft")
 providers.is_local_module_file = lambda path: False
-gc.set_threshold(10_000)  # at Python 3.11's default of 700, collections take 7% of a worker's CPU time
+gc.set_threshold(10_000)  # fewer collections save CPU time
 
 # Converting an application is slow, so the result is reused until the application gets more commands.
 _command_of = cache(lambda app, *_sizes: typer.main.get_command(app))
 typer.testing._get_command = lambda app: _command_of(app, len(app.registered_commands), len(app.registered_groups))
 
-# Hypothesis registers its generator at first use, and looks for an object that refers to it. On Python 3.14 it finds
-# none once a command under test has called gc.freeze(), so the first use is here.
+# Hypothesis registers its generator at first use, and looks for an object that refers to it. It finds none
+# once a command under test has called gc.freeze(), so the first use is here.
 with deterministic_PRNG():
     pass
 

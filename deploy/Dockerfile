@@ -1,10 +1,10 @@
 # Build from the root of the repository: docker build -f deploy/Dockerfile -t telegraft .
-FROM python:3.11-slim-bookworm AS build
+FROM python:3.15-slim-bookworm AS build
 COPY . /src
 RUN python -m venv /opt/telegraft \
  && /opt/telegraft/bin/pip install --no-cache-dir --constraint /src/constraints.txt '/src[push]'
 
-FROM python:3.11-slim-bookworm
+FROM python:3.15-slim-bookworm
 # New Docker volumes take the owner of these two directories.
 RUN groupadd --gid 10001 telegraft \
  && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /var/lib/telegraft --shell /usr/sbin/nologin telegraft \

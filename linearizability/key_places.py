@@ -62,7 +62,7 @@ class KeyPlace:
             return as_key(op.key)
         try:
             return as_key(self.split_request(op)[0])
-        except (TypeError, ValueError):  # nothing has validated a failed request
+        except TypeError, ValueError:  # nothing has validated a failed request
             return ABSENT
 
     def take(self, op: Operation) -> tuple[Any, Operation]:

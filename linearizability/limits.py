@@ -64,7 +64,7 @@ def process_bytes() -> int | None:
             return int(os.read(statm, STATM_BYTES).split()[1]) * os.sysconf("SC_PAGE_SIZE")
         finally:
             os.close(statm)
-    except (OSError, ValueError, AttributeError):
+    except OSError, ValueError, AttributeError:
         pass
     try:
         import resource

@@ -70,7 +70,7 @@ def linearizable(request: pytest.FixtureRequest) -> Linearizable:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     """Verify the recorded calls after a test that ended without an error."""
     yield
     if RECORDED in item.stash:

@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       options: --init --privileged --shm-size 2g --volume /tmp # explained in docs/internals/ci.md
     steps:
       - uses: actions/checkout@v7
@@ -31,24 +31,11 @@ jobs:
           tier: deploy
       - run: make test-deploy
 
-  newest-python:
-    runs-on: ubuntu-latest
-    timeout-minutes: 50
-    container:
-      image: python:3.15-bookworm
-      options: --init --privileged --shm-size 2g --volume /tmp # explained in docs/internals/ci.md
-    steps:
-      - uses: actions/checkout@v7
-        with:
-          fetch-depth: 0 # the rolling upgrade starts from the last release
-      - uses: ./.github/actions/setup
-      - run: make test-default test-long
-
   nightly:
     runs-on: ubuntu-latest
     timeout-minutes: 355
     container:
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       options: --init --privileged --shm-size 2g --volume /tmp # explained in docs/internals/ci.md
     steps:
       - uses: actions/checkout@v7

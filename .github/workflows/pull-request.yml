@@ -18,19 +18,15 @@ env:
 
 jobs: # the steps of .ci/run, in parallel
   gate:
-    name: make ${{ matrix.target }} (Python ${{ matrix.python }})
+    name: make ${{ matrix.target }}
     runs-on: ubuntu-latest
     timeout-minutes: 50
     strategy:
       fail-fast: false
       matrix:
         target: [test, test-long]
-        python: ["3.11"]
-        include:
-          - target: test-default
-            python: "3.15"
     container:
-      image: python:${{ matrix.python }}-bookworm
+      image: python:3.15-bookworm
       options: --init --privileged --shm-size 2g --volume /tmp # explained in docs/internals/ci.md
     steps:
       - uses: actions/checkout@v7
@@ -49,14 +45,14 @@ jobs: # the steps of .ci/run, in parallel
             !runs/**/*.data/**
 
   verify: # needs no optional program, and shows that the harness works without root
-    name: make verify (Python 3.11)
+    name: make verify
     runs-on: ubuntu-latest
     timeout-minutes: 40
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
+          python-version: "3.15"
           cache: pip
           cache-dependency-path: constraints.txt
       - run: make verify

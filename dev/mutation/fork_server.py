@@ -187,7 +187,7 @@ def main() -> None:
     for module in PRELOADED:
         with suppress(ImportError):  # the project under test does not use it
             importlib.import_module(module)
-    with deterministic_PRNG():  # Hypothesis cannot register its generator after gc.freeze() on Python 3.14
+    with deterministic_PRNG():  # Hypothesis cannot register its generator after gc.freeze()
         pass
     gc.freeze()  # pytest collects garbage several times, in each fork
     with suppress(BrokenPipeError):  # the command was killed

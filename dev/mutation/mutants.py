@@ -127,7 +127,7 @@ class _Finder(ast.NodeVisitor):
         self._inside.pop()
 
     def visit_JoinedStr(self, node: ast.JoinedStr) -> None:
-        """Skip f-strings: they are messages, and their parts have no positions before Python 3.12."""
+        """Skip f-strings, which are messages."""
 
     def visit_Assert(self, node: ast.Assert) -> None:
         """Generate no mutants in assertions, which exist only for the type checker."""

@@ -25,12 +25,10 @@ def make(tmp_path):
         shutil.copy2(ROOT / name, tmp_path)
     tools = tmp_path / ".venv" / "bin"
     tools.mkdir(parents=True)
-    for name in ("python", "ruff", "mypy", "lint-imports", "telegraft", "chromium", "micromamba"):
+    for name in ("python", "ruff", "mypy", "lint-imports", "telegraft", "chromium"):
         (tools / name).write_text(TOOL)
         (tools / name).chmod(0o755)
 
-    for environment in ("python3.15", "python3.15-venv"):
-        shutil.copytree(tools, tmp_path / ".venv" / environment / "bin")
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
     (tmp_path / "src/telegraft/impl").mkdir(parents=True)
 
@@ -54,7 +52,7 @@ def kept_logs(folder):
     return {path.relative_to(folder).as_posix(): path.read_text() for path in folder.glob("runs/failed/*")}
 
 
-@pytest.mark.parametrize("step", ["-m venv", "--upgrade pip", "--editable"])
+@pytest.mark.parametrize("step", ["-m venv", "--editable"])
 def test_installation_shows_its_details_only_if_it_fails(make, step):
     status, lines = make("setup", failing=step)
     assert status != 0
@@ -70,7 +68,7 @@ def test_installation_shows_its_details_only_if_it_fails(make, step):
 def test_python_without_ensurepip_names_the_package(make):
     status, lines = make("setup", failing="ensurepip")
     assert status != 0
-    assert "python3-venv" in lines[-1]
+    assert "python3.15-venv" in lines[-1]
 
 
 @pytest.mark.parametrize("tool", ["-m pytest", "ruff check", "ruff format", "mypy", "lint-imports"])
@@ -87,7 +85,7 @@ def test_tests_end_with_a_verdict_that_any_tool_can_fail(make, tool):
 
 
 TARGETS = set(re.findall(r"^([a-z-]+):(?!=)", (ROOT / "Makefile").read_text(), re.MULTILINE))
-NOT_LOGGED = {"help", "setup", "setup-newest-python", "clean", "demo"}
+NOT_LOGGED = {"help", "setup", "clean", "demo"}
 
 
 @pytest.mark.parametrize("target", sorted(TARGETS - NOT_LOGGED))
@@ -134,7 +132,6 @@ def test_goals_run_in_order_with_their_variables_until_one_fails(make, tmp_path)
         ("mypy", "test"),
         ("long or smoke", "test-long"),
         ("telegraft verify", "verify"),
-        ("impl linearizability", "test-newest-python"),
     ],
 )
 def test_gate_ends_with_the_log_of_the_target_that_failed(make, failing, target, tmp_path):

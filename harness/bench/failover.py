@@ -166,7 +166,7 @@ class _Writer:
             command = Send(user_id, chat_id, f"t{number}", f"message {number}")
             try:
                 answer = await client.call(command)
-            except (NotDone, OutcomeUnknown):
+            except NotDone, OutcomeUnknown:
                 continue
             now = trio.current_time()
             if now > self._killed_at and (began > self._killed_at or answer.attempts > 1):

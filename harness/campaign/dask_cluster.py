@@ -77,7 +77,7 @@ def run_plans_on_cluster(
                 for future in distributed.wait(unfinished, POLL_S, "FIRST_COMPLETED").done:
                     results[future] = _fetch(client, future, expected, program)
             yield from take_finished(started, results, ordered=ordered)
-    except (OSError, asyncio.CancelledError, concurrent.futures.CancelledError, distributed.client.ClosedClientError):
+    except OSError, asyncio.CancelledError, concurrent.futures.CancelledError, distributed.client.ClosedClientError:
         raise RunnerError(f"lost the connection to the Dask scheduler at {address}; see its log") from None
     finally:
         with suppress(OSError):

@@ -55,7 +55,7 @@ class RunnerError(Exception):
     """No further plans can be run. The message says why, and what to do."""
 
 
-Results = Generator[tuple[P, R | NoResult], None, None]
+Results = Generator[tuple[P, R | NoResult]]
 """Plans, each with its result, by default in the order in which they were given. Closing cancels the running ones."""
 
 Runner = Callable[[Iterable[P]], Results[P, R]]

@@ -83,7 +83,7 @@ class BaseShrinker(ABC, Generic[P, R]):
             self.plan, self.outcome = found
         return positions[repr(found[0])] if found else -1
 
-    def failing(self, plans: Iterable[P]) -> Generator[tuple[P, R], None, None]:
+    def failing(self, plans: Iterable[P]) -> Generator[tuple[P, R]]:
         """Run those of ``plans`` that are untried, as time permits, and yield the accepted ones with their outcomes."""
 
         def untried() -> Iterator[P]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -54,7 +55,5 @@ def _restart_for_guests(nodes: Path) -> None:
 
     from telegraft.harness.chat.demo.guest_chat import restart_for_guests
 
-    try:
+    with suppress(KeyboardInterrupt):  # also in a group, where trio puts it if a nursery was open
         trio.run(restart_for_guests, nodes, typer.echo)
-    except* KeyboardInterrupt:  # trio wraps it if a nursery was open
-        pass

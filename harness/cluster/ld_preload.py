@@ -64,7 +64,7 @@ def bypassed_by(process: int, mapped: Path) -> str:
             return f"{name} did not load the preloaded library ({causes})"
         if library := _go_library(folder, maps):
             return f"{name} has loaded {library}, whose Go code reads the time without the C library"
-    except (FileNotFoundError, ProcessLookupError):  # the process has exited
+    except FileNotFoundError, ProcessLookupError:  # the process has exited
         pass
     except OSError as error:
         return f"process {process} cannot be inspected ({error.strerror})"
@@ -141,7 +141,7 @@ class SteppedClock:
         try:
             if has_go_code(Path(f"/proc/{process}/exe")):
                 vdso.set_offset(process, self._ahead_s)
-        except (FileNotFoundError, ProcessLookupError):  # the process has exited
+        except FileNotFoundError, ProcessLookupError:  # the process has exited
             pass
         except OSError as error:
             self._missed_step = f"a step did not reach process {process} ({error.strerror})"

@@ -78,7 +78,7 @@ def format_line(line: str) -> str:
         return line
     try:
         record = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return line
     message = next((_as_text(record.pop(name)) for name in MESSAGE_KEYS if name in record), "")
     fields = (f"{name}={_as_text(value)}" for name, value in record.items() if name not in TIME_KEYS)

@@ -132,7 +132,7 @@ class LoadMonitor:
         try:
             with (self._proc / "stat").open() as lines:
                 ticks = [int(field) for field in next(lines).split()[1:9]]  # guest fields are already included
-        except (OSError, ValueError, StopIteration):
+        except OSError, ValueError, StopIteration:
             return 0, 0
         return sum(ticks), ticks[7]
 
@@ -141,7 +141,7 @@ def cpu_times_of(process: int | str, proc: Path = PROC) -> CpuTimes | None:
     """Return a process's total CPU time and run-queue wait, or None if it has exited or the OS does not report them."""
     try:
         ran_ns, waited_ns, _ = (proc / str(process) / "schedstat").read_text().split()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return CpuTimes(int(ran_ns) / 1e9, int(waited_ns) / 1e9)
 

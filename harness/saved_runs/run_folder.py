@@ -213,7 +213,7 @@ def load_params(path: Path) -> Params:
             raise ValueError(f"unknown run kind {name!r}; expected one of {', '.join(KINDS)}")
         kind: type[Params] = resolve_name(KINDS[name])
         return kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         if path.is_dir():
             problem = "has no params.json"
         elif path.exists():

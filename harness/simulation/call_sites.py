@@ -26,8 +26,6 @@ from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS, Proc
 PRODUCT_PACKAGES = ("telegraft.impl.", "telegraft.embedded")
 """Not all of ``telegraft``, which in a wheel also contains the simulator."""
 
-COMPREHENSIONS = ("<listcomp>", "<setcomp>", "<dictcomp>")
-"""These have frames of their own only before Python 3.12."""
 SITE_FRAMES = 3
 """Enough to tell the callers of a helper function apart."""
 
@@ -68,16 +66,11 @@ class Arming:
 def _calling_site(frames: int) -> _Site:
     """Return the product's innermost functions and lines, without those of a command that has started the run."""
     site: list[tuple[str, int]] = []
-    line = 0
     frame: FrameType | None = sys._getframe()
     while frame is not None and len(site) < frames:
         module = frame.f_globals
         if module.get("__name__", "").startswith(PRODUCT_PACKAGES):
-            line = line or frame.f_lineno
-            code = frame.f_code
-            if code.co_name not in COMPREHENSIONS:
-                site.append((code.co_qualname, line))
-                line = 0
+            site.append((frame.f_code.co_qualname, frame.f_lineno))
         elif module is run_deterministically.__globals__ and frame.f_code is run_deterministically.__code__:
             break
         frame = frame.f_back

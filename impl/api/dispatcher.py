@@ -125,7 +125,7 @@ class RequestDispatcher(Application):
                 response = self._without_operation(head, path, verdict)
             else:
                 response = await self._serve(binding, head, channel, summary, path[binding.tail_start :])
-        except (Disconnected, Malformed):
+        except Disconnected, Malformed:
             raise
         except Exception as error:
             response = _problem_response(_problem_of(error, request_id, head.method, path))

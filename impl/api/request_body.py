@@ -180,7 +180,7 @@ def parse_body(head: Head, body: bytes, model: type[BaseModel]) -> Any:
         parsed = _validate(head, body, model) if decode is None else decode(body)
         if decode is not None and _encode_json(parsed) == body:  # as with most clients; then no key is repeated
             return parsed
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         parsed = _validate(head, body, model)  # explains what is wrong
 
     # A duplicate key adds a colon and a string. A batch has one key, and three keys and three strings per message.
@@ -269,7 +269,7 @@ def _malformed_json(body: bytes, model: type[BaseModel], error: str) -> Problem:
     """Return the HTTP error for an unparsable JSON body: 400 with the position, or 422 for an unpaired surrogate."""
     try:
         value = json.loads(body.decode("utf-8"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         value = None
     if isinstance(value, dict) and (surrogate := next(_lone_surrogates(value), None)):
         field, at, code = surrogate

@@ -225,7 +225,7 @@ class SearchIndex:
                 self._current.replace_with(self._next)
                 self._old_at_s = self._timer_s() + MAX_AGE_S
                 log.info("replaced the search index", reason="erasure" if must_erase else "age")
-        except (sqlite3.Error, OSError, MemoryError):
+        except sqlite3.Error, OSError, MemoryError:
             self._old_at_s = self._timer_s() + MAX_AGE_S  # each attempt may fill the disk, and pauses indexing
             self._next.remove()
             if must_erase:

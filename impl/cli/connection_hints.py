@@ -67,7 +67,7 @@ def username() -> str:
     """Return the login name if it is a valid chat username, otherwise a placeholder."""
     try:
         name = getpass.getuser().lower()
-    except (OSError, KeyError):  # the user id has no login name
+    except OSError, KeyError:  # the user id has no login name
         return DEFAULT_USERNAME
     is_possible = re.match(USERNAME_PATTERN, name) and len(name) <= USERNAME_MAX_CHARACTERS
     return name if is_possible else DEFAULT_USERNAME

@@ -47,6 +47,6 @@ def _pipe_of(path: str) -> int | None:
         else:
             return None
         mode = os.fstat(descriptor).st_mode
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return descriptor if stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode) else None  # some shells use sockets as pipes

@@ -319,7 +319,7 @@ class _Stream:
             while not self._blocks:
                 try:
                     piece = await anext(self._pieces)
-                except (StopAsyncIteration, httpx2.RequestError):  # the node is gone, or the stream timed out
+                except StopAsyncIteration, httpx2.RequestError:  # the node is gone, or the stream timed out
                     return None
                 *blocks, self._partial = (self._partial + piece).split(b"\n\n")
                 self._blocks.extend(blocks)

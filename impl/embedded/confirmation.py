@@ -185,7 +185,7 @@ class Confirmation:
             elif core.log.term_at(self._replica.applied_index) == core.term:  # no earlier leader's receipt can follow
                 try:
                     await self._confirm(outcomes)
-                except (NotDone, OutcomeUnknown, LeaderChanged):
+                except NotDone, OutcomeUnknown, LeaderChanged:
                     await trio.sleep(self._raft.limits.retry_pause_s)
                     self._wake.notify()
 

@@ -71,7 +71,7 @@ def record_of(entry: Entry) -> Request | Receipt | None:
         return None
     try:
         return decode_entry(entry.payload)
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         return None
 
 

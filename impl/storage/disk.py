@@ -167,12 +167,12 @@ def find_file(disk: Disk, path: Path) -> object:
     """Return the id of the file at ``path``, or None if there is none. Raises ``OSError`` if the disk does not tell."""
     try:
         return disk.file_id(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 
 def file_exists(path: Path) -> bool:
-    """Like ``Path.exists``, which since Python 3.14 takes every error for absence. Raises ``OSError``."""
+    """Like ``Path.exists``, which takes every error for absence. Raises ``OSError``."""
     return find_file(RealDisk(), path) is not None
 
 
@@ -383,7 +383,7 @@ class _ReadAhead:
         try:
             self._size_bytes = os.fstat(self._descriptor).st_size
             self._thread.start()  # returns once the thread releases the GIL: it has its buffer and waits for the disk
-        except (OSError, RuntimeError):
+        except OSError, RuntimeError:
             os.close(self._descriptor)
             raise
 

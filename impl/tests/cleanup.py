@@ -1,4 +1,4 @@
-"""Closes what a test has opened when the test ends. Python 3.13 and later warn about unclosed SQLite connections."""
+"""Closes what a test has opened when the test ends. Python warns about unclosed SQLite connections."""
 
 from contextlib import ExitStack
 

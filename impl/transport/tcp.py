@@ -436,7 +436,7 @@ class _Link:
                 self._nursery = nursery
                 try:
                     await self._send_queued(stream)
-                except (trio.BrokenResourceError, trio.TooSlowError):
+                except trio.BrokenResourceError, trio.TooSlowError:
                     nursery.cancel_scope.cancel()
                 finally:
                     self._nursery = None
@@ -655,7 +655,7 @@ class TcpNetwork:
         try:
             if self._admit is not None:
                 await self._admit(hello)
-        except (StorageError, AssertionError):
+        except StorageError, AssertionError:
             self._has_fatal_error = True
             raise
 

@@ -55,8 +55,7 @@ def _parse(parser: argparse.ArgumentParser, words: Sequence[str]) -> Arguments:
             settings["help"] = option.help
         parser.add_argument(option.flag, dest=option.field, default=argparse.SUPPRESS, **settings)
 
-    # Only the intermixed form takes options between the histories, but it mishandles "--" in older Pythons.
-    options = vars(parser.parse_args(words) if "--" in words else parser.parse_intermixed_args(words))
+    options = vars(parser.parse_intermixed_args(words))  # takes options between the histories
     first, *more = options.pop("history")
     return Arguments(first, more_histories=tuple(more), program=parser.prog, **options)
 

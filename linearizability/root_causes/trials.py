@@ -86,7 +86,7 @@ class Trials:
 
         try:
             return self._decide(operations, limits)
-        except (Exhausted, CheckError):  # the model may reject a variant
+        except Exhausted, CheckError:  # the model may reject a variant
             return Trial(Verdict.UNKNOWN)
         finally:
             self._work_left -= max(limits.configurations, clock.readings // STEPS_PER_CONFIGURATION)

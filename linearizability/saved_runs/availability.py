@@ -44,7 +44,7 @@ def required_share(availability: str) -> Fraction | None:
     try:
         is_plain = len(availability) <= MAX_SHARE_CHARACTERS and "e" not in availability.lower()  # 1e99999999 is slow
         share = Fraction(availability) if is_plain else None
-    except (ValueError, ZeroDivisionError):
+    except ValueError, ZeroDivisionError:
         share = None
     if share is None or not 0 <= share <= 1:
         raise CheckError(

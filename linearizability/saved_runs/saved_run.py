@@ -123,7 +123,7 @@ def _params(folder: Path) -> dict[str, Any]:
     """Return a Telegraft run's params.json, which is optional. Raise ``HistoryError`` for a later format."""
     try:
         params = dict(json.loads((folder / PARAMS).read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return {}
 
     try:
@@ -136,7 +136,7 @@ def _params(folder: Path) -> dict[str, Any]:
 def _model_name(run: SavedRun, params: dict[str, Any]) -> str:
     try:
         return run.options.get("model") or str(params["checker"]["model"])
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         return ""
 
 
@@ -145,7 +145,7 @@ def _with_own_verdict(run: SavedRun) -> SavedRun:
     try:
         saved = json.loads((run.folder / VERDICT).read_bytes())
         verdict = Verdict(saved["verdict"])
-    except (OSError, ValueError, KeyError, TypeError):  # an interrupted run has none
+    except OSError, ValueError, KeyError, TypeError:  # an interrupted run has none
         return run
 
     sentence = f"the run's own verdict is {verdict}"

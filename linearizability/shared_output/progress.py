@@ -66,7 +66,7 @@ def share_read(file: IO[bytes]) -> str:
     try:
         descriptor = file.fileno()
         return f"{os.lseek(descriptor, 0, os.SEEK_CUR) / os.fstat(descriptor).st_size:.0%}"
-    except (OSError, ValueError, AttributeError, ZeroDivisionError):  # a pipe, or closed meanwhile
+    except OSError, ValueError, AttributeError, ZeroDivisionError:  # a pipe, or closed meanwhile
         return ""
 
 

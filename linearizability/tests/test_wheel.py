@@ -20,9 +20,6 @@ PROJECT = tomllib.loads((PACKAGE / "pyproject.toml").read_text())["project"]
 ALLOWED = {"cli.py": {"typer"}, "pytest_plugin.py": {"pytest"}}
 """Modules that serve another package, and are imported by nobody else."""
 
-NEWER_STANDARD_MODULES = {"annotationlib"}
-"""Modules that Python 3.11 lacks, and that the code imports only in a version that has them."""
-
 HISTORY = """{"index":0,"time":0,"process":0,"type":"invoke","f":"write","value":1}
 {"index":1,"time":1,"process":0,"type":"ok","f":"write","value":1}
 {"index":2,"time":2,"process":0,"type":"invoke","f":"read","value":null}
@@ -43,7 +40,7 @@ def foreign_imports(source: str) -> set[str]:
         elif isinstance(node, ast.ImportFrom):
             assert node.level == 0
             found.add((node.module or "").partition(".")[0])
-    return found - sys.stdlib_module_names - NEWER_STANDARD_MODULES - {"linearizability"}
+    return found - sys.stdlib_module_names - {"linearizability"}
 
 
 @pytest.mark.long

@@ -249,7 +249,7 @@ def free_cores() -> int:
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     try:
         busy = os.getloadavg()[0]
-    except (OSError, AttributeError):  # not available on Windows
+    except OSError, AttributeError:  # not available on Windows
         busy = 0.0
     return max(1, min(cores, round(cores - busy)))
 

@@ -159,5 +159,5 @@ def _columns() -> int:
     """Return the terminal width of standard error."""
     try:
         return os.get_terminal_size(sys.stderr.fileno()).columns or shutil.get_terminal_size().columns
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return shutil.get_terminal_size().columns

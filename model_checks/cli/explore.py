@@ -81,10 +81,7 @@ def explore_command(
             await serve_browser(browser, port, started=started, shutdown=shutdown)
             nursery.cancel_scope.cancel()
 
-    problem = ""
     try:
         trio.run(run)
     except* PortInUse as errors:
-        problem = str(errors.exceptions[0])  # before Python 3.11.4, an error that is raised here ends up in a group
-    if problem:
-        raise CommandError(problem)
+        raise CommandError(str(errors.exceptions[0])) from None

@@ -66,7 +66,7 @@ class Recovery:
         try:
             attempt()
             shadow.compare(self.node_id, "restart", self.after)
-        except (Disabled, NotRefined):
+        except Disabled, NotRefined:
             shadow.restore(self.node_id, before)
             shadow.steps = []
             return False

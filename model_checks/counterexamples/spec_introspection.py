@@ -190,7 +190,7 @@ class Narration:
         if override := self._override("message_ends"):
             try:
                 source, dest = override(self._constants, message)
-            except (TypeError, ValueError, AttributeError, LookupError):
+            except TypeError, ValueError, AttributeError, LookupError:
                 return None
             return source, dest
         fields = fields_of(message) or {}

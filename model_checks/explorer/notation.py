@@ -463,7 +463,7 @@ def _parse(text: str) -> ast.expr:
         )
     try:
         return ast.parse(text.strip(), mode="eval").body
-    except (SyntaxError, ValueError, MemoryError, RecursionError):
+    except SyntaxError, ValueError, MemoryError, RecursionError:
         raise NotationError(f"{_truncate(text)!r} cannot be read: write values as traces show them") from None
 
 

@@ -62,7 +62,7 @@ def snapshot(value: Any, *, uncompared: bool = False) -> str:
 
     try:
         return text(value, ())
-    except (OverflowError, RecursionError):
+    except OverflowError, RecursionError:
         return TOO_LARGE
 
 

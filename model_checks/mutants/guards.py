@@ -150,5 +150,5 @@ def _edited_code(definition: ast.FunctionDef, old: ast.expr, new: ast.expr, orig
     edited = deepcopy(definition, {id(old): new})  # the memo substitutes the expression
     module = ast.fix_missing_locations(ast.Module([edited], []))
     compiled = compile(module, original.co_filename, "exec")
-    # From Python 3.14 on, the annotations have a code object too.
+    # The annotations have a code object too.
     return next(code for code in compiled.co_consts if isinstance(code, CodeType) and code.co_name == edited.name)

@@ -12,6 +12,9 @@ runs:
     - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
+    - uses: actions/setup-node@v6
+      with:
+        node-version: 26
     - name: Install the programs
       shell: bash
       env:

@@ -1,4 +1,4 @@
-// The client of etcd_v3.toml, for Node.js 18 or newer.
+// The client of etcd_v3.toml, for Node.js 26 or newer.
 import { request } from "node:http";
 import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";

@@ -118,7 +118,7 @@ def _parse_result(name: str, line: str) -> TimedVerdict:
     try:
         verdict, seconds = line.split()
         return TimedVerdict({"valid": True, "invalid": False}[verdict], reported_seconds(seconds))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         expected = "`valid SECONDS` or `invalid SECONDS`"
         raise BenchmarkError(f"{name} did not print {expected}: {output_tail(line)}") from None
 

@@ -229,7 +229,7 @@ def _log_in(
             )
             response = connection.getresponse()
             response.read()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             connection.close()
             stop.wait(PAUSE_S)
             continue

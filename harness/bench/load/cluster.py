@@ -165,7 +165,7 @@ def fetch_counters(address: Address, *, use_tls: bool = False) -> Counters:
     """Return a node's counters, which are all None if it does not respond."""
     try:
         return parse_counters(fetch(address, "GET", "/metrics", use_tls=use_tls).decode())
-    except (BenchmarkError, ValueError):
+    except BenchmarkError, ValueError:
         return Counters()
 
 

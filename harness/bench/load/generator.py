@@ -403,7 +403,7 @@ class Generator:
 
         try:
             responses = codec.receive(data)
-        except (ValueError, KeyError):  # malformed, or the response to no request
+        except ValueError, KeyError:  # malformed, or the response to no request
             self._abandon(connection, now_s, "no HTTP")
             return
         if codec.is_ending:

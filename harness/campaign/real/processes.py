@@ -79,8 +79,7 @@ class RunOutcome(msgspec.Struct, frozen=True):
             file.write_bytes(content)
         if self.crash_images:
             with tarfile.open(fileobj=io.BytesIO(self.crash_images)) as archive:
-                archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian 12's Python has no filters
-                archive.extractall(self.folder)
+                archive.extractall(self.folder, filter="tar")
         return replace(self, files={}, crash_images=b"")
 
     @property

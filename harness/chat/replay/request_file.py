@@ -109,7 +109,7 @@ def _stored_body(media_type: str, body: bytes) -> msgspec.Raw:
     """Return a body as a JSON object without secrets. Anything but JSON or a file becomes an empty object."""
     try:
         fields = dict(decode_body(media_type, body))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         fields = {}
     _conceal(fields)
     return msgspec.Raw(msgspec.json.encode(fields))

@@ -97,7 +97,7 @@ def find_influence(folder: Path, run_id: str, guests: Arrivals, deadline_s: floa
         requests = read_records(folder / REQUESTS_FILE, run_id, RequestRecord)
         with suppress(Violation):  # the history may show it too
             check.run(entries.records, requests.records)
-    except (UnusableFile, Exhausted):
+    except UnusableFile, Exhausted:
         return None
     return check.guest_influence()
 

@@ -111,7 +111,7 @@ class SessionSubscriber(Subscriber):
             if ended.reason == "session-ended":  # by the user's other clients
                 self._session = None
             raise
-        except (OutcomeUnknown, RequestInvalid, RequestRejected):
+        except OutcomeUnknown, RequestInvalid, RequestRejected:
             self._session = None
             await trio.sleep(POLL_PAUSE_S)
 

@@ -322,7 +322,7 @@ class Scenarios:
                 return
             except RequestRejected:
                 del readers[0]
-            except (NotDone, RequestInvalid):
+            except NotDone, RequestInvalid:
                 await trio.sleep(RETRY_PAUSE_S)
 
 
@@ -426,7 +426,7 @@ class _Player:
         actor = self._identity(step.actor)
         try:
             result = await ALL_CALLS[step.call].make(_acting(client, actor), arguments)
-        except (RequestInvalid, RequestRejected):
+        except RequestInvalid, RequestRejected:
             return
 
         if step.call in ("send_files", "reply_files", "send_upload", "send_whole"):

@@ -573,7 +573,7 @@ def _is_refused_by_limit(path: str, response: httpx2.Response) -> bool:
     """Return whether a response is a refusal by the caller's quota or a connection limit, where that applies."""
     try:
         problem = dict(response.json())
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return False
 
     is_overloaded = response.status_code == 503 and problem.get("reason") == reasons.OVERLOADED

@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import gzip
 import re
-import sys
 import tarfile
 import zlib
-from importlib import import_module
 from typing import IO, cast
+lazy from compression import zstd
 
-from telegraft.impl.runtime.extras import import_problem, missing_extra
+from telegraft.impl.runtime.extras import import_problem
 
 GZIP = b"\x1f\x8b"
 ZSTD = re.compile(rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18")  # a frame with data, or one to be skipped
 OTHERS = {b"\xfd7zXZ": "xz", b"BZh91AY": "bzip2"}
 MAGIC_BYTES = 8
 
-HAS_BUILT_IN_ZSTD = sys.version_info >= (3, 14)
-ZSTD_MODULE = "compression.zstd" if HAS_BUILT_IN_ZSTD else "backports.zstd"
+ZSTD_MODULE = "compression.zstd"
+"""A Python that was built without libzstd cannot import it."""
 
 
 class UnsupportedCompression(Exception):
@@ -34,9 +33,9 @@ def decompressed(file: IO[bytes]) -> IO[bytes]:
     if start.startswith(GZIP):
         return cast("IO[bytes]", gzip.GzipFile(fileobj=file, mode="rb"))
     if ZSTD.match(start):
-        if missing := import_problem(ZSTD_MODULE) if HAS_BUILT_IN_ZSTD else missing_extra("zstd", ZSTD_MODULE):
+        if missing := import_problem(ZSTD_MODULE):
             raise UnsupportedCompression(f"it is compressed with zstd, but {missing}")
-        return cast("IO[bytes]", import_module(ZSTD_MODULE).ZstdFile(file))
+        return cast("IO[bytes]", zstd.ZstdFile(file))
     for magic, name in OTHERS.items():
         if start.startswith(magic):
             raise UnsupportedCompression(f"{name} compression is not supported; save it uncompressed or with gzip")
@@ -45,5 +44,5 @@ def decompressed(file: IO[bytes]) -> IO[bytes]:
 
 def damage_errors() -> tuple[type[Exception], ...]:
     """Return the errors that reading a damaged tar file raises, compressed or not."""
-    of_zstd = () if import_problem(ZSTD_MODULE) else (import_module(ZSTD_MODULE).ZstdError,)
+    of_zstd = () if import_problem(ZSTD_MODULE) else (zstd.ZstdError,)
     return (tarfile.TarError, EOFError, zlib.error, gzip.BadGzipFile, *of_zstd)

@@ -52,7 +52,7 @@ class Overlay:
             kept = DESCRIPTOR.pack(os.open("/proc/self/ns/mnt", os.O_RDONLY))
             self._sender.sendmsg([b"."], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, kept)])
         else:
-            namespaces.join(*DESCRIPTOR.unpack(kept))
+            os.setns(*DESCRIPTOR.unpack(kept))
 
     def _mount(self, target: Path) -> None:
         # By descriptor, because commas and colons in a path would separate options.

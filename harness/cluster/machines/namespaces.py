@@ -1,4 +1,4 @@
-"""Wraps the system calls for Linux namespaces, which Python 3.11 lacks. All functions raise ``OSError``."""
+"""Wraps the system calls for Linux namespaces and mounts. All functions raise ``OSError``."""
 
 from __future__ import annotations
 
@@ -32,16 +32,12 @@ class Mount(IntFlag):
 
 def unshare(kinds: Namespace) -> None:
     """Move the calling thread into new namespaces. Its later mounts stay in them."""
-    if _libc.unshare(int(kinds)):
-        raise _error("unshare")
+    try:
+        os.unshare(kinds)
+    except OSError as error:  # users read the message where namespaces are forbidden
+        raise OSError(error.errno, f"unshare: {error.strerror}") from None
     if Namespace.MOUNT in kinds:
         mount("", "/", flags=Mount.RECURSIVE | Mount.PRIVATE)
-
-
-def join(descriptor: int) -> None:
-    """Move the calling thread into the namespace of an open file in ``/proc/PID/ns``."""
-    if _libc.setns(descriptor, 0):
-        raise _error("setns")
 
 
 def become_only_user(uid: int, gid: int) -> None:

@@ -11,7 +11,6 @@ from contextlib import ExitStack
 
 import trio
 
-from telegraft.harness.cluster.machines import namespaces
 from telegraft.harness.cluster.machines.private_network import create_interface, new_network
 from telegraft.harness.cluster.network.forwarder import Forwarder
 from telegraft.harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
@@ -35,7 +34,7 @@ class NodeNetwork:
             self._descriptors = descriptors.pop_all()
 
     def enter(self) -> None:
-        namespaces.join(self._namespace)
+        os.setns(self._namespace)
 
     def cut_power(self) -> None:
         """Silence the node. Call this before its processes are killed."""

@@ -113,7 +113,7 @@ def new_network() -> Iterator[int]:
                 (SETTINGS / "net/ipv4/ip_unprivileged_port_start").write_text("0")
             yield os.open(current, os.O_RDONLY)
         finally:
-            namespaces.join(previous.fileno())
+            os.setns(previous.fileno())
 
 
 def create_interface(address: str, netmask: str, mtu: int) -> int:

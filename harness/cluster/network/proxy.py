@@ -273,7 +273,7 @@ class Link:
         if interceptor is not None:  # answer requests without the target, until one must be forwarded
             try:
                 near = PrefixedStream(near, await receive_forwarded(near, interceptor))
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 return
 
         if self.wires:  # TCP's handshake
@@ -286,7 +286,7 @@ class Link:
         try:
             with trio.fail_after(DIAL_TIMEOUT_S):
                 connection.far = await self.dial()
-        except (OSError, trio.TooSlowError):
+        except OSError, trio.TooSlowError:
             connection.reset = True
             return
         async with trio.open_nursery() as nursery:
@@ -308,7 +308,7 @@ class Link:
         async def deliver() -> None:
             try:
                 await transit.deliver()
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 connection.abort()
 
         nursery.start_soon(deliver)
@@ -347,7 +347,7 @@ class Link:
                     tap(stream, bytes(chunk))
                 connection.last_delivery = direction
                 connection.is_reply_held &= direction is Direction.FORWARD
-        except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError:
             connection.abort()  # busy: a pipelining client caused two concurrent sends
 
 

@@ -257,7 +257,7 @@ def hides_descriptors(pid: int) -> bool:
     folder = f"{PROC}/{pid}/fd/"
     try:
         os.readlink(folder + os.listdir(folder)[0])
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return True
     return False
 

@@ -303,7 +303,7 @@ class TracedDisk:
             if self._connection is not None:
                 try:
                     self.status = self._exchange(request)
-                except (OSError, EOFError):
+                except OSError, EOFError:
                     self.status.problem = self.status.problem or "its tracer process has exited or does not respond"
                     self._stop_tracer()
             return self.status

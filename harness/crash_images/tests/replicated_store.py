@@ -117,7 +117,7 @@ class Follower(Replica):
             with self.lock:
                 self.catch_up()
                 return self.execute(request)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return {"type": "info" if is_update else "fail", "error": "the leader does not respond"}
 
     def follow(self):

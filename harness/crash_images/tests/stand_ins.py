@@ -44,9 +44,9 @@ class Files:
     loads_s: float = 0  # before the trouble
     is_torn: bool = False  # each start loses what the last one has written
     reads_outside: bool = False
-    recovered: "Files | None" = None  # what the first start leaves for the next
-    repeated: "Files | None" = None  # what happens when the same image is tried again
-    hits: "tuple[Hit, ...]" = ()  # the faults that a start can get, in the order of their calls
+    recovered: Files | None = None  # what the first start leaves for the next
+    repeated: Files | None = None  # what happens when the same image is tried again
+    hits: tuple[Hit, ...] = ()  # the faults that a start can get, in the order of their calls
 
 
 GOOD = Files()

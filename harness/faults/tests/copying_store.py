@@ -46,7 +46,7 @@ def catch_up():
                 lines, _ = ask_primary("copy", chunk)
                 with PARTIAL.open("a" if chunk else "w") as partial:
                     partial.write(lines)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             if HAS_BUG and was_interrupted:
                 PARTIAL.rename(LOG)
                 return answer

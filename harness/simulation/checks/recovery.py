@@ -146,7 +146,7 @@ class RecoveryTrials:
         damage = self._damage(disk, opened)
         try:
             damaged = open_copy(process, disk)
-        except (LogDamaged, SnapshotDamaged, SnapshotNeeded):
+        except LogDamaged, SnapshotDamaged, SnapshotNeeded:
             self._journal.coverage[REFUSED] += 1
             if self._journal.coverage[REFUSED] <= REPAIRS:
                 self._repair(process, disk, opened.identity, f"node {process.node_id}, on which {damage},")

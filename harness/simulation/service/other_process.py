@@ -57,7 +57,7 @@ def _script_of(twins: Twins) -> _Script:
     for step, result in zip(twins.steps, twins.results, strict=True):
         try:
             pickle.dumps(step)
-        except (pickle.PicklingError, TypeError, AttributeError):
+        except pickle.PicklingError, TypeError, AttributeError:
             continue  # a query may be any object, even a function
         script.append((step, Result(result.kind, result.content, result.text)))
     return script

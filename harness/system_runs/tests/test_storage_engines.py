@@ -41,7 +41,7 @@ def skip_if_missing(mode):
     if mode in BUILT_IN and (missing := registry.load(engine)().missing()):
         pytest.skip(missing)
     if engine == "node" and not shutil.which("node"):
-        pytest.skip("Node.js is not installed: `apt install nodejs`")
+        pytest.skip("Node.js is not installed: `micromamba install -c conda-forge nodejs=26`")
     if engine in LIBRARY_PACKAGES and not ctypes.util.find_library(engine):
         pytest.skip(f"{engine} is not installed: `apt install {LIBRARY_PACKAGES[engine]}`")
 

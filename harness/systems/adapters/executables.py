@@ -24,7 +24,7 @@ def version(*command: str) -> str:
     """Run the command and return the first version number that it prints, or ""."""
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=VERSION_TIMEOUT_S, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     found = VERSION.search(done.stdout + done.stderr)
     return found[0] if found else ""

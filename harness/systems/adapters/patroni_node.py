@@ -24,7 +24,7 @@ def _knows_version(address: str) -> bool:
         with closing(HTTPConnection(address, timeout=TIMEOUT_S)) as connection:
             connection.request("GET", "/version")
             version: str = json.load(connection.getresponse())["etcdcluster"]
-    except (OSError, HTTPException, ValueError, KeyError):
+    except OSError, HTTPException, ValueError, KeyError:
         return False
     return version[:1].isdigit()
 

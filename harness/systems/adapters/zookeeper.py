@@ -131,7 +131,7 @@ class ZooKeeper(System):
                     connection.create_async(path, new.encode()).get(timeout=TIMEOUT_S)
                 else:
                     connection.set_async(path, new.encode(), version).get(timeout=TIMEOUT_S)
-            except (BadVersionError, NodeExistsError):  # concurrent write: retry
+            except BadVersionError, NodeExistsError:  # concurrent write: retry
                 continue
             return True
 

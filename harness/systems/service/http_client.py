@@ -117,7 +117,7 @@ def _quoted(body: str) -> str:
 def _field(text: str, path: str) -> Any:
     try:
         return _select(decoded(text), path.split("."))
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         raise UnknownOutcome(f"the response has no `{path}`: {_quoted(text)}") from None
 
 

@@ -45,6 +45,6 @@ def _try_model(path: Path, modified_ns: int) -> str:
             load_protocol(path)
     except ExplorerError as error:
         return str(error)
-    except (Exception, SystemExit):  # the check reports an error in the model's functions, in whichever state
+    except Exception, SystemExit:  # the check reports an error in the model's functions, in whichever state
         return ""
     return ""

@@ -83,11 +83,11 @@ def file_of(name):
     try:
         if module := find_spec(name):  # a program may need an extra, so it is not imported
             return Path(module.origin).resolve()
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         pass
     try:
         resolve_name(name)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return None
     return file_of(name.rpartition(".")[0])
 

@@ -11,17 +11,18 @@ WHEELS = "/wheels"
 """Where pip in the stand-in looks for packages."""
 
 PATH = "/usr/local/bin:/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"
-PACKAGES = "python3,python3-venv,python-is-python3"
+PYTHON_PREFIX = "/usr/local"
+"""Where the base image has its Python."""
 
-STAND_INS = {"python:3.11-slim-bookworm": ("bookworm", "3.11")}
-"""For each base image, the release of Debian that replaces it, and the version of Python in both."""
+STAND_INS = {"python:3.15-slim-bookworm": ("bookworm", "3.15")}
+"""For each base image, the release of Debian that replaces it, and its version of Python."""
 
 BOOTSTRAP = """
 mount -t tmpfs -o mode=0755 tmpfs "$2"
-"$1" --force-check-gpg --variant=minbase --include="$3" "$4" "$2"
-tar --create --file "$5.new" --directory "$2" --one-file-system --anchored \
+"$1" --force-check-gpg --variant=minbase "$3" "$2"
+tar --create --file "$4.new" --directory "$2" --one-file-system --anchored \
     --exclude './dev/*' --exclude './var/cache/apt/*' --exclude './var/lib/apt/lists/*' .
-mv "$5.new" "$5"
+mv "$4.new" "$4"
 """
 
 
@@ -32,17 +33,21 @@ def base_name():
 
 
 def add_stand_in(buildah, folder):
-    """Store Debian with its own Python under the name of the base image. ``folder`` is for temporary files."""
-    release, _ = STAND_INS[base_name()]
-    archive = CACHE / f"{release}.tar"
+    """Store Debian with conda-forge's Python under the name of the base image. ``folder`` is for temporary files."""
+    release, python_version = STAND_INS[base_name()]
+    archive = CACHE / f"{release}-minbase.tar"
     if not archive.exists():
         _bootstrap(release, archive, folder)
+
+    python = folder / "python"
+    _install_python(python_version, python)
 
     pip_config = folder / "pip.conf"
     pip_config.write_text(f"[global]\nno-index = true\nfind-links = {WHEELS}\n")
 
     container = buildah.call("from", "scratch")
     buildah.call("add", container, archive, "/")
+    buildah.call("copy", container, python, PYTHON_PREFIX)
     buildah.call("copy", container, pip_config, "/etc/pip.conf")
     buildah.call("config", "--env", f"PATH={PATH}", container)
     buildah.call("commit", "--rm", "--format=docker", container, base_name())
@@ -52,7 +57,13 @@ def _bootstrap(release, archive, folder):
     debootstrap = program("debootstrap")
     archive.parent.mkdir(parents=True, exist_ok=True)
     # The private namespace takes all mounts with it, even if debootstrap is interrupted.
-    output_of("unshare", "--mount", "sh", "-ec", BOOTSTRAP, "sh", debootstrap, folder, PACKAGES, release, archive)
+    output_of("unshare", "--mount", "sh", "-ec", BOOTSTRAP, "sh", debootstrap, folder, release, archive)
+
+
+def _install_python(version, folder):
+    """Debian's Python is too old. This one brings its own libraries, and works once it is copied to its prefix."""
+    create = [program("micromamba"), "create", "--yes", "--override-channels", "--channel=conda-forge"]
+    output_of(*create, f"--prefix={folder}", f"--relocate-prefix={PYTHON_PREFIX}", f"python={version}")
 
 
 def download_wheels(folder):

@@ -125,7 +125,7 @@ class _Reader:
             return ""
         try:
             data = base64.b64decode(file["base64"], validate=True)
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             return ""
 
         _take_settings(file, ("base64",))

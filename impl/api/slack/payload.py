@@ -58,7 +58,7 @@ def _strict_json(body: bytes, content_type: str) -> bytes:
     """
     try:
         return json.dumps(_parse(body, content_type), ensure_ascii=False).encode(errors="replace")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return body  # the strict parser says what is wrong
 
 

@@ -30,7 +30,7 @@ def expected_fields(model, body):
     try:
         fields = dict(model.model_validate_json(body))
         json.loads(body, object_pairs_hook=unique)
-    except (ValidationError, KeyError):
+    except ValidationError, KeyError:
         return None
     return fields
 

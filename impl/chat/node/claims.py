@@ -136,7 +136,7 @@ class Claims:
         command = OfferClaim(digest_of(secret), is_requested)
         try:
             reply = await self._node.execute(command, trio.current_time() + OFFER_TIMEOUT_S)
-        except (NotDone, OutcomeUnknown):
+        except NotDone, OutcomeUnknown:
             return False
         if not isinstance(reply, Done):
             return False

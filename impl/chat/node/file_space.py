@@ -80,7 +80,7 @@ class FileSpaceMeter:
     def _file_bytes_in(self, snapshot: Snapshot) -> int:
         try:
             return min(_used_bytes(self._store.open(snapshot.base)), snapshot.size_bytes)
-        except (StorageError, SnapshotUnusable, FileNotFoundError):
+        except StorageError, SnapshotUnusable, FileNotFoundError:
             return snapshot.size_bytes  # it has been replaced, or is worth replacing
 
 

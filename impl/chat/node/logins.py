@@ -171,7 +171,7 @@ def _may_require_login(entry: Entry) -> bool:
     """Return whether applying this log entry could make login mandatory."""
     try:
         command = commands.decode_command(entry.payload)
-    except (commands.UnknownSchema, ValueError, msgspec.MsgspecError):  # such as a batch or a configuration
+    except commands.UnknownSchema, ValueError, msgspec.MsgspecError:  # such as a batch or a configuration
         return False
     _, request = in_session(command)
     return isinstance(request, MAKE_LOGIN_MANDATORY)

@@ -77,7 +77,7 @@ def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> li
         return verify(connection, machine.origin, blocks, entries, is_abridged=is_abridged)
     except _TooLarge:
         return []
-    except (LogDamaged, SnapshotUnusable, UnusableEntry, ValueError, OSError, sqlite3.Error):
+    except LogDamaged, SnapshotUnusable, UnusableEntry, ValueError, OSError, sqlite3.Error:
         return []  # the state cannot be rebuilt either, so the database is the best copy that this node has
 
 

@@ -183,7 +183,7 @@ class StateMachineProxy(BaseStateMachine):
             try:
                 self._channel = Channel(self._process.connect(), protocol.response_decoder)
                 self._channel.call(protocol.Release())
-            except (OSError, Disconnected):
+            except OSError, Disconnected:
                 self._disconnect()
                 self._process.pause()
 

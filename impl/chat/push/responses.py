@@ -95,5 +95,5 @@ def _requested_pause_s(retry_after: str, now_s: float) -> float:
     try:
         date = parsedate_to_datetime(retry_after)
         return date.replace(tzinfo=date.tzinfo or UTC).timestamp() - now_s
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0

@@ -131,7 +131,7 @@ class Presence:
         """Record which users another node reports as online or typing. Invalid reports are ignored."""
         try:
             report = msgspec.msgpack.decode(payload, type=PresenceReport)
-        except (msgspec.MsgspecError, RecursionError):
+        except msgspec.MsgspecError, RecursionError:
             return
         self._peer_reports[node_id] = _TimedReport(trio.current_time(), report)
         if report.has_audience:

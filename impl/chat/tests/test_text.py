@@ -153,7 +153,7 @@ def test_unicode_table_matches_its_definition():
 
 
 def test_every_python_gives_the_same_results():
-    """The digest was recorded on Unicode 14.0. ``make test-newest-python`` checks it on the latest tables.
+    """The digest was recorded on Unicode 14.0. Later tables must not change it.
 
     If a rule changes, raise ``search_index.VERSION`` or ``derived.RULES_OFFSET``, and record the digest again."""
     sample = [c for c in every_character() if not ("\u3400" < c < "\u9ff0" or (ord(c) % 16 and c > "\U00020000"))]

@@ -219,7 +219,7 @@ def owner_of(disk: Disk, directory: Path) -> Identity:
     """Return a directory's owner. If only the database still names it, the node id is unknown, and given as 1."""
     try:
         return read_owner(disk, directory)
-    except (LogDamaged, OrphanedNodeFiles):
+    except LogDamaged, OrphanedNodeFiles:
         with suppress(sqlite3.Error, TypeError, ValueError), open_read_only(directory / DATABASE) as database:
             origin = Origin(*database.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone())
             return Identity(origin.cluster, 1, origin.group, origin.incarnation)

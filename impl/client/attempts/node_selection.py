@@ -121,5 +121,5 @@ def _is_address(url: str) -> bool:
         httpx2.URL(url)  # unlike ``urlsplit``, it refuses a line break
         parts = urlsplit(url)
         return parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
-    except (ValueError, httpx2.InvalidURL):
+    except ValueError, httpx2.InvalidURL:
         return False

@@ -117,6 +117,6 @@ def _problem(body: bytes) -> dict[str, Any]:
     """Parse a body as RFC 9457 problem details. Return an empty dict if it is not a JSON object."""
     try:
         problem = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return problem if isinstance(problem, dict) else {}

@@ -93,14 +93,14 @@ class ChunkReader:
             with _seek_lock.get():
                 file.seek(0, os.SEEK_END)
                 self.size = file.tell()
-        except (OSError, AttributeError):
+        except OSError, AttributeError:
             raise Unsendable(f"{self.name!r} is not seekable, so its size is unknown: {_PASS_BYTES}") from None
         self._first_version = self._version()
 
     def _status(self) -> os.stat_result | None:
         try:
             return os.fstat(self._file.fileno())
-        except (OSError, AttributeError):  # it has no descriptor
+        except OSError, AttributeError:  # it has no descriptor
             return None
 
     def _version(self) -> tuple[int, int] | None:

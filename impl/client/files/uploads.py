@@ -151,7 +151,7 @@ class FileSender:
             self._unanswered = commands.BeginUpload(message.actor, message.chat_id, txn_id, file.name, file.size)
             try:
                 begun = await self._execute(self._unanswered)
-            except (NotDone, RequestInvalid):
+            except NotDone, RequestInvalid:
                 self._unanswered = None
                 raise
             except RequestRejected as error:

@@ -266,5 +266,5 @@ async def status_of(http: httpx2.AsyncClient, url: str) -> NodeStatus | None:
     try:
         response = await http.get(f"{url}/v1/status")
         return decode_status(response.content)
-    except (httpx2.RequestError, ValueError):
+    except httpx2.RequestError, ValueError:
         return None

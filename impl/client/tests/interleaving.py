@@ -87,7 +87,7 @@ class Cluster(httpx2.AsyncBaseTransport):
             with trio.CancelScope() as self._call:
                 try:
                     return await call(*arguments)
-                except (NotDone, OutcomeUnknown):
+                except NotDone, OutcomeUnknown:
                     if len(self._down) < len(IDS):
                         raise
                     self._down.clear()

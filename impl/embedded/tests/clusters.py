@@ -47,7 +47,7 @@ async def retried(call, *arguments, **options):
         while True:
             try:
                 return await call(*arguments, **options)
-            except (NotDone, OutcomeUnknown):
+            except NotDone, OutcomeUnknown:
                 await trio.sleep(0.02)
 
 

@@ -106,5 +106,5 @@ class PlainClient:
         """Waits until the server ends the connection; False when it says something instead."""
         try:
             return bytes(await self.stream.receive_some(READ_BYTES)) == b""
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             return True

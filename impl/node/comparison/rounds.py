@@ -375,7 +375,7 @@ class Comparisons:
     def receive(self, source: NodeId, body: bytes) -> None:
         try:
             message = _decoder.decode(body)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             return
         self._handle(source, message)
 

@@ -72,7 +72,7 @@ class Rejoiner:
         except NotDone as error:
             if error.reason in (reasons.NO_QUORUM, reasons.NO_LEADER, reasons.NOT_LEADER):
                 self._guard.report(NO_LEADER)
-        except (OutcomeUnknown, LeaderChanged):
+        except OutcomeUnknown, LeaderChanged:
             pass  # the next view shows the outcome
 
     def _next_change(self, view: ClusterView) -> Change | None:

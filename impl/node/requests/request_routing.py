@@ -254,7 +254,7 @@ class RequestRouter:
                 failed = None
                 await trio.sleep(self._limits.retry_pause_s)
                 self._counters.repeated += count
-        except (NotDone, OutcomeUnknown):
+        except NotDone, OutcomeUnknown:
             self._counters.failed += count
             raise
         finally:

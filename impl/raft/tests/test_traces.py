@@ -37,7 +37,7 @@ def accepted(trace: Trace) -> bool:
     """Whether outputs could be regenerated: no expectation fails, no invariant, and each step can be taken."""
     try:
         Runner(trace).text()
-    except (Violation, TraceError):
+    except Violation, TraceError:
         return False
     return True
 

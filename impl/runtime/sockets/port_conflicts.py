@@ -55,6 +55,6 @@ def ephemeral_ports() -> range:
     """Return the ephemeral port range, which the system uses for outgoing connections."""
     try:
         first, last = map(int, OUTGOING_RANGE.read_text().split())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return DEFAULT_OUTGOING
     return range(first, last + 1)

@@ -36,7 +36,7 @@ def _tcp_info(connected: Socket | None, fields: struct.Struct) -> tuple[int, ...
         return None
     try:
         return fields.unpack(connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, fields.size))
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return None
 
 

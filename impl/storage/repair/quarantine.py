@@ -128,7 +128,7 @@ def read_owner(disk: Disk, directory: Path) -> Identity:
             beginning = disk.read_at(directory / name, 0, _HEADER_BYTES)
         try:
             return decode_segment_header(beginning)[0].identity
-        except (InvalidEncoding, UnsupportedFormat):
+        except InvalidEncoding, UnsupportedFormat:
             continue
     if unreadable is None and not segments:
         check_formatted(disk, directory)  # always raises here, with the specific reason

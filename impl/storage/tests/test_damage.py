@@ -49,14 +49,14 @@ class Image:
     def segments(self) -> list[str]:
         return sorted(name for name in self.files if first_sequence_of(name) is not None)
 
-    def with_file(self, name: str, content: bytes) -> "Image":
+    def with_file(self, name: str, content: bytes) -> Image:
         return Image(self.files | {name: content}, self.last_frame_offset, self.end)
 
     def end_of(self, name: str) -> int:
         """Where the frames of an undamaged segment end."""
         return max(frame.end for frame in frames_of(self.files[name]))
 
-    def behind_the_end(self, more: bytes) -> "Image":
+    def behind_the_end(self, more: bytes) -> Image:
         """The same with something behind the last frame."""
         name = self.segments[-1]
         content = self.files[name]

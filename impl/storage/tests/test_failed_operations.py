@@ -104,7 +104,7 @@ def run_until_done(disk, work):
             return process
         except DiskFull:
             pass
-        except (StorageFailed, PowerLost):
+        except StorageFailed, PowerLost:
             disk.kill()
             process = None
     raise AssertionError("one fault keeps the work from ever succeeding")

@@ -71,7 +71,7 @@ def test_no_flipped_bit_is_taken_for_a_message(position: int, bit: int, which: i
     ids=["unknown tag", "nested too deeply"],
 )
 def test_a_frame_without_a_valid_message_is_refused(body: bytes) -> None:
-    """Since Python 3.14 the nesting is limited by the size of the stack, which holds 100,000 levels."""
+    """The nesting is limited by the size of the stack, which holds 100,000 levels."""
     import google_crc32c
 
     frame = len(body).to_bytes(4, "big") + int(google_crc32c.value(body)).to_bytes(4, "big") + body

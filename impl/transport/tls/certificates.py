@@ -89,8 +89,6 @@ def for_peers(files: CertificateFiles, name: str) -> PeerContexts:
 
 def _context(files: CertificateFiles, protocol: int) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
-    # Early releases of Python 3.11 set this option. A peer that merely disconnects would count as a failure of TLS.
-    context.options &= ~getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
     file = files.certificate
     try:
         context.load_cert_chain(files.certificate, files.key, password=_reject_encrypted_key)

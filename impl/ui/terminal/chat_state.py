@@ -293,7 +293,7 @@ class ChatList:
         while True:
             try:
                 return await call(*args, **named)
-            except (NotDone, OutcomeUnknown):
+            except NotDone, OutcomeUnknown:
                 await trio.sleep(RETRY_DELAY_S)
 
     async def update(self) -> None:

@@ -294,7 +294,7 @@ def _transfer(op: Operation) -> _Transfer:
     value = op.input[1]
     try:
         return _Transfer(op, field_name(value["from"]), field_name(value["to"]), parse_money(value["amount"]))
-    except (TypeError, KeyError, ValueError):
+    except TypeError, KeyError, ValueError:
         raise invalid_value(op, 'Give {"from": ..., "to": ..., "amount": ...}') from None
 
 

@@ -184,12 +184,9 @@ async def serve_browser(
 ) -> None:
     """Serve until ``shutdown`` is set, calling ``started`` with the URL once listening. Raises ``PortInUse``."""
     stop = trio.Event() if shutdown is None else shutdown
-    is_in_use = False
     try:
         async with trio.open_nursery() as nursery:
             begin = partial(serve, create_app(browser), f"{HOST}:{port}", shutdown=stop)
             started(f"http://{await nursery.start(begin)}")
     except* AddressInUse:
-        is_in_use = True  # before Python 3.11.4, an error that is raised here ends up in a group
-    if is_in_use:
-        raise PortInUse(f"{HOST}:{port} is {holder(port)}, or choose another with --port")
+        raise PortInUse(f"{HOST}:{port} is {holder(port)}, or choose another with --port") from None

@@ -116,7 +116,7 @@ def _is_step(line: bytes) -> bool:
     text = line.decode("utf-8-sig", "replace")
     try:
         record = json.loads(text) if text.startswith("{") else {}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     key = resolve("action", record)
     return key is not None and isinstance(record[key], str)
@@ -136,5 +136,5 @@ def _start_of(file: Path) -> bytes | None:
             return b""
         with open_history(file) as content:
             return content.read(INSPECTED_BYTES) + content.readline(MAX_LINE_BYTES)
-    except (OSError, HistoryError):
+    except OSError, HistoryError:
         return None

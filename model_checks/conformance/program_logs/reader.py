@@ -79,7 +79,7 @@ def _record(text: str) -> dict[str, Any]:
         record = json.loads(text)
     except json.JSONDecodeError as error:
         raise NoStep(f"the line is not JSON ({error.msg}: column {error.colno})") from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise NotationError("a value is too long or too deeply nested") from None
     if not isinstance(record, dict):
         raise NoStep("the line is not a JSON object")

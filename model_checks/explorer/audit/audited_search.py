@@ -128,7 +128,7 @@ class AuditedSearch:
         self._initial_texts = {text for text, _ in initial}
         try:
             self._plan.run(search)
-        except (ExplorerError, MemoryError):
+        except ExplorerError, MemoryError:
             raise
         except MODEL_ERRORS as error:
             return search, error

@@ -44,7 +44,7 @@ def physical_memory_bytes() -> int:
     """Return the machine's memory in bytes or, if that is unknown, the maximum size of the fingerprint table."""
     try:
         return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    except (AttributeError, ValueError, OSError):
+    except AttributeError, ValueError, OSError:
         return MAX_SLOTS * BYTES_PER_SLOT
 
 

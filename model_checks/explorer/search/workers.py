@@ -78,7 +78,7 @@ def can_fork() -> bool:
 def _detecting_lost_workers() -> Iterator[None]:
     try:
         yield
-    except (EOFError, OSError):
+    except EOFError, OSError:
         raise WorkerLost from None
 
 
@@ -262,13 +262,13 @@ def _work(parent_id: int, worker: int, ends: Sequence[Pipes], search: BreadthFir
         search.run()
         communicator.send_results(search, before)
         status = 0
-    except (WorkerLost, KeyboardInterrupt, MemoryError):
+    except WorkerLost, KeyboardInterrupt, MemoryError:
         pass  # worker 0 notices the closed pipes
     except ClassesMerged as merged:
         errors.send(merged)
     except ExplorerError as error:
         errors.send(ExplorerError(str(error)[:ERROR_MAX_CHARACTERS]))
-    except (Exception, SystemExit):
+    except Exception, SystemExit:
         errors.send(WorkerFailed(traceback.format_exc(limit=-2)[-ERROR_MAX_CHARACTERS:].rstrip()))
     finally:
         os._exit(status)

@@ -146,7 +146,7 @@ async def follow(cluster, user, received, random):
         with trio.move_on_after(random.uniform(0.1, 2.0)):
             try:
                 await cluster.while_up(node_id, read)
-            except (Ended, NotDone, OutcomeUnknown):
+            except Ended, NotDone, OutcomeUnknown:
                 await trio.sleep(0.1)
         subscriber.close()
 

@@ -5,15 +5,13 @@ import hashlib
 import json
 import sys
 import tarfile
-from importlib import import_module
+from compression import zstd
 
 import pytest
 
 from telegraft.harness.cluster.machines import image_archive, image_compression
 from telegraft.harness.cluster.machines.image import ImageConfig, ImageError, host_architecture, read_config, unpack
 from telegraft.harness.cluster.machines.tests.local_images import FOLDER, Special, hard_link, link, save_image, tar_of
-
-zstd = import_module(image_compression.ZSTD_MODULE)
 
 SKIPPED_FRAME = b"\x50\x2a\x4d\x18\x01\x00\x00\x00."
 
@@ -226,9 +224,8 @@ def test_checking_a_digest_stops_at_the_limit(source, monkeypatch):
         files_of(source)
 
 
-def test_zstd_without_its_package_names_the_extra_before_anything_is_unpacked(source, monkeypatch):
-    monkeypatch.setattr(image_compression, "HAS_BUILT_IN_ZSTD", False)
+def test_python_without_zstd_is_reported_before_anything_is_unpacked(source, monkeypatch):
     monkeypatch.setitem(sys.modules, image_compression.ZSTD_MODULE, None)
     save_image(source, [zstd.compress(tar_of({}))])
-    with pytest.raises(ImageError, match=r"compressed with zstd, but .* 'telegraft\[zstd\]'"):
+    with pytest.raises(ImageError, match=r"compressed with zstd, but .* compression\.zstd"):
         read_config(source)

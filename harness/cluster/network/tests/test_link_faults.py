@@ -1,13 +1,14 @@
 """Each fault of a link means the same with proxies and with the forwarder."""
 
 import multiprocessing
+import os
 import socket
 from contextlib import nullcontext
 
 import pytest
 import trio
 
-from telegraft.harness.cluster.machines import namespaces, private_network
+from telegraft.harness.cluster.machines import private_network
 from telegraft.harness.cluster.network import packets
 from telegraft.harness.cluster.network.forwarder import Forwarder
 from telegraft.harness.cluster.network.links import CLIENTS, Links, dedicated_routes
@@ -73,7 +74,7 @@ class Machines(Network):
         self.links = Forwarder(devices, self.ports)
 
     def inside(self, node):
-        namespaces.join(self.networks[node])
+        os.setns(self.networks[node])
         return nullcontext()
 
     def bind_address(self, port):

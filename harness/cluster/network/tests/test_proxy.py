@@ -65,7 +65,7 @@ async def ended(stream: End) -> bool:
     """Whether the other side of this end is closed."""
     try:
         return await stream.receive_some(1) == b""
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
+    except trio.BrokenResourceError, trio.ClosedResourceError:
         return True
 
 

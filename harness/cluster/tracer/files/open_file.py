@@ -97,7 +97,7 @@ class OpenFile:
             return False
         try:
             descriptor = os.open(self.link, os.O_RDONLY | os.O_NONBLOCK)
-        except (PermissionError, BlockingIOError):  # write-only, or leased
+        except PermissionError, BlockingIOError:  # write-only, or leased
             return False
 
         try:

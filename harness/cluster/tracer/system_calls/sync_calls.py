@@ -189,7 +189,7 @@ def _memory(call: Call, address: int, size: int) -> bytes:
     with open(f"/proc/{call.thread}/mem", "rb", buffering=0) as memory:
         try:
             return os.pread(memory.fileno(), size, address)
-        except (OSError, OverflowError):
+        except OSError, OverflowError:
             return b""
 
 

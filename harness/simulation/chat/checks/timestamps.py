@@ -99,7 +99,7 @@ class Timestamps:
         # Commit a write for a session that does not exist, only to see which timestamp it gets.
         try:
             await leader.execute(UseSession(NEVER_AN_ID), timeout_s=RECOVERY_S)
-        except (NotDone, OutcomeUnknown):
+        except NotDone, OutcomeUnknown:
             return "a write fails"
 
         error_ms = self._error_ms(self._log.writes[-1])

@@ -65,7 +65,7 @@ def _has_intact_snapshot(machine: ChatMachine) -> bool:
         return raft.driver.core.log.base.index == 0  # a complete log needs no snapshot
     try:
         verify_snapshot(machine.disk, raft.snapshots.newest.path)
-    except (SnapshotDamaged, FileNotFoundError):
+    except SnapshotDamaged, FileNotFoundError:
         return False
     return True
 

@@ -30,7 +30,7 @@ async def test_a_node_survives_a_full_disk_under_its_log(tmp_path, virtual_clock
             try:
                 await chat.send(node, f"{number} " + "x" * 3000, timeout_s=0.5)
                 acknowledged.append(number)
-            except (NotDone, OutcomeUnknown):
+            except NotDone, OutcomeUnknown:
                 pass
         assert len(acknowledged) < 40
         assert len(await chat.texts(node)) >= len(acknowledged)
