@@ -20,7 +20,8 @@ def run_file(file: str | Path, name: str, folder: str | Path | None = None, *, a
         sys.path.insert(0 if as_script else len(sys.path), str(folder))
 
     path = Path(file).absolute()
-    spec = None if as_script else spec_from_file_location(name, path, loader=SourceFileLoader(name, str(path)))
+    loader: Any = SourceFileLoader(name, str(path))  # typeshed still demands the removed load_module
+    spec = None if as_script else spec_from_file_location(name, path, loader=loader)
     module = module_from_spec(spec) if spec else ModuleType(name)
     module.__file__ = str(path)
     module.__package__ = spec.parent if spec else name.rpartition(".")[0]

@@ -207,7 +207,8 @@ class Recorded:
         return bool(self._subject)
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(self._subject)
+        items: Iterator[Any] = iter(self._subject)
+        return items
 
     def __call__(self, *args: Any, **named: Any) -> Any:
         return self._dunder_call("__call__", *args, **named)

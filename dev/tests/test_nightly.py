@@ -112,5 +112,5 @@ def test_every_failure_has_a_replay_command(script, tmp_path, monkeypatch, capsy
 
 def test_the_gate_draws_no_seeds():
     gate = (ROOT / ".ci" / "run").read_text()
-    assert "for target in test test-long verify " in gate
+    assert "for target in test test-long verify;" in gate
     assert not any(source in gate for source in ("RANDOM", "shuf", "sha1sum"))

@@ -71,7 +71,7 @@ def total_s(times_s: Sequence[float | None]) -> float:
 
 def wall_time_s(cpu_times_s: Sequence[float]) -> float:
     """Return how long nodes need for this work if each uses one thread, and they share the available cores."""
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    cores = os.process_cpu_count() or 1
     return max([*cpu_times_s, sum(cpu_times_s) / cores])
 
 

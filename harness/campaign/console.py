@@ -59,7 +59,7 @@ def choose_seeds(seeds: str | None, minutes: float | None) -> tuple[range, float
 
 def usable_cores() -> int:
     """Return the number of cores on which this process may run."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return os.process_cpu_count() or 1
 
 
 def choose_runner(

@@ -205,7 +205,7 @@ class SystemParams(Params):
         return params.model_copy(update={"checker": self.checker.model_copy(update={"model": model})})
 
     def saved(self) -> dict[str, Any]:
-        fields = super().saved() | {"adapter": portable(self.adapter, self.workdir)}
+        fields: dict[str, Any] = super().saved() | {"adapter": portable(self.adapter, self.workdir)}
         fields["checker"]["model"] = portable(self.checker.model, self.workdir)
         return fields
 

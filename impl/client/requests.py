@@ -230,7 +230,7 @@ def _object_of(kind: Any) -> Any:
     if isinstance(kind, UnionType):  # an optional field
         return _object_of(get_args(kind)[0]) | None
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
-        fields = [
+        fields: list[Any] = [
             # A response may omit a field that has a default.
             (field.name, _object_of(field.type), *([] if field.required else [field.default]))
             for field in msgspec.structs.fields(kind)

@@ -289,7 +289,7 @@ def field_name(key: Any) -> str:
     return key if isinstance(key, str) else _whole_literal(as_integer(key))
 
 
-def class_key(value: Any) -> Hashable:
+def class_key(value: Any) -> Any:  # mypy takes a tuple that contains a class for unhashable
     """Return a hashable key that is equal only for values with equal types and contents at every depth."""
     kind = type(value)
     if kind in PLAIN:

@@ -255,4 +255,4 @@ def _shape(value: Any) -> Hashable:
         return dict, _shape(list(value.values()))
     if type(value) in (list, tuple):
         return frozenset(item for item in value if type(item) is bool)
-    return type(value), value is True
+    return type(value), value is True  # type: ignore[return-value]  # a class is hashable

@@ -246,7 +246,7 @@ def free_cores() -> int:
 
     Workers synchronize after each level of the search, so one that waits for a CPU core delays all others.
     """
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    cores = os.process_cpu_count() or 1
     try:
         busy = os.getloadavg()[0]
     except OSError, AttributeError:  # not available on Windows

@@ -134,7 +134,7 @@ def _explore(predicate: Callable[..., bool], budget_s: float) -> Exploration:
             "no path within the bounds was completed: the bounds may exclude everything, or the budget is too small"
         )
         return Exploration(UNKNOWN, 0, reason=reason)
-    status = root.child.get_result().verification_status if statistics["exhaustion"] else None
+    status = root.child.get_status() if statistics["exhaustion"] else None
     complete = status is VerificationStatus.CONFIRMED
     return Exploration(CONFIRMED if complete else NO_COUNTEREXAMPLE, followed)
 

@@ -187,7 +187,8 @@ def _replacements(constants: Constants, i: Id, leader: Server, history: History)
             continue
 
         learners = {*current.learners, j} - voters
-        yield Action("Reconfigure", i, tuple(tuple(sorted(part)) for part in (voters, learners, incarnations.items())))
+        configuration = tuple(sorted(voters)), tuple(sorted(learners)), tuple(sorted(incarnations.items()))
+        yield Action("Reconfigure", i, configuration)
 
 
 def _storage_candidates(constants: Constants, i: Id, server: Server) -> Iterator[Action]:

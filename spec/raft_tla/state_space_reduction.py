@@ -88,7 +88,8 @@ def group_steps(c: Constants, group: Group, parts: tuple[Any, ...]) -> Iterator[
             yield action, (NETWORK_ACTIONS[action.name](received(action), messages),)
         return
     i = group.parts[0] + 1
-    server, messages = parts if len(parts) == 2 else (*parts, ())
+    server = parts[0]
+    messages = parts[1] if len(parts) == 2 else ()
     candidates = local_candidates(c, i) if len(parts) == 1 else messaging_candidates(c, i, messages)
     for action in candidates:
         try:

@@ -176,7 +176,7 @@ def _key(command: Any) -> Hashable:
     if hasattr(command, "txn_id"):
         return _requested_type(command), command.txn_id
     subject = [getattr(command, name, None) for name in ("actor", "chat_id", "seq", "session_id", "number")]
-    return type(command), *subject
+    return type(command), *subject  # type: ignore[return-value]  # a class is hashable
 
 
 def _keys_of_requests(write: CommittedWrite) -> tuple[Hashable, Hashable]:

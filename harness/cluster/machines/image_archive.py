@@ -79,14 +79,17 @@ class TarReader:
         self.is_compressed = self._file is not file
         self._budget = budget
         self._last_read = b""
+        self._header_bytes_left: int | None = MAX_METADATA_BYTES  # None while content is read
         self.seek = self._file.seek
         self.seekable = self._file.seekable
         self.tell = self._file.tell
         self._tar = tarfile.TarFile(fileobj=cast("IO[bytes]", self))
 
     def read(self, size: int) -> bytes:
-        if not 0 <= size <= MAX_METADATA_BYTES:
-            raise tarfile.ReadError("a header is too large")
+        if self._header_bytes_left is not None:  # tarfile reads a large header in pieces
+            self._header_bytes_left -= size
+            if size < 0 or self._header_bytes_left < 0:
+                raise tarfile.ReadError("a header is too large")
         self._last_read = self._file.read(size)
         return self._last_read
 
@@ -98,8 +101,11 @@ class TarReader:
                 raise tarfile.ReadError("an entry has a negative size")
             self._budget.spend(size=max(member.size, self._tar.offset - end), entries=1)  # it may be sparse
             end = self._tar.offset
+            self._header_bytes_left = None
             yield member
+            self._header_bytes_left = MAX_METADATA_BYTES
 
+        self._header_bytes_left = None
         if any(self._last_read):  # tarfile takes a damaged header for the end
             raise tarfile.ReadError("a header is invalid")
         self.read(MAX_METADATA_BYTES)  # a compressed file has its checksum after the padding

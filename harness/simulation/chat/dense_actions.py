@@ -12,6 +12,7 @@ from contextlib import suppress
 from copy import copy
 from functools import partial
 from random import Random
+from typing import Any
 
 import httpx2
 import trio
@@ -185,7 +186,7 @@ async def _add_dead_node(injection: Injection, operator: Operator) -> None:
     with injection.supervisor.holding(machine):
         machine.kill()
         machine.format(joins=True)
-        request = _unchanged(operator) | {"expected_term": 0}
+        request: dict[str, Any] = _unchanged(operator) | {"expected_term": 0}
         address = {"peer": machine.config().reply_to, "url": machine.url}
         request["members"].append({"node_id": machine.node_id, "incarnation": str(machine.incarnation), **address})
         note_action(injection, f"adds node {machine.node_id} with a new disk, but does not start it")

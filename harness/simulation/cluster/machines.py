@@ -354,7 +354,7 @@ class SimulatedCluster:
         self.folder = folder
         self.seed = seed
         self.timing_seed = timing_seed
-        self.options = (tls_options(folder, CLUSTER_NAME, node_host) if tls else {}) | (options or {})
+        self.options: dict[str, Any] = (tls_options(folder, CLUSTER_NAME, node_host) if tls else {}) | (options or {})
         self.tls = client_context() if tls else None
         """The context for clients, if the nodes use TLS."""
         self.limits = limits

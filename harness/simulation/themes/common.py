@@ -32,7 +32,7 @@ SLOW_TIMING_OPTIONS: tuple[dict[str, Any], ...] = (
 
 TIMING_OPTIONS: tuple[dict[str, Any], ...] = ({}, {"heartbeat_ticks": 10, "lease_ms": 270}, *SLOW_TIMING_OPTIONS * 4)
 
-SLOW_RETRIES = {"retry_pause_s": 0.12}
+SLOW_RETRIES: dict[str, Any] = {"retry_pause_s": 0.12}
 """At the default pace, the retries of requests that wait for a leader are a sixth of a run's cost."""
 
 NO_RETRIES = {"retry_pause_s": 0.6, "request_timeout_s": 0.6}

@@ -9,12 +9,11 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from linearizability.tests.test_wheel import NEWER_STANDARD_MODULES
 from telegraft.harness.tests.installation import EXTRAS, REQUIRED, ROOT, distributions_for
 
 FOLDERS = ("spec", "impl", "model_checks", "linearizability", "harness", "dev", "src")
 
-NOT_LIBRARIES = {*sys.stdlib_module_names, *NEWER_STANDARD_MODULES, "linearizability", "telegraft", "conftest"}
+NOT_LIBRARIES = {*sys.stdlib_module_names, "linearizability", "telegraft", "conftest"}
 
 DISTRIBUTIONS = {
     "argon2": "argon2-cffi",

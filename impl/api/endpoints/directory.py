@@ -18,7 +18,7 @@ class DirectoryEndpoints(EndpointGroup):
         query = commands.ListOpenChats(actor, commands.Page(page.after, page.limit + 1))
         reply = await self._execute(query, commands.OpenChats, consistency)
         chats, cursor = cut(reply.items, page, lambda chat: chat.chat_id)
-        items = (schemas.OpenChat(**msgspec.structs.asdict(chat) | {"chat_id": str(chat.chat_id)}) for chat in chats)
+        items = (schemas.OpenChat(**dict(msgspec.structs.asdict(chat), chat_id=str(chat.chat_id))) for chat in chats)
         return schemas.OpenChatPage(items=tuple(items), as_of=reply.as_of, next=str(cursor) if cursor else None)
 
     @Operation("GET", "/v1/directory/users")

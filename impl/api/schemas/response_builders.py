@@ -201,11 +201,11 @@ def upload(command: commands.BeginUpload, reply: commands.UploadBegun) -> Upload
 
 
 def sent_upload(file: Upload, reply: commands.Posted) -> SentUpload:
-    return SentUpload(**dict(file) | {"as_of": reply.as_of}, seq=reply.seq, message_id=str(reply.message_id))
+    return SentUpload(**dict(file, as_of=reply.as_of), seq=reply.seq, message_id=str(reply.message_id))
 
 
 def stored_file(file: commands.StoredFile) -> StoredFile:
-    ids = {"file_id": str(file.file_id), "chat_id": str(file.chat_id), "author": str(file.author)}
+    ids: dict[str, Any] = {"file_id": str(file.file_id), "chat_id": str(file.chat_id), "author": str(file.author)}
     return StoredFile(**msgspec.structs.asdict(file) | ids, created_at=sent_at(file.file_id, file.id_ahead_ms))
 
 
@@ -214,7 +214,7 @@ def reaction_entry(entry: commands.ReactionEntry) -> ReactionEntry:
 
 
 def user_item(user: commands.User) -> UserItem:
-    return UserItem(**msgspec.structs.asdict(user) | {"user_id": str(user.user_id)})
+    return UserItem(**dict(msgspec.structs.asdict(user), user_id=str(user.user_id)))
 
 
 @_cached
@@ -386,11 +386,11 @@ def _second(unix_s: int) -> str:
 def status(node: NodeStatus) -> Status:
     fields = msgspec.structs.asdict(node) | {"comparison": msgspec.to_builtins(node.comparison)}
     fields["safety_copies"] = msgspec.to_builtins(node.safety_copies)
-    return Status(**fields | {"incarnation": str(node.incarnation), "epoch": str(node.epoch)})
+    return Status(**dict(fields, incarnation=str(node.incarnation), epoch=str(node.epoch)))
 
 
 def cluster(view: ClusterView) -> Cluster:
-    return Cluster(**msgspec.structs.asdict(view) | {"members": tuple(map(_member, view.members))})
+    return Cluster(**dict(msgspec.structs.asdict(view), members=tuple(map(_member, view.members))))
 
 
 def cluster_health(view: ClusterView) -> ClusterHealth:
@@ -400,7 +400,7 @@ def cluster_health(view: ClusterView) -> ClusterHealth:
 
 
 def _member(member: MemberView) -> MemberState:
-    fields = msgspec.structs.asdict(member) | {"incarnation": str(member.incarnation)}
+    fields: dict[str, Any] = msgspec.structs.asdict(member) | {"incarnation": str(member.incarnation)}
     health = msgspec.to_builtins(fields.pop("health")) | {"state": member.health.public_state}
     del health["is_out_of_service"]  # the state shows it
     return MemberState(**fields, **health)

@@ -14,7 +14,7 @@ it, such as renewing a long poll, is no reason to pace.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import trio
 from msgspec.structs import replace
@@ -69,14 +69,11 @@ class ChunkWrites:
     async def write_chunk(self, chunk: Write, deadline: float) -> Reply:
         """On the leader, make one attempt to commit a chunk."""
         _, request = in_session(chunk)
-        reply: Reply
         if not isinstance(request, PutChunk):
             with self._window.timing_round_trip():
-                reply = await self._node.writes.write(chunk, deadline)
-            return reply
+                return cast("Reply", await self._node.writes.write(chunk, deadline))
 
         timeout_s = max(min(deadline - trio.current_time(), self._limits.max_wait_s), 0)
         slot = await self._window.enter(len(request.data), timeout_s)
         with self._window.holding(slot):
-            reply = await self._node.writes.write(chunk, deadline)
-        return reply
+            return cast("Reply", await self._node.writes.write(chunk, deadline))

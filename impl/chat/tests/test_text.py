@@ -143,11 +143,11 @@ def test_a_password_matches_in_any_form(password, chosen, typed):
 
 @pytest.mark.long
 def test_unicode_table_matches_its_definition():
-    """Exactly on Unicode 14.0; a later version has more."""
+    """The table is that of Unicode 14.0, and Python's later version has more characters."""
     characters = every_character()
     listed = set(re.findall(f"[{WORD_CHARACTERS}]", "".join(characters)))
     described = {c for c in characters if unicodedata.category(c)[0] in "LNM" or unicodedata.normalize("NFKD", c) != c}
-    assert listed == described if unicodedata.unidata_version == "14.0.0" else listed < described
+    assert listed < described
     decomposed = unicodedata.normalize("NFD", " ".join(sorted(listed)))
     assert rules.normalize("NFC", decomposed) == unicodedata.normalize("NFC", decomposed)
 

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
-from itertools import filterfalse, islice
+from dataclasses import fields, is_dataclass, replace
+from itertools import batched, chain, filterfalse, islice
+from operator import ne
 from typing import Any
 
 from telegraft.model_checks.explorer.audit.asymmetry import ADVICE, SymmetryCheck
@@ -59,6 +60,29 @@ REPLAYS = 10
 SAMPLED_IMAGES = 50_000
 SAMPLED_LEVELS = 50
 SAMPLES_PER_LEVEL = 16
+
+HASHED_AT_ONCE = 1024
+HASHED_DEPTH = 8
+"""A limit, because the fields of a class with its own ``__hash__`` may form a cycle."""
+
+
+def _has_stale_tuple(values: Sequence[Any]) -> bool:
+    """Return whether a tuple in the values hashes unlike its copy. A tuple keeps its first hash, which hides a change.
+
+    All stored states pass through here, so each depth is handled by built-in functions.
+    """
+    for _ in range(HASHED_DEPTH):
+        tuples = list(filter(tuple.__instancecheck__, values))
+        if any(map(ne, map(tuple.__hash__, tuples), map(hash, map(tuple, map(tuple.__iter__, tuples))))):
+            return True
+
+        parts = list(chain.from_iterable(map(tuple.__iter__, tuples)))
+        for kind in filter(is_dataclass, set(map(type, values))):
+            if kind.__hash__ is not object.__hash__:
+                names = [field.name for field in fields(kind) if (field.compare if field.hash is None else field.hash)]
+                parts += (getattr(value, name) for value in values if type(value) is kind for name in names)
+        values = parts
+    return False
 
 
 class AuditedSearch:
@@ -180,7 +204,9 @@ class AuditedSearch:
         if not isinstance(search, BreadthFirst) or not isinstance(search.system, DirectSystem):
             return
         with suppress(*MODEL_ERRORS):
-            changed = filterfalse(search.seen.__contains__, search.seen)
+            changed = list(filterfalse(search.seen.__contains__, search.seen))
+            for keys in filter(_has_stale_tuple, batched(search.seen, HASHED_AT_ONCE, strict=False)):
+                changed += (key for key in keys if _has_stale_tuple([key]))
             if text := min(map(snapshot, map(search.system.decode, changed)), default=""):
                 self.audit.note("erratic", Mistake(f"a step {IN_PLACE}", (f"after: {text}",), is_erratic=True))
 

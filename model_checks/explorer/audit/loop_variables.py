@@ -77,7 +77,7 @@ def late_binding(properties: Iterable[Property]) -> Mistake | None:
 
 def _same_predicates(properties: list[Property]) -> Mistake | None:
     """A predicate that was defined before a loop may read its variable too. Other predicates may have two names."""
-    names: dict[Hashable, str] = {}
+    names: dict[tuple[object, ...], str] = {}
     for each in properties:
         twin = names.setdefault((type(each), *map(_signature, each[2:])), each.name)
         if twin == each.name:

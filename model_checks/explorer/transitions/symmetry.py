@@ -91,9 +91,9 @@ class Orbits:
         self._plain.append(len({where for where, _ in images}) == len(images))
 
     def _permute(self, permutation: Any, position: int, bits: int) -> int:
-        where: int
         where, image = self._spec.permute_part(self._constants, permutation, position, self._parts[position][bits])
-        return self._ids[where][image] << where * self._width
+        permuted: int = self._ids[where][image] << where * self._width
+        return permuted
 
     def _classify_positions(self, key: int) -> None:
         """Find, from a sample state, which components keep their position and where permutations move the others."""

@@ -16,8 +16,9 @@ from telegraft.harness.cluster.machines.tests.local_images import FOLDER, link, 
 from telegraft.harness.cluster.tracer.crash_points import CrashPoint
 from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
+from telegraft.impl.client.tests.forking import FORK_WARNING
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.filterwarnings(FORK_WARNING)]  # the other threads are pytest's
 
 REFUSED = 77
 VOLUME = "/var/lib/telegraft-test"

@@ -13,7 +13,10 @@ from telegraft.harness.cluster.network import packets
 from telegraft.harness.cluster.network.forwarder import Forwarder
 from telegraft.harness.cluster.network.links import CLIENTS, Links, dedicated_routes
 from telegraft.harness.cluster.network.proxy import Direction
+from telegraft.impl.client.tests.forking import FORK_WARNING
 from telegraft.impl.runtime import event_loop
+
+pytestmark = pytest.mark.filterwarnings(FORK_WARNING)  # the other threads are pytest's
 
 NODES = (1, 2, 3)
 PORTS = {"client": 2379, "peer": 2380}

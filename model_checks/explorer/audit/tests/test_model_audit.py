@@ -258,6 +258,22 @@ def properties(c):
     assert (result.verdict, result.violated, len(result.warnings)) == ("invalid", "low", 1)
 
 
+@pytest.mark.parametrize("wrapped", ["({},)", "Holder(({},))"])
+def test_change_in_place_shows_inside_a_tuple_that_keeps_its_hash(wrapped):
+    text = f"""
+import dataclasses
+class Items(list):
+    def __hash__(self): return hash(tuple(self))
+@dataclasses.dataclass(frozen=True)
+class Holder:
+    inner: tuple
+def items(s): return getattr(s[1], "inner", s[1])[0]
+def initial(c): yield 0, {wrapped.format("Items()")}
+def step(c, s, a): items(s).extend([1] * (s[0] == FAR - 1)); return s[0] + 1, {wrapped.format("Items(items(s))")}
+"""
+    assert check(LONG + text).verdict == "unknown"
+
+
 def test_change_in_place_shows_in_any_stored_state():
     text = """
 class Items(list):
