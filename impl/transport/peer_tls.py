@@ -13,7 +13,6 @@ from __future__ import annotations
 import math
 import re
 import ssl
-from contextlib import suppress
 from functools import partial
 
 import trio
@@ -82,8 +81,10 @@ class PeerSecurity:
         if not self._allow_plain:
             return await self._dial_securely(peer, host, port)
         if trio.current_time() >= self._plaintext_until.get(peer, -math.inf):
-            with suppress(trio.BrokenResourceError):
+            try:
                 return await self._dial_securely(peer, host, port)
+            except trio.BrokenResourceError:  # ``suppress`` would put a cancelled dial's group into a cycle
+                pass
         return await dial(peer, host, port, security=None)
 
     async def _dial_securely(self, peer: NodeId, host: str, port: int) -> DirectStream:

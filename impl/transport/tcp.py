@@ -400,8 +400,11 @@ class _Link:
         for address in await self._addresses():
             if not self._may_dial(self._peer, address):
                 continue
-            with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(timeout_s):
-                return await dial(self._peer, address, self._port, self._security)
+            try:
+                with trio.move_on_after(timeout_s):
+                    return await dial(self._peer, address, self._port, self._security)
+            except OSError, trio.BrokenResourceError:  # ``suppress`` would put a cancelled dial's group into a cycle
+                continue
         return None
 
     async def _addresses(self) -> list[str]:

@@ -16,6 +16,7 @@ from telegraft.harness.faults.schedule import draw_schedule
 from telegraft.harness.params.shape import Shape
 from telegraft.harness.run.options import schedule_command
 from telegraft.harness.saved_runs.run_folder import create, load_params
+from telegraft.harness.saved_runs.tests.saved_results import saved_result
 from telegraft.harness.systems.adapters.etcd import Etcd
 from telegraft.harness.systems.tests.table_system import VALID, Table
 from telegraft.harness.verdict.decide import Findings, sanity_rows, success_row
@@ -215,7 +216,7 @@ def test_heavy_seeds_after_a_light_one_get_fewer_jobs_and_more_time(tmp_path):
     light = RunPlan(ChatParams(seed=1), tmp_path)
     heavy = RunPlan(ChatParams(seed=2, rate_per_client=200, shape=Shape(key_updates=2)), tmp_path)
     pace = Pace(2, adapts=True)
-    pace.add(light, RunOutcome(tmp_path, {}, elapsed_s=30 + OVERHEAD_S, cpu_s=4))
+    pace.add(light, RunOutcome(tmp_path, saved_result(verdict="valid"), elapsed_s=30 + OVERHEAD_S, cpu_s=4))
     assert pace.jobs() == 8
     list(pace.watch([heavy, heavy]))
     assert pace.jobs() == 2
