@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import msgspec
 
 from telegraft.impl.api import schemas
@@ -18,7 +20,8 @@ class DirectoryEndpoints(EndpointGroup):
         query = commands.ListOpenChats(actor, commands.Page(page.after, page.limit + 1))
         reply = await self._execute(query, commands.OpenChats, consistency)
         chats, cursor = cut(reply.items, page, lambda chat: chat.chat_id)
-        items = (schemas.OpenChat(**dict(msgspec.structs.asdict(chat), chat_id=str(chat.chat_id))) for chat in chats)
+        rows: list[dict[str, Any]] = [msgspec.structs.asdict(chat) | {"chat_id": str(chat.chat_id)} for chat in chats]
+        items = (schemas.OpenChat(**row) for row in rows)
         return schemas.OpenChatPage(items=tuple(items), as_of=reply.as_of, next=str(cursor) if cursor else None)
 
     @Operation("GET", "/v1/directory/users")

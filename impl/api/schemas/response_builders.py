@@ -201,7 +201,8 @@ def upload(command: commands.BeginUpload, reply: commands.UploadBegun) -> Upload
 
 
 def sent_upload(file: Upload, reply: commands.Posted) -> SentUpload:
-    return SentUpload(**dict(file, as_of=reply.as_of), seq=reply.seq, message_id=str(reply.message_id))
+    fields: dict[str, Any] = dict(file) | {"as_of": reply.as_of}
+    return SentUpload(**fields, seq=reply.seq, message_id=str(reply.message_id))
 
 
 def stored_file(file: commands.StoredFile) -> StoredFile:
@@ -214,7 +215,8 @@ def reaction_entry(entry: commands.ReactionEntry) -> ReactionEntry:
 
 
 def user_item(user: commands.User) -> UserItem:
-    return UserItem(**dict(msgspec.structs.asdict(user), user_id=str(user.user_id)))
+    fields: dict[str, Any] = msgspec.structs.asdict(user) | {"user_id": str(user.user_id)}
+    return UserItem(**fields)
 
 
 @_cached
@@ -384,13 +386,15 @@ def _second(unix_s: int) -> str:
 
 
 def status(node: NodeStatus) -> Status:
-    fields = msgspec.structs.asdict(node) | {"comparison": msgspec.to_builtins(node.comparison)}
+    fields: dict[str, Any] = msgspec.structs.asdict(node) | {"comparison": msgspec.to_builtins(node.comparison)}
     fields["safety_copies"] = msgspec.to_builtins(node.safety_copies)
-    return Status(**dict(fields, incarnation=str(node.incarnation), epoch=str(node.epoch)))
+    fields |= {"incarnation": str(node.incarnation), "epoch": str(node.epoch)}
+    return Status(**fields)
 
 
 def cluster(view: ClusterView) -> Cluster:
-    return Cluster(**dict(msgspec.structs.asdict(view), members=tuple(map(_member, view.members))))
+    fields: dict[str, Any] = msgspec.structs.asdict(view) | {"members": tuple(map(_member, view.members))}
+    return Cluster(**fields)
 
 
 def cluster_health(view: ClusterView) -> ClusterHealth:
