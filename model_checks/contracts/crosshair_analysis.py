@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import inspect
 import sys
-from collections import Counter
 from collections.abc import Callable
 from inspect import BoundArguments
 
@@ -92,29 +91,28 @@ def _explore(predicate: Callable[..., bool], budget_s: float) -> Exploration:
         answer: bool | None,
         error: BaseException | None,
         stack: object,
-    ) -> bool:
-        """Record a finished path, and return True to stop at the first failure."""
+    ) -> bool | None:
+        """Record a finished path. Return True for a failure, and None to go on."""
         nonlocal followed, failing
         if error is None and answer is not False:
             followed += answer is True
-            return False
+            return None
         followed += 1
         space.detach_path()
         with NoTracing():  # type: ignore[no-untyped-call]
             failing = dict(deep_realize(before).arguments)
         return True
 
-    statistics: Counter[str] = Counter()
     options = DEFAULT_OPTIONS.overlay(
         AnalysisOptionSet(
             analysis_kind=[AnalysisKind.PEP316],
             per_condition_timeout=budget_s,
             per_path_timeout=min(PATH_BUDGET_S, budget_s),
-            stats=statistics,
         )
     )
     root = RootNode()
-    explore_paths(path, conditions.sig, options, root, on_path_end)
+    paths = explore_paths(path, conditions.sig, options, root, on_path_end)
+    next(iter(paths), None)  # up to the first failure
 
     if failing is not None:
         holds, answer = _call_concretely(predicate, failing)
@@ -134,7 +132,7 @@ def _explore(predicate: Callable[..., bool], budget_s: float) -> Exploration:
             "no path within the bounds was completed: the bounds may exclude everything, or the budget is too small"
         )
         return Exploration(UNKNOWN, 0, reason=reason)
-    status = root.child.get_status() if statistics["exhaustion"] else None
+    status = root.child.get_status() if paths.exhausted else None
     complete = status is VerificationStatus.CONFIRMED
     return Exploration(CONFIRMED if complete else NO_COUNTEREXAMPLE, followed)
 

@@ -126,14 +126,18 @@ class BlockingHttp:
 
     async def send(self, request: HttpRequest) -> HttpResponse:
         idle = self._idle.setdefault(request.url, deque())
-        connection = _take_usable(idle) or self._connect(request)
-        try:
-            if self._is_closed:  # by another thread, which may have missed this connection
-                raise httpx2.ConnectError("the client was closed")
-            response = connection.exchange(request, idle)
-        except BaseException:
-            connection.close()
-            raise
+        response = None
+        while response is None:
+            connection = _take_usable(idle) or self._connect(request)
+            try:
+                if self._is_closed:  # by another thread, which may have missed this connection
+                    raise httpx2.ConnectError("the client was closed")
+                response = connection.exchange(request, idle)
+            except httpcore2.ConnectionNotAvailable:  # the node has closed an idle connection; nothing was sent
+                connection.close()
+            except BaseException:
+                connection.close()
+                raise
 
         if response.stream is None:
             connection.release(idle)

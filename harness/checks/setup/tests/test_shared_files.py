@@ -45,7 +45,7 @@ with socket.socket(socket.AF_UNIX) as harness:
         {step}
 """
 
-SQLITE = "db = sqlite3.connect(path, 60, isolation_level=None); db.execute('CREATE TABLE IF NOT EXISTS t (v)')"
+SQLITE = "db = sqlite3.connect(path, timeout=60, isolation_level=None); db.execute('CREATE TABLE IF NOT EXISTS t (v)')"
 MAPPED = "file = open(path, 'a+b'); file.truncate(64); memory = mmap.mmap(file.fileno(), 64); file.close()"
 HELD = "file = open(path, 'a+', 1)"
 
