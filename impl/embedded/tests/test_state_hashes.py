@@ -29,6 +29,7 @@ from telegraft.impl.embedded.tests.test_replica import apply, command, replica_o
 from telegraft.impl.embedded.values import fingerprint, short_hash
 from telegraft.impl.node.state_machine import SnapshotAbandoned
 from telegraft.impl.raft.messages import CONFIGURATION, Configuration, Entry
+from telegraft.impl.tests.cleanup import closed_after_test
 
 ITEMS = ["tea", "marmalade"]
 CLOCK = count(1)
@@ -66,7 +67,7 @@ class Untidy:
         self.cache = {}
         self.groups = set()
         self.lengths = {}
-        self.database = sqlite3.connect(":memory:", check_same_thread=False)
+        self.database = closed_after_test(sqlite3.connect(":memory:", check_same_thread=False))
         self.database.execute("CREATE TABLE items (item)")
 
     def apply(self, item):

@@ -10,6 +10,7 @@ from structlog.testing import capture_logs
 
 from telegraft.harness.simulation.runtime.network import LinkConditions, Network, Socket
 from telegraft.harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, VirtualClock, run_deterministically
+from telegraft.harness.simulation.runtime.socket_options import TCP_NOTSENT_LOWAT
 from telegraft.impl.runtime.sockets.direct_socket import direct_socket
 
 PROMPT_S = 0.08
@@ -99,6 +100,7 @@ class Wire:
         self.tls = tls.wrap_bio(self._incoming, self._outgoing, not name, name or None) if tls else None
         with suppress(OSError):  # it may have been reset already
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, 0)  # a whole send buffer, in any build of Python
         self._advance_tls()
         hosts.nursery.start_soon(self._read)
 

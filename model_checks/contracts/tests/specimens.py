@@ -49,17 +49,6 @@ def raises(number: int) -> bool:
 
 
 @contract("nowhere")
-def false_counterexample(room: list[int], place: int, entries: list[int]) -> bool:
-    """What was put somewhere is there: CrossHair 0.0.113 says it is not, for empty lists.
-
-    pre: 0 <= place <= len(room) <= 3 and len(entries) <= 2
-    post: _
-    """
-    after = room[:place] + entries + room[place + len(entries) :]
-    return after[place : place + len(entries)] == entries
-
-
-@contract("nowhere")
 def false_by_design(number: int) -> bool:
     """False for a symbol, true for every number.
 

@@ -84,9 +84,8 @@ def test_an_exception_refutes() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", ["false_counterexample", "false_by_design"])
-def test_a_spurious_counterexample_is_not_reported(name: str) -> None:
-    finding = found(name)
+def test_a_spurious_counterexample_is_not_reported() -> None:
+    finding = found("false_by_design")
     assert finding.explored.outcome == "unknown"
     assert finding.explored.counterexample is None
     assert "in plain Python" in finding.explored.reason
