@@ -47,7 +47,7 @@ def blocks() -> Iterator[str]:
     for heading, variables in (("a node", NODE_VARIABLES), ("a request", OPERATION_VARIABLES)):
         yield f"## Variables of {heading}"
         yield table(("variable", "value"), [(f"`${name}`", from_docstring(text)) for name, text in variables.items()])
-    yield "## Variables of `client`, `load` and `check`"
+    yield "## Variables of other commands"
     yield table(("variable", "for", "value"), map(_command_variable, COMMAND_VARIABLES))
 
 

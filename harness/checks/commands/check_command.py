@@ -349,9 +349,11 @@ async def why_not_recovered(check: ServiceCheck, excused: Collection[int] = ()) 
         return "updates were still arriving"
 
     sites = {number: site for number, site in check.cluster.sites.items() if number not in excused}
-    with check.run.machine.move_on_after(check.system.patience_s), suppress(NotDone):
-        await check.system.is_healthy(sites)
-        return ""
+    with check.run.machine.move_on_after(check.system.patience_s):
+        for _ in range(len(sites) + 1):  # the connection or the login of each node may have expired during the wait
+            with suppress(NotDone):
+                await check.system.is_healthy(sites)
+                return ""
     return "the nodes were no longer healthy"
 
 

@@ -166,6 +166,12 @@ async def test_difference_proves_nothing_on_a_member_that_is_down_or_unhealthy(p
     assert await compared(check, third("5")) == UNDECIDED
 
 
+async def test_connections_that_have_expired_in_the_wait_excuse_no_difference(prepared, autojump_clock):
+    check = await prepared()
+    check.system.is_healthy.side_effect = [NotDone(), NotDone(), NotDone(), True]
+    assert await compared(check, third("5")) == "invalid"
+
+
 @pytest.mark.parametrize(("second", "expected"), [("100", "valid"), ("101", "invalid")])
 async def test_excused_member_is_left_out_and_named(prepared, autojump_clock, second, expected):
     check = await prepared()
