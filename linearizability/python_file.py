@@ -23,6 +23,8 @@ def run_file(file: str | Path, name: str, folder: str | Path | None = None, *, a
     loader: Any = SourceFileLoader(name, str(path))  # typeshed still demands the removed load_module
     spec = None if as_script else spec_from_file_location(name, path, loader=loader)
     module = module_from_spec(spec) if spec else ModuleType(name)
+    if spec is None:
+        del module.__spec__  # with None, every traceback through the module would cause a warning
     module.__file__ = str(path)
     module.__package__ = spec.parent if spec else name.rpartition(".")[0]
     sys.modules[name] = module  # dataclasses and pickle look classes up there

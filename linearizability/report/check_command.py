@@ -78,8 +78,9 @@ def _class_reference(cls: type) -> str:
     module = sys.modules.get(cls.__module__)
     if module is None or getattr(module, cls.__name__, None) is not cls:
         return ""
-    if module.__spec__ is not None and module.__spec__.parent:  # as a file, it would lose its relative imports
-        return f"{module.__spec__.name}:{cls.__name__}"
+    spec = getattr(module, "__spec__", None)
+    if spec is not None and spec.parent:  # as a file, it would lose its relative imports
+        return f"{spec.name}:{cls.__name__}"
 
     file = Path(getattr(module, "__file__", None) or "")
     if file.is_relative_to(Path.cwd()):  # a relative path also works in another checkout
