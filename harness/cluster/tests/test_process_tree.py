@@ -12,11 +12,13 @@ import pytest
 import trio
 
 from telegraft.harness.cluster.fault_interface import NodeFailed
+from telegraft.harness.cluster.network.socket_owners import SYS_PIDFD_OPEN, _system_call
 from telegraft.harness.cluster.node import SupervisedNode
 
 pytestmark = pytest.mark.long
 
 PATIENCE_S = 30
+SYS_PIDFD_SEND_SIGNAL = 424
 
 SERVER = """sh -c 'trap "" HUP TERM; echo $$; exec sleep 100'"""
 OTHER_USER = "setpriv --reuid=65534" if os.geteuid() == 0 else ""
@@ -25,6 +27,7 @@ SCRIPT = f"{' '.join(LAUNCHES)} wait"
 
 HARNESS = """
 import pathlib, sys, trio
+from telegraft.harness.cluster.network.socket_owners import SYS_PIDFD_OPEN, _system_call
 from telegraft.harness.cluster.node import SupervisedNode
 node = SupervisedNode(1, pathlib.Path(sys.argv[1]), lambda: [["sh", "-c", sys.argv[2]]])
 trio.run(node.start)
@@ -108,7 +111,7 @@ def test_no_server_outlives_a_harness_whose_process_group_is_killed(is_paused, t
     command = [sys.executable, "-P", "-c", HARNESS, tmp_path / "log", SCRIPT]
     with subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0, process_group=0) as harness:
         servers = trio.run(servers_in, tmp_path / "log")
-        handles = [os.pidfd_open(server) for server in servers]
+        handles = [_system_call(SYS_PIDFD_OPEN, server, 0) for server in servers]
         try:
             if is_paused:
                 harness.stdin.write(b"\n")
@@ -118,7 +121,7 @@ def test_no_server_outlives_a_harness_whose_process_group_is_killed(is_paused, t
         finally:
             for handle in handles:
                 with suppress(ProcessLookupError):
-                    signal.pidfd_send_signal(handle, signal.SIGKILL)
+                    _system_call(SYS_PIDFD_SEND_SIGNAL, handle, signal.SIGKILL, 0, 0)
                 os.close(handle)
 
 
@@ -156,6 +159,7 @@ async def test_error_says_if_the_command_has_daemonized(tmp_path, script, is_exp
 
 CARELESS_CALLER = """
 import pathlib, signal, sys, trio
+from telegraft.harness.cluster.network.socket_owners import SYS_PIDFD_OPEN, _system_call
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk

@@ -18,7 +18,7 @@ from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
 from telegraft.impl.client.tests.forking import FORK_WARNING
 
-pytestmark = [pytest.mark.long, pytest.mark.filterwarnings(FORK_WARNING)]  # the other threads are pytest's
+pytestmark = pytest.mark.long
 
 REFUSED = 77
 VOLUME = "/var/lib/telegraft-test"
@@ -28,6 +28,7 @@ SYNCS = f"echo 1 > {VOLUME}/own; sync {VOLUME}/own {VOLUME}"
 def as_ordinary_user(test):
     """Run a test in a child process that has entered a user namespace, as the harness does."""
 
+    @pytest.mark.filterwarnings(FORK_WARNING)  # the other threads are pytest's
     @functools.wraps(test)
     def run(**arguments):
         if not (child := os.fork()):

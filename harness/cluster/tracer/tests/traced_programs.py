@@ -31,6 +31,10 @@ def put(name, data, flags=0):
     os.write(file, data)
     return file
 
+def write_synced(file, data, offset):  # some builds of Python lack os.RWF_DSYNC, which is 2
+    vector = struct.pack("PN", ctypes.cast(data, ctypes.c_void_p).value, len(data))
+    assert raw("pwritev2", file, vector, 1, offset, 0, 2) == len(data)
+
 def sync_directory(path="."):
     os.fsync(os.open(path, os.O_RDONLY))
 

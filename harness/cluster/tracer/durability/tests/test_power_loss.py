@@ -70,7 +70,8 @@ IOVEC = "d = ctypes.create_string_buffer(b'data'); v = struct.pack('PN', ctypes.
         "os.write(socket.recv_fds(b, 1, 1)[1][0], b'data')",
         "os.pwrite(put('f', b'da', os.O_DSYNC | os.O_APPEND), b'ta', 10**6)",
         "os.sendfile(put('f', b'', os.O_DSYNC), put('../g', b'data'), 0, 4)",
-        "os.copy_file_range(put('../g', b'data'), put('f', b'', os.O_DSYNC), 4, 0, 0)",
+        "g = put('../g', b'data'); n = ctypes.c_long; "
+        "raw('copy_file_range', g, ctypes.byref(n(0)), put('f', b'', os.O_DSYNC), ctypes.byref(n(0)), 4, 0)",
         "r, w = os.pipe(); os.write(w, b'data'); os.splice(r, put('f', b'', os.O_DSYNC), 4)",
         "f = os.open('.', os.O_TMPFILE | os.O_RDWR | os.O_DSYNC); os.write(f, b'data'); "
         "raw('linkat', -100, b'/proc/self/fd/%d' % f, -100, b'f', 0x400); sync_directory()",
@@ -223,7 +224,7 @@ def test_a_random_part_has_whole_pages_and_no_gap_in_appended_data():
     [
         "os.pwrite(os.open('f', os.O_WRONLY | os.O_DSYNC), b'n', PAGE + 7)",  # as LMDB writes its meta page
         "g = os.open('f', os.O_WRONLY | os.O_SYNC); os.lseek(g, PAGE, 0); os.write(g, b'n' * PAGE)",
-        "os.pwritev(f, [b'n'], PAGE, os.RWF_DSYNC)",
+        "write_synced(f, b'n', PAGE)",
         "mmap.mmap(f, 0).flush(PAGE, 10)",
         "mmap.mmap(f, PAGE, offset=PAGE).flush()",
     ],
@@ -236,7 +237,7 @@ def test_a_sync_of_a_part_keeps_only_its_pages(sync, machine, home):
 
 def test_a_sync_of_a_part_keeps_an_earlier_truncation(machine, home):
     (home / "f").write_bytes(b"o" * 3 * PAGE_BYTES)
-    machine.lose("f = put('f', b'', os.O_TRUNC); os.ftruncate(f, 3 * PAGE); os.pwritev(f, [b'n'], 0, os.RWF_DSYNC)")
+    machine.lose("f = put('f', b'', os.O_TRUNC); os.ftruncate(f, 3 * PAGE); write_synced(f, b'n', 0)")
     assert machine.files() == {"f": b"n".ljust(3 * PAGE_BYTES, b"\0")}
 
 
