@@ -66,6 +66,16 @@ class Machine(ClusterMachine):
             self.world.tick(node, ELECTION_TICKS)
         self.world.settle()
 
+    @rule(index=SMALL)
+    def stand(self, index):
+        """Exchange only pre-votes, so that a candidate ticks before a vote arrives."""
+        node, other = 1 + index % 3, 1 + (index + 1) % 3
+        if self.world.members[node].up and self.world.members[other].up:
+            self.world.tick(node, 2 * ELECTION_TICKS)
+            self.world.deliver_all(node, other)
+            self.world.deliver_all(other, node)
+            self.world.tick(node)
+
     @precondition(ClusterMachine.any_up)
     @rule(index=SMALL, ticks=st.integers(1, 30))
     def wait(self, index, ticks):

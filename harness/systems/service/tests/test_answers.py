@@ -189,7 +189,7 @@ async def test_late_answer_beyond_the_limits_is_noted_although_no_call_gets_it(t
         await service.expect("read", line(type="ok", value=8), 8)
         service.nodes[1].answer = time_out
         assert await service.ending("read") == FAILED
-        await service.nodes[1].add(b"[" * 5000 + b"\n")
+        await service.nodes[1].add(b"[" * 1_000_000 + b"\n")  # more levels than the stack holds
         mock_clock.rate = 1  # the client pauses before it connects again
         await service.expect("read", line(type="ok", value=9), 9)
         assert service.system._reply_refusal == TOO_DEEP
