@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
-from weakref import WeakKeyDictionary, WeakSet
+from weakref import WeakKeyDictionary, WeakSet, finalize
 
 import msgspec
 
@@ -113,7 +113,11 @@ class _SpeculativeStateMachine:
 
     def __init__(self, core: Core) -> None:
         self._core = core
+        self._open()
+
+    def _open(self) -> None:
         self._machine = ChatStateMachine.open(":memory:")
+        finalize(self, self._machine.close)
 
     def catch_up(self) -> tuple[Sequence[Entry], Sequence[EntryReply]]:
         """Apply new log entries and return (entries, responses); both are empty if a needed entry was compacted."""
@@ -123,7 +127,7 @@ class _SpeculativeStateMachine:
             return (), ()
         if log.term_at(machine.applied_index) != machine.applied_term:  # what it had applied was replaced
             machine.close()
-            self._machine = ChatStateMachine.open(":memory:")
+            self._open()
             return self.catch_up()
         entries = log.slice(machine.applied_index + 1, log.last_index)
         return entries, machine.apply(entries)
