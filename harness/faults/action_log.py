@@ -25,6 +25,8 @@ class ActionLog:
     failures: dict[str, str] = field(default_factory=dict)
     """The last error of each action's commands."""
     removals: list[Removal] = field(default_factory=list)
+    changed_files: set[str] = field(default_factory=set)
+    """The actions whose ``while_down`` has changed any file of a member."""
     unsettled: set[int] = field(default_factory=set)
     """The members that have not caught up since an action removed their files, or broke off. They may refuse to run."""
     obstacle: str = ""

@@ -127,6 +127,13 @@ class DigestUnchanged(Suspicion, code="digest-unchanged"):
     template = "`digest` printed the same before and after the workload, so it does not cover what the clients wrote"
 
 
+class ActionChangedNothing(Suspicion, code="action-changed-nothing"):
+    """The ``while_down`` of this ``action`` changed no file of its members. That is normal for a backup."""
+
+    template = "`while_down` of {action} changed no file of its member; if it should, check its paths"
+    action: str
+
+
 class RunNotShortened(Suspicion, code="run-not-shortened"):
     """``--fail-fast`` could not watch for a violation, for example because the model is an eventual one."""
 

@@ -203,6 +203,9 @@ class CampaignRun:
             faults = f"under {', '.join(families)}" if families else "without any fault"
             summary.decide(summary.verdict, prefixed(f"{faults}: ", reason))
         summary.families = survey.rows(has_ended_early=not self._has_used_time)
+        untried = sum(row.result == "not-tried" for row in summary.families)
+        if summary.verdict is Verdict.VALID and untried:
+            summary.reason += f"; {plural(untried, 'family was', 'families were')} not tried"
 
     def _describe_single_search(self, params: Params) -> None:
         campaign = self.campaign
@@ -237,9 +240,9 @@ class CampaignRun:
         else:
             scope.not_tried = faults_left_out(summary.faults_by_kind, summary.faults_not_tried)
         if summary.families:
-            listed = {row.family for row in summary.families}
-            left_out = [name for name in summary.faults_not_tried if name not in listed]
-            scope.not_tried = [f"{', '.join(left_out)}, which a correct system need not survive"] if left_out else []
+            tried = {row.family: row.tried for row in summary.families if row.tried}
+            untried = [row.family for row in summary.families if row.result == "not-tried"]
+            scope.not_tried = faults_left_out(tried, [*dict.fromkeys([*untried, *summary.faults_not_tried])])
         lines = [f"warning: {text}" for text in warnings]
         lines += [self._doubled.sentence(command)] if self._doubled else []
         lines += [scope.line(), f"Next: {self._next_step(command)}."]

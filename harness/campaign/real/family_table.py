@@ -45,5 +45,5 @@ def table_lines(families: Sequence[FamilyResult]) -> Iterator[str]:
 
 
 def table_html(families: Sequence[FamilyResult]) -> str:
-    columns = list(map(Column, HEADINGS, ("", "n", "words")))
+    columns = list(map(Column, HEADINGS, ("", "n", "")))
     return table(columns, (family.cells() for family in families))

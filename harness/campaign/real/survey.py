@@ -28,8 +28,9 @@ FIRST_RUN_SHARE = 0.2
 FIRST_RUN_DURATIONS = 1.5
 """While a search is waiting, a run's faults get this share of the remaining time, or this multiple of their own."""
 
-NO_TIME = "no time was left"
+NO_TIME = "too little time was left"
 ENDED_EARLY = "the campaign ended early"
+AMONG_OTHERS = "its run had other families too"
 ONLY_BESIDE_VIOLATION = "tried only in the invalid run, which does not need it"
 
 
@@ -193,7 +194,8 @@ class Survey:
         rows = []
         for name, row in self._rows.items():
             if name in blamed:
-                row = replace(row, result="invalid", reason="")
+                is_alone = [name] in self._blamed.values()
+                row = replace(row, result="invalid", reason="" if is_alone else AMONG_OTHERS)
             elif name in self._obstacles and row.result != "unknown":
                 row = FamilyResult(name, reason=self._obstacles[name])
             elif row.result == "not-tried" and row.tried:

@@ -8,13 +8,14 @@ from telegraft.harness.checks.check import Check, Found
 from telegraft.harness.checks.commands.check_command import CheckCommand
 from telegraft.harness.checks.commands.digest_command import DigestCommand
 from telegraft.harness.faults.episodes import becomes_healthy
-from telegraft.harness.faults.families.action import CallAction
+from telegraft.harness.faults.families.action import CallAction, DownAction
 from telegraft.harness.faults.family import FaultMissed
 from telegraft.harness.message import joined
 from telegraft.harness.verdict import doubts
 from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.merge import NEVER_LOSSES, Excuse
 from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK
+from telegraft.harness.verdict.warnings import ActionChangedNothing
 
 MIN_MEMBERS = 3
 """With fewer, no majority is left that has the data of a member."""
@@ -49,6 +50,8 @@ class Actions(Check):
         for name in self.params.actions if self._have_faults_begun else ():
             if not log.successes[name]:
                 yield doubts.ActionNeverSucceeded(action=name, detail=log.failures.get(name, ""))
+            elif isinstance(self.params.families[name], DownAction) and name not in log.changed_files:
+                yield ActionChangedNothing(action=name)
         if log.removals and self.params.nodes < MIN_MEMBERS:
             yield from self._excuse_losses(history)
 

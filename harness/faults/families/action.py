@@ -69,6 +69,7 @@ class Action(NodeFamily):
 
 class CallAction(Action):
     track = CALLS
+    variants = ("one", UNDISTURBED)
 
     def longest_start_s(self, plan: FaultPlan) -> float:
         return CALLS.window_s if plan.kind == UNDISTURBED else 0.0  # the nemesis allows for an action's patience
@@ -151,6 +152,8 @@ class DownAction(Action):
         finally:
             if removed := _count_removed(before):
                 log.removals.append(Removal(self.name, member, began_s))
+        if _marks(_file_states(node.data_files())) != _marks(before):
+            log.changed_files.add(self.name)
         if not removed and not was_unsettled:
             log.unsettled.remove(member)
         log.successes[self.name] += 1
@@ -184,6 +187,10 @@ def _file_states(paths: Iterable[Path]) -> dict[Path, os.stat_result]:
         with suppress(OSError):
             states[path] = path.lstat()
     return {path: state for path, state in states.items() if stat.S_ISREG(state.st_mode)}
+
+
+def _marks(states: dict[Path, os.stat_result]) -> dict[Path, tuple[int, int, int]]:
+    return {path: (state.st_ino, state.st_size, state.st_ctime_ns) for path, state in states.items()}
 
 
 def _count_removed(before: dict[Path, os.stat_result]) -> int:

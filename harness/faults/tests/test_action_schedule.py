@@ -130,3 +130,8 @@ def test_each_action_is_also_called_while_no_fault_is_on_the_quorum(seed):
         times_ms = [plan.start_ms for plan in faults if plan.family == name]
         assert first_ms - times_ms[0] > max(LEADS_MS)
         assert any(0 < at_ms - first_stop_ms < 100 for at_ms in times_ms)
+
+
+def test_a_written_call_may_be_undisturbed(tmp_path):
+    plans = written(tmp_path, [{"family": "compact", "kind": "undisturbed"}, {"family": "compact"}])
+    assert [plan.kind for plan in plans] == ["undisturbed", "one"]

@@ -267,3 +267,12 @@ async def test_a_run_without_time_for_retries_repeats_a_failed_call_once(
     run.fault_target = lambda cluster, observer: world.target
     await Actions(SimpleNamespace(run=run, system=None, params=PARAMS)).after_faults()
     assert world.log.successes["compact"] == successes
+
+
+@pytest.mark.parametrize(("method", "warnings"), [("wipe", []), ("upgrade", ["action-changed-nothing"])])
+async def test_a_command_that_misses_the_files_of_its_member_gets_a_warning(method, warnings, world, autojump_clock):
+    await world.run(plan(method, ALONE))
+    assert world.log.changed_files == {method} - {"upgrade"}  # which does nothing here
+    world.log.successes["wipe"] = 1  # which is the action that ``judged`` selects
+    findings = await judged(world.log, HistoryCheck("valid", ""))
+    assert [warning.code for warning in findings.warnings] == warnings

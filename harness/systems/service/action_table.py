@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Iterator, Mapping
+from difflib import get_close_matches
 
 from pydantic import BaseModel, ConfigDict
 
@@ -44,6 +47,14 @@ def action_mistakes(actions: Mapping[str, Action]) -> Iterator[tuple[Location, s
         for key, words in action.commands.items():
             if not words:
                 yield ["action", name, key], f"`{key}` is empty; give a command, or remove the key"
+            if misspelled := _like_node_dir(" ".join(words)):
+                yield ["action", name, key], f"`${misspelled}` is not set; did you mean `$NODE_DIR`?"
+
+
+def _like_node_dir(command: str) -> str:
+    """Return a variable that seems meant as ``$NODE_DIR``. In a shell, ``$NODEDIR/data`` is the host's /data."""
+    used = set(re.findall(r"\$\{?(\w+)", command)) - {"NODE_DIR", *os.environ, *re.findall(r"(\w+)=", command)}
+    return next((name for name in sorted(used) if get_close_matches(name.upper(), ["NODE_DIR"], cutoff=0.8)), "")
 
 
 def action_commands(actions: Mapping[str, Action]) -> dict[tuple[str, ...], list[str]]:

@@ -160,10 +160,13 @@ def test_a_stretched_run_must_make_way_only_while_another_search_waits(survey):
 
 
 def test_families_without_time_are_listed_and_leave_the_campaign_valid(survey):
-    summary = survey(Families(), minutes=1.5)
+    system = Families()
+    summary = survey(system, minutes=1.5)
     assert summary.verdict == "valid"
     assert table(summary)["power-loss"] == "valid"
-    assert table(summary)["crash-images"] == table(summary)["disk-slow"] == "not tried: no time was left"
+    assert "Not tried: crash-images and 9 other kinds of fault." in system.notes[0]
+    assert summary.reason.endswith("passed; 10 families were not tried")
+    assert table(summary)["crash-images"] == table(summary)["disk-slow"] == "not tried: too little time was left"
 
 
 UNSUPPORTED = doubts.FaultNotSupported(detail="no gcc")
@@ -191,12 +194,12 @@ NOTHING = {"faults": {}, "fault_outcomes": {}}
         ("crash-images", unknown(CRASH, PLACES_LEFT, crash_images=SOME_PLACES), "unknown", "unknown"),
         ("crash-images", unknown(PLACES_LEFT, NO_SUCCESS, crash_images=SOME_PLACES), "unknown", "unknown"),
         ("power-loss", unknown(NO_SUCCESS, coded_hints=[TimeEnded()]), "valid so far: the time ended", "valid"),
-        ("power-loss", unknown(missed(), coded_hints=[TimeEnded()], **NOTHING), "not tried: no time", "valid"),
+        ("power-loss", unknown(missed(), coded_hints=[TimeEnded()], **NOTHING), "not tried: too little time", "valid"),
         ("power-loss", unknown(doubts.NoProgress(detail=""), coded_hints=[TimeEnded()]), "unknown", "unknown"),
         ("power-loss", unknown(NEVER_CALLED, coded_hints=[TimeEnded()]), "valid", "valid"),
         ("power-loss", unknown(ALWAYS_FAILED, coded_hints=[TimeEnded()]), "unknown", "unknown"),
         ("power-loss", unknown(NEVER_CALLED), "unknown", "unknown"),
-        ("power-loss", OutOfTime("canceled"), "not tried: no time", "valid"),
+        ("power-loss", OutOfTime("canceled"), "not tried: too little time", "valid"),
         ("power-loss", NoResult("its process died"), "unknown", "unknown"),
     ],
 )
@@ -208,7 +211,7 @@ def test_only_a_family_that_ran_and_left_a_doubt_makes_the_campaign_unknown(surv
 
 @pytest.mark.parametrize(
     ("injected", "is_out_of_time", "row"),
-    [(0, False, "not tried: no call"), (0, True, "not tried: no time was left"), (4, False, "unknown")],
+    [(0, False, "not tried: no call"), (0, True, "not tried: too little time was left"), (4, False, "unknown")],
 )
 def test_start_errors_blame_the_time_only_if_it_has_ended(survey, injected, is_out_of_time, row):
     left = doubts.StartErrorsLeft(injected=injected, kinds=9, detail="no call", is_out_of_time=is_out_of_time)
@@ -247,7 +250,7 @@ def test_a_family_that_cannot_work_is_tried_once(survey):
     system = Families({"power-loss": unknown(UNSUPPORTED, **NOTHING)})
     summary = survey(system, minutes=12)
     assert system.searches.count("power-loss") == 1
-    assert summary.reason == f"{summary.seeds - 1} seeds passed"
+    assert summary.reason.startswith(f"{summary.seeds - 1} seeds passed;")
 
 
 def test_a_campaign_without_any_complete_run_is_unknown(survey):

@@ -25,6 +25,8 @@ def file_with(tmp_path, tables, name="store.toml"):
         ('[action.a]\nrun = "true | cat"', 5, "no shell runs `run`"),
         ('[action.a]\nwhile_down = "rm $NODE_DIR/*"', 5, "would get `\\*` as plain text"),
         ('[action.a]\nrun = "echo $UNIQUE"', 5, "would get `\\$UNIQUE` as plain text"),
+        ('[action.a]\nwhile_down = "rm -rf $NODEDIR/data"', 5, "did you mean `\\$NODE_DIR`"),
+        ("[action.a]\nwhile_down = \"sh -c 'rm -rf ${node_dir}/data'\"", 5, "did you mean `\\$NODE_DIR`"),
         ('[action.a]\nrun = "A=1 true"', 5, "sets no variable"),
         ('[action.a]\nrun = "sh crlf.sh"', 5, "Windows line endings"),
         ('[action.a]\nrun = ""', 5, "`run` is empty"),
@@ -47,6 +49,11 @@ def test_a_mistake_names_its_line(tables, line, message, tmp_path):
 def test_a_missing_program_names_its_line(tmp_path):
     service = adapter_for(file_with(tmp_path, '[action.a]\nrun = "no-such-program"'))()
     assert service.missing().endswith("line 5: `run`: no-such-program is not on PATH")
+
+
+def test_a_script_may_have_its_own_variable_that_resembles_node_dir(tmp_path):
+    script = "sh -c 'node_dir=$NODE_DIR/data; rm -r $node_dir $NODE_NAME'"
+    assert adapter_for(file_with(tmp_path, f'[action.a]\nwhile_down = "{script}"')).faults
 
 
 def test_a_variable_may_still_be_called_action(tmp_path):
