@@ -68,6 +68,7 @@ class Arrivals:
             self.recent.append(Arrival(now_s, updates, node, may_be_chance=self._counts[key, node] < READS_OF_ALL))
         if self._last[key, node].beyond(content):
             self._mixing.add(node)
+        if node in self._mixing:
             self.recent = [one for one in self.recent if not (one.only_at == node and one.may_be_chance)]
         if is_awaited and (updates := content.beyond(self._anywhere[key])):
             self.recent.append(Arrival(now_s, updates, only_at=None))

@@ -448,14 +448,16 @@ class KeyedWorkload:
                         break
 
         wait.announce(wait.patience_s)
-        began_s = trio.current_time()
-        with trio.move_on_after(wait.patience_s):  # not longer on a busy machine: a slow worker is still gaining
+        with trio.move_on_after(wait.patience_s):
             await poll()
             for _ in range(READS_OF_ALL):  # the bound matters if reads fail
                 if backlog.has_baseline:
                     break
                 await poll()
             backlog.forget_gains()  # they may be from any time since the adds
+
+        began_s = trio.current_time()
+        with trio.move_on_after(wait.patience_s):  # not longer on a busy machine: a slow worker is still gaining
             while unsettled():
                 waited_s = trio.current_time() - began_s
                 wait.show(waited_s, backlog.describe())

@@ -111,3 +111,15 @@ def test_gains_of_mixed_reads_are_measured_only_once_every_replica_has_answered(
     for count in range(2, 2 * READS_OF_ALL):
         backlog.note_read("a", 1, later, 0)
         assert backlog.has_baseline == (count >= reads)
+
+
+def test_a_lucky_last_read_through_a_node_that_mixes_replicas_is_no_gain():
+    backlog = Backlog(is_counter=False)
+    for add in (Request("add", "a", value) for value in (1, 2, 3)):
+        backlog.note_call(add)
+        backlog.note_outcome(add, "ok")
+    for node, shown in ((2, {1, 2, 3}), (1, {1}), (1, set())):
+        backlog.note_read("a", node, shown, 0)
+    backlog.forget_gains()
+    backlog.note_read("a", 1, {1, 2}, WAIT_S)
+    assert not backlog.is_gaining(0, WAIT_S)
