@@ -203,7 +203,7 @@ class CampaignRun:
             faults = f"under {', '.join(families)}" if families else "without any fault"
             summary.decide(summary.verdict, prefixed(f"{faults}: ", reason))
         summary.families = survey.rows(has_ended_early=not self._has_used_time)
-        untried = sum(row.result == "not-tried" for row in summary.families)
+        untried = len(summary.families_not_tried)
         if summary.verdict is Verdict.VALID and untried:
             summary.reason += f"; {plural(untried, 'family was', 'families were')} not tried"
 
@@ -241,8 +241,8 @@ class CampaignRun:
             scope.not_tried = faults_left_out(summary.faults_by_kind, summary.faults_not_tried)
         if summary.families:
             tried = {row.family: row.tried for row in summary.families if row.tried}
-            untried = [row.family for row in summary.families if row.result == "not-tried"]
-            scope.not_tried = faults_left_out(tried, [*dict.fromkeys([*untried, *summary.faults_not_tried])])
+            untried = dict.fromkeys([*summary.families_not_tried, *summary.faults_not_tried])
+            scope.not_tried = faults_left_out(tried, list(untried))
         lines = [f"warning: {text}" for text in warnings]
         lines += [self._doubled.sentence(command)] if self._doubled else []
         lines += [scope.line(), f"Next: {self._next_step(command)}."]

@@ -87,6 +87,10 @@ class Summary(BaseSummary, kw_only=True):
         return super().passed - len(self.incomplete)
 
     @property
+    def families_not_tried(self) -> list[str]:
+        return [row.family for row in self.families if row.result == "not-tried"]
+
+    @property
     def has_crash_images(self) -> bool:
         return bool(self.crash_places or self.crash_places_left or self.failed_calls)
 

@@ -27,7 +27,6 @@ SCRIPT = f"{' '.join(LAUNCHES)} wait"
 
 HARNESS = """
 import pathlib, sys, trio
-from telegraft.harness.cluster.network.socket_owners import SYS_PIDFD_OPEN, _system_call
 from telegraft.harness.cluster.node import SupervisedNode
 node = SupervisedNode(1, pathlib.Path(sys.argv[1]), lambda: [["sh", "-c", sys.argv[2]]])
 trio.run(node.start)
@@ -159,7 +158,6 @@ async def test_error_says_if_the_command_has_daemonized(tmp_path, script, is_exp
 
 CARELESS_CALLER = """
 import pathlib, signal, sys, trio
-from telegraft.harness.cluster.network.socket_owners import SYS_PIDFD_OPEN, _system_call
 from telegraft.harness.cluster.node import SupervisedNode
 from telegraft.harness.cluster.tracer.messages import TracerSettings
 from telegraft.harness.cluster.tracer.traced_disk import TracedDisk
