@@ -2,7 +2,8 @@
 
 Clients make one call after another on a virtual clock. Each call takes effect at one instant between its invocation and
 its response, so the history is linearizable by construction, and generating it takes linear time. A fraction of the
-calls lose their response: half of those take effect, and the client continues under a new process number.
+calls lose their response: half of those take effect, and the client continues under a new process number. Such
+a call may also take effect *late*, after its client has moved on.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
-from heapq import heapify, heappop, heapreplace
+from heapq import heapify, heappop, heappush, heapreplace
 from random import Random
 from typing import Any, TypeAlias
 
@@ -18,17 +19,25 @@ from linearizability import UNKNOWN, Operation, Outcome
 
 NS_PER_MS = 1_000_000
 
+MAX_LATENESS_NS = 30 * NS_PER_MS
+"""In this time, each client makes about 20 calls."""
+
 Request: TypeAlias = tuple[str, Any]
 
 
 @dataclass(frozen=True)
 class Shape:
-    """The parameters of a generated history. ``unknown`` is the chance that an eligible call loses its response."""
+    """The parameters of a generated history.
+
+    ``unknown`` is the chance that an eligible call loses its response. If such a call takes effect, ``late`` is the
+    chance that it does so late.
+    """
 
     operations: int
     clients: int = 50
     unknown: float = 0.05
     seed: int = 1
+    late: float = 0.0
 
 
 class Subject:
@@ -37,6 +46,8 @@ class Subject:
     # Changing either of these changes the history that a seed generates.
     min_delay_ns = 1  # between two events of a client
     draws_delay_first = True  # whether an event draws that delay before its other random numbers
+
+    final_request: Request | None = None  # made alone after all other calls, and always answered
 
     def next_request(self, client: int, rng: Random) -> Request:
         raise NotImplementedError
@@ -48,6 +59,10 @@ class Subject:
     def can_lose_response(self, f: str) -> bool:
         """Return whether operation ``f`` may lose its response. An acquire may not, or its lock would stay held."""
         return f != "acquire"
+
+    def can_be_late(self, f: str) -> bool:
+        """Return whether a lost call of ``f`` may take effect late. A release may not, or it would be repeated."""
+        return f != "release"
 
     def response_lost(self, client: int, request: Request) -> None:
         """Hook that is called when a client's request times out. Does nothing by default."""
@@ -62,6 +77,7 @@ class Simulation:
         self.now = 0
         self.process = list(range(shape.clients))
         self.operations: list[Operation] = []
+        self._late: list[tuple[int, int, int, Request]] = []  # a heap: time of effect, time of loss, client, request
 
     def run(self, subject: Subject, calls: int) -> list[Operation]:
         """Simulate ``calls`` calls by concurrent clients. Return all operations so far, sorted by invocation."""
@@ -75,6 +91,7 @@ class Simulation:
         events = clients
         while due:
             self.now, _, client, call = due[0]
+            self._apply_late_calls(subject)
             events += 1
             delay = rng.randrange(NS_PER_MS) if subject.draws_delay_first else None
             if call is None and calls <= 0:
@@ -96,7 +113,20 @@ class Simulation:
     def _execute(self, subject: Subject, client: int, request: Request) -> tuple[bool, Any]:
         is_lost = subject.can_lose_response(request[0]) and self.rng.random() < self.shape.unknown
         takes_effect = not is_lost or request[0] == "release" or self.rng.random() < 0.5
+        if is_lost and takes_effect and self._is_late(subject, request):
+            heappush(self._late, (self.now + self.rng.randrange(MAX_LATENESS_NS), self.now, client, request))
+            return True, None
         return is_lost, subject.apply(client, request) if takes_effect else None
+
+    def _is_late(self, subject: Subject, request: Request) -> bool:
+        if not self.shape.late:
+            return False  # a random number would change the histories of all seeds
+        return subject.can_be_late(request[0]) and self.rng.random() < self.shape.late
+
+    def _apply_late_calls(self, subject: Subject) -> None:
+        while self._late and self._late[0][0] <= self.now:
+            _, _, client, request = heappop(self._late)
+            subject.apply(client, request)
 
     def _record(self, subject: Subject, client: int, start: int, request: Request, result: tuple[bool, Any]) -> None:
         index = len(self.operations)
@@ -112,7 +142,13 @@ class Simulation:
 
 def history(subject: Subject, shape: Shape) -> list[Operation]:
     """Simulate clients that call the object ``subject``, and return their linearizable history in call order."""
-    return Simulation(shape).run(subject, shape.operations)
+    simulation = Simulation(shape)
+    operations = simulation.run(subject, shape.operations)
+    if (request := subject.final_request) is not None:
+        start = simulation.now + 1
+        reply = subject.apply(0, request)
+        operations.append(Operation(len(operations), simulation.process[0], start, start + 1, request, reply))
+    return operations
 
 
 def json_lines(operations: Sequence[Operation]) -> list[str]:
