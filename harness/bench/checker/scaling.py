@@ -2,6 +2,12 @@
 
 Each measurement runs in a new process, which generates a history, checks it, and reports the CPU time of the check and
 the growth in RSS. The ``search`` method disables the fast paths, to show where the general search becomes impractical.
+
+The chat's figures cover only the search of a history in memory. The check of a run also reads its files and replays
+``requests.jsonl``, which can take longer. That file records real nodes, so time the whole check on a run:
+
+    telegraft harness run --seed 1 --duration 60 --faults none
+    time telegraft check runs/latest
 """
 
 from __future__ import annotations
@@ -51,6 +57,8 @@ COLLECTION_TARGETS_S = {"stack": 6.0}
 COLLECTION_DEFAULT_TARGET_S = 2.0
 COLLECTION_TARGET_GROWTH = 2.0
 """Targets for 10^5 operations on a collection: seconds, and cost per operation relative to 10^3."""
+
+CHAT_OMISSIONS = "without reading a run's files and replaying its requests.jsonl"
 
 
 class Case(NamedTuple):
@@ -118,6 +126,8 @@ def figures(rows: Sequence[Row]) -> Iterator[Figure]:
         if row.case.model in COLLECTIONS and row.case == collection_case(row.case.model, 100_000):
             target = COLLECTION_TARGETS_S.get(row.case.model, COLLECTION_DEFAULT_TARGET_S)
         detail = f"{row.us_per_operation:.1f} us/operation; {row.grown_bytes / 2**20:.0f} MiB RSS growth"
+        if row.case.model == "chat":
+            detail += f"; {CHAT_OMISSIONS}"
         yield Figure(describe(row.case), row.seconds, "s", target=target, detail=detail)
     for model in ("chat", "log"):
         short = by_case.get(Case(model, 10_000))

@@ -156,6 +156,12 @@ def test_scaling_figures_are_compared_with_targets() -> None:
     assert [figure.met for figure in figures] == [None, False, False]
 
 
+def test_only_the_chats_times_say_that_they_leave_out_the_replay() -> None:
+    chat, log = scaling.figures([row(10_000, 8.0), row(10_000, 5.0, model="log")])
+    assert "requests.jsonl" in chat.detail
+    assert "requests.jsonl" not in log.detail
+
+
 def test_the_plot_has_a_line_for_each_series() -> None:
     root = ElementTree.fromstring(scaling.plot(ROWS))
     lines = [line.get("points", "").split() for line in root.iter(f"{SVG}polyline")]
