@@ -23,6 +23,7 @@ class CheckPart(enum.StrEnum):
     COMMAND = "command"
     RECORDED = "recorded"
     GROWTH = "growth"
+    MODELS = "models"
     LOST = "lost"
     ISOLATION = "isolation"
     REASONS = "reasons"
@@ -64,6 +65,7 @@ def check_command(
         command    Whole processes: 100,000 operations, the etcd logs, a small file, and the memory for a set.
         recorded   Only the search, on Porcupine's test data. The verdicts must agree.
         growth     Time and memory against the length of generated histories.
+        models     Every built-in model with lost replies and a wrong reply: the worst slowdowns, and the worst growth.
         lost       The share of histories with lost replies that are decided in 2 s, for two models of one's own.
         isolation  Time and memory for transactions on registers, against the same ones on lists.
         reasons    The time that explaining a violation adds to the check.
@@ -74,12 +76,14 @@ def check_command(
     Examples:
         telegraft bench check --only command --porcupine-program ./porcupine-check
         telegraft bench check --only growth --plot growth.svg
+        telegraft bench check --only models --rounds 1
         telegraft bench check --only command --baseline old/bin/telegraft
         telegraft bench check --only polylin --polylin ./polylin
     """
     from linearizability import HistoryError
     from telegraft.harness.bench.checker import (
         lost_replies,
+        models,
         parsing,
         polylin,
         porcupine,
@@ -131,6 +135,10 @@ def check_command(
         cases = scaling.QUICK if quick else scaling.CASES
         growth = scaling.measure(cases, rounds=slow_rounds, log=log) if CheckPart.GROWTH in parts else []
         figures += [*porcupine.figures(rows), *scaling.figures(growth)]
+        model_rows = []
+        if CheckPart.MODELS in parts:
+            model_rows = models.measure(models.QUICK if quick else models.FULL, rounds=slow_rounds, log=log)
+            figures += models.figures(model_rows)
         if CheckPart.LOST in parts:
             figures += lost_replies.figures(quick=quick, log=log)
         if CheckPart.ISOLATION in parts:
@@ -147,7 +155,11 @@ def check_command(
         if plot is not None:
             plot.write_text(scaling.plot(growth), encoding="utf-8")
 
-    more = {"rows": [row.to_json() for row in rows], "growth": [row.to_json() for row in growth]}
+    more = {
+        "rows": [row.to_json() for row in rows],
+        "growth": [row.to_json() for row in growth],
+        "models": [row.to_json() for row in model_rows],
+    }
     show_figures(figures, json, **more, quick=quick, compared_with_porcupine=porcupine_program is not None)
 
 
