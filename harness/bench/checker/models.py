@@ -161,7 +161,8 @@ def figures(rows: Sequence[Row]) -> Iterator[Figure]:
     if not rows:
         return
     undecided = sum(not row.is_decided for row in rows)
-    yield Figure("models, checks without a verdict", undecided, "", target=0, detail=f"of {len(rows)}")
+    detail = f"of {len(rows)}; all ratios and growths that are not listed meet their targets"
+    yield Figure("models, checks without a verdict", undecided, "", target=0, detail=detail)
 
     by_case = {row.case: row for row in rows}
     series: dict[str, list[Row]] = {}
