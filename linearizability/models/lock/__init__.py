@@ -8,7 +8,7 @@ only what it acquired, ``fast_path`` decides.
 
 In a ``fenced-lock``, an acquire returns a token greater than all earlier ones, or false if the lock is held. The first
 token may be any integer. ``renew`` and ``release`` take the token and return whether it was still valid. A ``lease``
-may also expire at any time. A rejected token never becomes valid again.
+may also expire at any time. A rejected token never becomes valid again. ``token_monitor`` finds common violations.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import math
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from linearizability.fast_check import FastResult
+from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, Operation, Outcome, rewrite
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
@@ -167,6 +167,11 @@ class FencedLock(Model[LeaseState]):
 
     def only_reads(self, input: Any, output: Any) -> bool:
         return input[0] == "acquire" and output is False
+
+    def new_monitor(self) -> Monitor:
+        from linearizability.models.lock.token_monitor import TokenMonitor
+
+        return TokenMonitor(self.describe_operation, expires=self.expires)
 
     def describe_operation(self, operation: Operation) -> str:
         f, token = operation.input
