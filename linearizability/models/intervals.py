@@ -16,6 +16,7 @@ import math
 from bisect import bisect_right
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, replace
+from operator import le
 from typing import TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult
@@ -29,6 +30,13 @@ NEVER = math.inf
 MAX_SHORT_HISTORY = 30
 """Maximum length of a history left to the general explanation, which may list all its operations."""
 
+MIN_SWEPT_HISTORY = 200
+"""On a shorter history, the general search is as fast as a greedy sweep, and explains a violation in more detail."""
+
+MANY_CONCURRENT = 8
+MANY_LOST = 16
+"""With fewer concurrent calls and fewer lost replies than these, the general search is faster at any length."""
+
 Placed = tuple[float, int, int, Operation]
 """An operation with its sort key: its instant, then two numbers that break ties."""
 
@@ -36,6 +44,22 @@ Placed = tuple[float, int, int, Operation]
 def is_short(history: Sequence[Operation]) -> bool:
     """Return whether the history is short enough for ``explanation.explanation`` to explain it instead."""
     return len(history) <= MAX_SHORT_HISTORY
+
+
+def is_long(history: Sequence[Operation]) -> bool:
+    """Return whether the history is long enough for ``guided_check``."""
+    return len(history) >= MIN_SWEPT_HISTORY
+
+
+def is_hard_to_search(history: Sequence[Operation]) -> bool:
+    """Return whether the history is long, and has many lost replies or many concurrent calls."""
+    if not is_long(history):
+        return False
+    calls = [op.call for op in history if op.ret is not None]
+    if len(history) - len(calls) >= MANY_LOST:
+        return True
+    returns = sorted([op.ret for op in history if op.ret is not None])
+    return any(map(le, calls[MANY_CONCURRENT - 1 :], returns))
 
 
 def end(op: Operation) -> float:

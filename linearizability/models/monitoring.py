@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from operator import itemgetter
 from typing import Any
 
 from linearizability.fast_check import Contradiction, poll
-from linearizability.history import Operation
+from linearizability.history import OK, Operation
 from linearizability.limits import ticking
 from linearizability.model import Model
 from linearizability.subclass_overrides import monitor_of
@@ -23,6 +24,26 @@ def run_monitor(model: Model[Any], operations: Sequence[Operation], tick: Callab
     for _, is_end, op in ticking(events_of(operations), tick):
         (monitor.ended if is_end else monitor.called)(op)
     return poll(monitor, tick)
+
+
+def first_contradiction(
+    model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]
+) -> Contradiction | None:
+    """Like ``run_monitor``, but stop at the reply that shows the violation, and name it as ``offending``.
+
+    This polls the monitor after each reply, so it suits only those for which that is cheap.
+    """
+    monitor = monitor_of(model)
+    if monitor is None:
+        return None
+    for _, is_end, op in ticking(events_of(operations), tick):
+        if not is_end:
+            monitor.called(op)
+            continue
+        monitor.ended(op)
+        if found := poll(monitor, tick):
+            return replace(found, offending=op if op.outcome is OK else None)
+    return None
 
 
 def events_of(operations: Sequence[Operation]) -> list[tuple[int, bool, Operation]]:

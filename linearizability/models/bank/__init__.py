@@ -5,23 +5,26 @@ Inputs are ``("transfer", {"from": a, "to": b, "amount": n})``, ``("deposit", {"
 non-negative integers. The reply false to a transfer or withdrawal means insufficient funds. Accounts start at 0, and a
 read may omit those at 0. Account names are compared as strings, since JSON has no other keys.
 
-A bank has no fast path, and its monitor is ``models.totals_monitor``. ``bank_total`` checks only the total.
+A bank's guide and monitor are ``models.totals_guide`` and ``totals_monitor``. ``bank_total`` checks only the total.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.fast_check import Monitor
+from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, rewrite
 from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
+from linearizability.models.intervals import is_hard_to_search
 from linearizability.models.operation_parsing import invalid_value, parse_request, require_acknowledgment
 from linearizability.models.totals_monitor import Effect, Totals
 from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, field_name, literal
+lazy from linearizability.models.guided_check import GuidedCheck
+lazy from linearizability.models.totals_guide import Change, Meaning, Shortage, TotalsGuide
 
 OPERATIONS = ("transfer", "deposit", "withdraw", "read")
 
@@ -70,6 +73,9 @@ class Bank(Model[Balances]):
     def only_reads(self, input: Any, output: Any) -> bool:
         return input[0] == "read" or output is False
 
+    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        return GuidedCheck(self, tick, _guides).decide(operations) if is_hard_to_search(operations) else None
+
     def new_monitor(self) -> Monitor:
         return Totals(_effect, _observed_accounts, self.describe_operation, _total_name)
 
@@ -101,6 +107,24 @@ def _effect(op: Operation) -> Effect:
         return Effect([(target, amount), (None, amount)])
     changes = [(source, -amount), (None, -amount) if target is None else (target, amount)]
     return Effect(changes, has_reply, {source: (amount, math.inf)} if has_reply else {})
+
+
+def _guides(operations: Sequence[Operation]) -> Iterator[TotalsGuide]:
+    yield TotalsGuide(operations, [_meaning(op) for op in operations])
+
+
+def _meaning(op: Operation) -> Meaning:
+    f, value = op.input
+    if f == "read":
+        return None if op.output is UNKNOWN else dict(op.output)
+    source, target, amount = value
+    if op.output is False:
+        return Shortage(source, amount)
+    if source is None:
+        return Change([(target, amount)])
+    if target is None:
+        return Change([(source, -amount)], source, amount)
+    return Change([] if source == target else [(source, -amount), (target, amount)], source, amount)
 
 
 def _observed_accounts(op: Operation) -> tuple[str, ...] | None:

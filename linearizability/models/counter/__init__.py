@@ -5,13 +5,13 @@ add is an acknowledgment; a number in it, such as the new sum, is checked only w
 
 A read of null means that nothing was added yet, as when a store lacks the key. Such a counter may also read as 0.
 
-If all amounts are the same positive number, ``fast_path`` decides in n log n steps. The monitor is
-``models.totals_monitor``, which banks and bounded queues share. ``eventual_counter`` has the weaker guarantees.
+If all amounts are the same positive number, ``fast_path`` decides in n log n steps. Other histories go to
+``models.totals_guide`` and ``totals_monitor``, which banks share. ``eventual_counter`` has the weaker guarantees.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -21,11 +21,14 @@ from linearizability.history import OK, UNKNOWN, HistoryError, Operation, rewrit
 from linearizability.model import INITIAL, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.counter import fast_path
 from linearizability.models.initial_value_matching import require_initial
+from linearizability.models.intervals import is_hard_to_search
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.models.totals_monitor import Effect, Totals
 from linearizability.subclass_overrides import built_in, own_methods
 from linearizability.values import as_integer, literal, name_operation
 from linearizability.values.named_tuples import MarkedInt
+lazy from linearizability.models.guided_check import GuidedCheck
+lazy from linearizability.models.totals_guide import Change, Meaning, TotalsGuide
 
 OPERATIONS = ("add", "read", FINAL_READ)
 
@@ -71,7 +74,10 @@ class Counter(Model[int]):
         return bool(input[0] == "read")
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        return fast_path.check(operations, tick)
+        found = fast_path.check(operations, tick)
+        if found is None and is_hard_to_search(operations):
+            return GuidedCheck(self, tick, _guides).decide(operations)
+        return found
 
     def new_monitor(self) -> Monitor:
         return _CounterMonitor(_effect, lambda op: None if op.input[0] == "read" else (), self.describe_operation, str)
@@ -151,6 +157,17 @@ def _effect(op: Operation) -> Effect:
         return Effect()
     total = op.output or 0
     return Effect(found={SUM: (total, total)})
+
+
+def _guides(operations: Sequence[Operation]) -> Iterator[TotalsGuide]:
+    yield TotalsGuide(operations, [_meaning(op) for op in operations])
+
+
+def _meaning(op: Operation) -> Meaning:
+    f, amount = op.input
+    if f == "add":
+        return Change([(SUM, amount)] if amount else [])
+    return None if op.output is UNKNOWN else {SUM: op.output or 0}
 
 
 def normalize(op: Operation) -> Operation:

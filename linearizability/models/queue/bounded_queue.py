@@ -15,6 +15,7 @@ from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Outcome, by_call
 from linearizability.limits import Exhausted
 from linearizability.model import outcome_suffix
+from linearizability.models.guided_check import GuidedCheck
 from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.monitoring import run_monitor
 from linearizability.models.queue import DRAIN_IS_NO_STEP, Collection, Queue
@@ -22,7 +23,7 @@ from linearizability.models.queue.drains import DRAIN
 from linearizability.models.queue.fast_paths import bounded_queue, unique_queue
 from linearizability.models.queue.recent_values_monitor import RecentValues
 from linearizability.models.totals_monitor import Effect, Totals
-from linearizability.subclass_overrides import built_in, overrides_rules
+from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, literal, name_operation
 
 
@@ -123,15 +124,12 @@ class BoundedQueue(Collection[BoundedState]):
         return bool(input[0] == self.puts)
 
     def check_unique_values(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        """Decide as for a plain queue. If capacity may matter, only try to find a valid order, or return None."""
+        """Decide as for a plain queue. If the capacity may matter, guess it."""
         for op in operations:
             if op.input[0] in ("full", "capacity") or (
                 op.input[0] == self.puts and op.output is UNKNOWN and op.outcome is Outcome.OK
             ):
-                # The guided search proves only validity: on a violation it would use up its whole budget.
-                if overrides_rules(self) or run_monitor(self, operations, tick) is not None:
-                    return None
-                return bounded_queue.check(self, operations, tick, lambda size: BoundedState((), size, size))
+                return GuidedCheck(self, tick, bounded_queue.guides, run_monitor).decide(operations)
         return unique_queue.check(self, operations, tick)
 
     def describe_operation(self, operation: Operation) -> str:

@@ -4,8 +4,8 @@ Inputs are ``("read", anything)`` and ``("write", value)``. ``cas-register`` add
 false and ``MISMATCH`` mean that the value differed and nothing changed; null, true, "ok" and the pair itself mean that
 it was set. A ``fail`` is not a mismatch: the operation did not happen, so it says nothing about the value.
 
-If no value is written twice, ``fast_path`` decides in n log n steps. ``last_writes_monitor`` finds common violations in
-other histories. ``kv`` models stores with a register for each key.
+If no value is written twice, ``fast_path`` decides in n log n steps. For other histories, ``guide`` helps to find an
+order, and ``last_writes_monitor`` finds common violations. ``kv`` models stores with a register for each key.
 """
 
 from __future__ import annotations
@@ -16,11 +16,14 @@ from typing import Any
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import READ, UNKNOWN, HistoryError, Operation
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
+from linearizability.models.intervals import is_hard_to_search
 from linearizability.models.operation_parsing import is_word, parse_request, reject_reply, require_acknowledgment
 from linearizability.models.register import fast_path
 from linearizability.models.register.access import Access
 from linearizability.subclass_overrides import built_in, valid_for_any_init
 from linearizability.values import MISMATCH, as_value, equal, literal
+lazy from linearizability.models.guided_check import GuidedCheck
+lazy from linearizability.models.register.guide import RegisterGuide
 
 NOT_WORDS = frozenset((type(None), bool, list, tuple))
 """The types of nearly all replies to a compare-and-set. ``is_word`` takes longer to rule them out."""
@@ -80,7 +83,10 @@ class Register(Model[Hashable]):
 
     @valid_for_any_init
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        return fast_path.check(operations, self.init(), tick)
+        found = fast_path.check(operations, self.init(), tick)
+        if found is None and is_hard_to_search(operations):
+            return GuidedCheck(self, tick, lambda some: [RegisterGuide(self, some)]).decide(operations)
+        return found
 
     def new_monitor(self) -> Monitor:
         from linearizability.models.register.last_writes_monitor import LastWrites

@@ -16,10 +16,10 @@ whose operations are rewritten to those of a ``cas-register``.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.fast_check import Monitor
+from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
 from linearizability.model import (
     OUTCOME_UNKNOWN,
@@ -31,6 +31,7 @@ from linearizability.model import (
     project_by_partition,
 )
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
+from linearizability.models.intervals import is_hard_to_search
 from linearizability.models.operation_parsing import (
     KV_OPERATIONS,
     MAP_OPERATIONS,
@@ -44,6 +45,8 @@ from linearizability.models.register import CasRegister, is_mismatch, parse_cas,
 from linearizability.models.register.access import Access
 from linearizability.subclass_overrides import built_in, overrides_rules
 from linearizability.values import NIL_STRING, as_key, literal
+lazy from linearizability.models.guided_check import GuidedCheck
+lazy from linearizability.models.register.appends_guide import guides
 
 OVERWRITES = frozenset(("put", "cas"))
 """The requests after which a key's value need not start with its old value."""
@@ -106,6 +109,11 @@ class KeyValue(_StringStore[str]):
         return parts
 
     projections = project_by_partition
+
+    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        if not is_hard_to_search(operations):
+            return None
+        return GuidedCheck(self, tick, lambda some: guides(self, some)).decide(operations)
 
     def new_monitor(self) -> Monitor:
         from linearizability.models.register.last_writes_monitor import StringAppends

@@ -7,7 +7,8 @@ of the whole set ties them together.
 
 ``element_fast_path`` decides an element that is added and removed at most once, in linear time.
 ``grow_only_fast_path`` decides a history of adds and reads in which no element is added twice, in n log n steps plus
-the elements read. ``eventual_set`` checks a set that is only eventually consistent.
+the elements read. ``guide`` serves other histories with reads. ``eventual_set`` checks a set that is only
+eventually consistent.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from linearizability.model import (
     project_by_partition,
 )
 from linearizability.models.initial_value_matching import match_values, require_initial
+from linearizability.models.intervals import is_long, is_read
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.models.set import element_fast_path, grow_only_fast_path
 from linearizability.models.set.grow_only_fast_path import Repeated
@@ -34,6 +36,8 @@ from linearizability.subclass_overrides import built_in
 from linearizability.values import PLAIN, as_value, literal, sorted_for_display
 from linearizability.values.packed_sets import MIN_ELEMENTS, PACKING, PackedSet, with_element, without_element
 from linearizability.verdict import Verdict
+lazy from linearizability.models.guided_check import GuidedCheck
+lazy from linearizability.models.set.guide import SetGuide
 
 BROADCAST = "broadcast"
 
@@ -101,7 +105,10 @@ class Set(Model[Elements]):
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         if len(operations) == 1 and operations[0].input[0] == "add":
             return FastResult(Verdict.VALID, grow_only_fast_path.METHOD, operations, True)
-        return element_fast_path.check(operations, tick) or grow_only_fast_path.check(operations, tick)
+        found = element_fast_path.check(operations, tick) or grow_only_fast_path.check(operations, tick)
+        if found is None and is_long(operations) and any(map(is_read, operations)):
+            return GuidedCheck(self, tick, lambda some: [SetGuide(self, some, tick)]).decide(operations)
+        return found
 
     def leads_to(self, state: Elements, read: Operation) -> bool:
         if read.output is UNKNOWN:

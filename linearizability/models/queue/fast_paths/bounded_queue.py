@@ -1,115 +1,142 @@
-"""Guided search for a linearization of a bounded queue with rejected enqueues and unique values.
+"""Guides a greedy sweep (``search.greedy``) through a bounded queue with rejected enqueues and unique values.
 
 The general search is slow here: it exhausts one guess of the capacity before trying the next, and it tries every order
-of concurrent enqueues although only later dequeues reveal the right one. This module interleaves one search per
-possible capacity. It never enqueues a value behind one whose dequeue was called after its own returned, or behind one
-whose calls and returns are all later (the two could be swapped). These rules are only heuristics: if the budget runs
-out, the general search decides.
+of concurrent enqueues although only later dequeues reveal the right one. There is one guide for each possible capacity.
+It enqueues the values in the order in which they are dequeued, and fills the queue before a dequeue if a refusal waits.
+An enqueue whose reply was lost happened before its value was dequeued. The other lost calls are interchangeable.
 """
 
 from __future__ import annotations
 
-import math
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
-from operator import le
-from typing import Any, NamedTuple
+from collections import deque
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from itertools import accumulate, takewhile
+from typing import Any
 
-from linearizability.fast_check import FastResult
 from linearizability.history import OK, UNKNOWN, Operation
-from linearizability.limits import Exhausted, Limits
-from linearizability.model import Model
-from linearizability.model_wrappers import ModelWrapper
-from linearizability.models.intervals import NEVER, end
-from linearizability.search.just_in_time import Search
-from linearizability.verdict import Verdict
-
-METHOD = "bounded-queue"
-
-# The budget of all searches together.
-CONFIGURATIONS_PER_OPERATION = 1_000
-MAX_CONFIGURATIONS = 1_000_000
-
-MOVES_PER_TURN = 500
+from linearizability.models.guided_check import Projection
+from linearizability.models.intervals import end
+from linearizability.search.greedy import NEVER, Plan, Sweep, deadlines_of
 
 MAX_CAPACITIES = 32
-"""Maximum number of searches after the first. The capacity is uncertain by about the number of concurrent calls."""
+"""The guides after the first. The capacity is uncertain by about the number of concurrent calls."""
 
 
-class _Times(NamedTuple):
-    """The call and return times of one value's enqueue and dequeue."""
-
-    put_call: float
-    put_end: float
-    take_call: float
-    take_end: float
-
-
-class _PrunedQueue(ModelWrapper):
-    """Model wrapper that starts with a known capacity and prunes enqueues that the dequeues rule out."""
-
-    def __init__(self, model: Model[Any], start: Any, times: dict[Any, _Times]) -> None:
-        super().__init__(model)
-        self._start = start
-        self._times = times
-
-    def init(self) -> Any:
-        return self._start
-
-    def step(self, state: Any, input: Any, output: Any) -> Iterable[Any]:
-        own = self._times.get(input[1]) if input[0] == "enqueue" else None
-        if own is not None:
-            for ahead in filter(None, map(self._times.get, state.values)):
-                if own.take_end < ahead.take_call or (own != ahead and all(map(le, own, ahead))):
-                    return ()
-        return self.model.step(state, input, output)
-
-
-def check(
-    model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None], empty: Callable[[int], Any]
-) -> FastResult | None:
-    """Search for a linearization of a bounded queue; return the verdict valid if it finds one, otherwise None.
-    ``empty(capacity)`` returns the state of an empty queue."""
+def guides(operations: Sequence[Operation]) -> Iterator[BoundedQueueGuide]:
+    """Yield a guide for each capacity that the history allows; none if a value is enqueued twice."""
     puts = [op for op in operations if op.input[0] == "enqueue"]
     takes = [op for op in operations if op.input[0] == "dequeue"]
-    if len({op.input[1] for op in puts}) < len(puts):
-        return None
-
-    def clock() -> float:
-        tick()  # the deadline and the memory cap are the caller's
-        return 0.0
-
-    budget = min(MAX_CONFIGURATIONS, CONFIGURATIONS_PER_OPERATION * len(operations))
-    limits = Limits(clock, math.inf, budget, max_bytes=None)
-    times = _times_by_value(puts, takes)
-    capacities = _capacities(operations, puts, takes)
-    searches = [Search(_PrunedQueue(model, empty(capacity), times), operations, limits) for capacity in capacities]
-
-    with suppress(Exhausted):
-        while searches:
-            furthest = max(searches, key=lambda search: search.explained)  # it gets half of the moves
-            for search in searches:
-                moves = MOVES_PER_TURN * (len(searches) if search is furthest else 1)
-                if search.run(moves) and search.verdict is Verdict.VALID:
-                    return FastResult(Verdict.VALID, METHOD, search.order())
-            searches = [search for search in searches if search.verdict is Verdict.UNKNOWN]
-    tick()  # raises again if the limit that was reached is the caller's
-    return None
+    if len({op.input[1] for op in puts}) == len(puts):
+        yield from (BoundedQueueGuide(operations, capacity) for capacity in _capacities(operations, puts, takes))
 
 
-def _times_by_value(puts: Sequence[Operation], takes: Sequence[Operation]) -> dict[Any, _Times]:
-    """Return the intervals in which each accepted value can have entered and left the queue."""
-    taken = {op.output: op for op in takes if op.outcome is OK}
-    unanswered = min((op.call for op in takes if op.outcome is not OK or op.output is UNKNOWN), default=NEVER)
+class BoundedQueueGuide:
+    """A ``Guide`` for one ``capacity``. The queue holds the places of the enqueues."""
 
-    times = {}
-    for put in puts:
-        if put.outcome is OK and put.output is not UNKNOWN:
-            take = taken.get(put.input[1])
-            span = (unanswered, NEVER) if take is None else (take.call, end(take))
-            times[put.input[1]] = _Times(put.call, end(put), *span)
-    return times
+    def __init__(self, operations: Sequence[Operation], capacity: int) -> None:
+        self._operations = operations[:]
+        self._capacity = capacity
+        self._queue: deque[int] = deque()
+        self._taken: list[int] = []
+        self.deadlines = deadlines_of(operations)
+        self.is_read = [op.input[0] not in ("enqueue", "dequeue") for op in operations]
+
+        self._put_of = {op.input[1]: place for place, op in enumerate(operations) if op.input[0] == "enqueue"}
+        self._take_of: dict[int, int] = {}  # by the place of the enqueue
+        self._blind_takes: list[int] = []  # those without a reply
+        for place, op in enumerate(operations):
+            if op.input[0] == "dequeue" and op.output is UNKNOWN:
+                self._blind_takes.append(place)
+            elif op.input[0] in ("dequeue", "peek") and (put := self._put_of.get(op.output)) is not None:
+                if op.input[0] == "dequeue":
+                    self._take_of.setdefault(put, place)
+                if op.outcome is OK:
+                    self.deadlines[put] = min(self.deadlines[put], end(operations[put]), end(op))
+        self._spare_puts = [put for put in self._put_of.values() if self.deadlines[put] == NEVER]
+
+    # --- the state -------------------------------------------------------------------------------------------------
+
+    def is_legal(self, place: int) -> bool:
+        op = self._operations[place]
+        f = op.input[0]
+        if f == "enqueue":
+            return len(self._queue) < self._capacity
+        if f == "full":
+            return len(self._queue) == self._capacity
+        if f == "empty":
+            return not self._queue
+        if f == "capacity":
+            return op.output in (UNKNOWN, self._capacity)
+        if op.output is UNKNOWN:
+            return f == "peek" or bool(self._queue)
+        return bool(self._queue) and self._queue[0] == self._put_of.get(op.output)
+
+    def apply(self, place: int) -> None:
+        if self._is_put(place):
+            self._queue.append(place)
+        else:
+            self._taken.append(self._queue.popleft())
+
+    def undo(self, place: int) -> None:
+        if self._is_put(place):
+            self._queue.pop()
+        else:
+            self._queue.appendleft(self._taken.pop())
+
+    def fingerprint(self) -> Hashable:
+        return hash(tuple(self._queue))
+
+    def _is_put(self, place: int) -> bool:
+        return bool(self._operations[place].input[0] == "enqueue")
+
+    # --- the strategy ----------------------------------------------------------------------------------------------
+
+    def plans(self, sweep: Sweep[Any]) -> Iterator[Plan]:
+        puts = self._next_puts(sweep)
+        take = self._next_take(sweep)
+        takes = [] if take is None else [take]
+        has_room = len(self._queue) < self._capacity
+        moves = (puts + takes if self._prefers_put(sweep, puts) else takes + puts) if has_room else takes
+        yield from ([place] for place in moves)
+
+        spare = sweep.spare(self._spare_puts) if has_room else None
+        if spare is not None and any(self._operations[place].input[0] == "full" for place in sweep.reads):
+            yield []
+            yield [spare]
+
+    def _next_puts(self, sweep: Sweep[Any]) -> list[int]:
+        """Return the open enqueues whose values need not wait for another's, the first to be dequeued first."""
+        puts = [place for place in sweep.updates if self._is_put(place)]
+        if not puts:
+            return []
+        last_end = max(map(self.deadlines.__getitem__, puts))
+        later = filter(self._is_put, takewhile(lambda place: sweep.calls[place] <= last_end, sweep.upcoming()))
+        first_exit = min(map(self._exit, (*puts, *later)))
+        free = [put for put in puts if put not in self._take_of or sweep.calls[self._take_of[put]] <= first_exit]
+        return sorted(free, key=lambda put: (self._exit(put), self.deadlines[put]))
+
+    def _exit(self, put: int) -> float:
+        """Return the instant by which a value has been dequeued."""
+        return self.deadlines[self._take_of[put]] if put in self._take_of else NEVER
+
+    def _next_take(self, sweep: Sweep[Any]) -> int | None:
+        """Return the dequeue of the first value, if it may go next. Any without a reply will do if none shows it."""
+        if not self._queue:
+            return None
+        take = self._take_of.get(self._queue[0])
+        if take is None:
+            return sweep.spare(self._blind_takes)
+        return take if sweep.is_open(take) else None
+
+    def _prefers_put(self, sweep: Sweep[Any], puts: list[int]) -> bool:
+        waiting = {self._operations[place].input[0] for place in sweep.reads}
+        if "full" in waiting and len(self._queue) + len(puts) >= self._capacity:
+            return True
+        return "empty" not in waiting and self._operations[sweep.urgent].input[0] in ("enqueue", "full")
+
+    def projections(self, sweep: Sweep[Any]) -> Iterable[Projection]:
+        return ()
 
 
 def _reply_times(operations: Sequence[Operation]) -> list[float]:
@@ -130,6 +157,16 @@ def _capacities(operations: Sequence[Operation], puts: Sequence[Operation], take
     take_ends = _reply_times(takes)
 
     least = max((count - bisect_right(take_calls, instant) for count, instant in enumerate(put_ends, 1)), default=1)
+    least = max(least, _most_values_present(puts, takes), 1)
     refusals = (op for op in certain if op.input[0] == "full")
-    most = min((bisect_right(put_calls, end(op)) - bisect_left(take_ends, op.call) for op in refusals), default=0)
-    return range(max(least, 1), min(most, least + MAX_CAPACITIES) + 1)
+    lengths = (bisect_right(put_calls, end(op)) - bisect_left(take_ends, op.call) for op in refusals)
+    most = min(lengths, default=len(puts))
+    return range(least, min(most, least + MAX_CAPACITIES) + 1)
+
+
+def _most_values_present(puts: Sequence[Operation], takes: Sequence[Operation]) -> int:
+    """Return the most values that were certainly in the queue together, judging by those that a reply shows leaving."""
+    taken_from = {op.output: op.call for op in takes if op.outcome is OK}
+    stays = [(end(op), taken_from[op.input[1]]) for op in puts if end(op) < taken_from.get(op.input[1], -NEVER)]
+    changes = sorted([(begin, 1) for begin, _ in stays] + [(until, -1) for _, until in stays])
+    return max(accumulate(change for _, change in changes), default=0)

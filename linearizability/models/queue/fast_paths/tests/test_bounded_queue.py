@@ -9,7 +9,8 @@ import pytest
 
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
-from linearizability.models.queue.fast_paths import bounded_queue
+from linearizability.models.guided_check import FIRST_PATIENCE
+from linearizability.search.greedy import Sweep
 
 
 def simulated(seed, calls=300, clients=10, capacity=8):
@@ -39,15 +40,14 @@ def simulated(seed, calls=300, clients=10, capacity=8):
 @pytest.mark.parametrize("seed", range(3))
 def test_an_unknown_capacity_needs_no_general_search(seed):
     result = check(find("bounded-queue"), simulated(seed), max_configurations=1_000)
-    assert (result.verdict, result.partitions[0].method) == (Verdict.VALID, "bounded-queue")
+    assert (result.verdict, result.partitions[0].method) == (Verdict.VALID, "greedy-sweep")
 
 
-def test_no_guided_search_runs_on_a_violation_that_the_monitor_finds(monkeypatch):
-    searches, search = [], bounded_queue.Search
-    monkeypatch.setattr(bounded_queue, "Search", lambda *args: searches.append(args) or search(*args))
+def test_no_sweep_gets_a_second_try_on_a_violation_that_the_monitor_finds(monkeypatch):
+    patiences, run = set(), Sweep.run
+    monkeypatch.setattr(Sweep, "run", lambda self, *limits: patiences.add(limits[0]) or run(self, *limits))
     valid = simulated(0, calls=60, clients=3, capacity=2)
     later = valid[-1].ret + 1
     phantom = Operation(later, 0, later, later + 1, ("dequeue", None), "never enqueued")
-    assert (check(find("bounded-queue"), [*valid, phantom]).verdict, len(searches)) == (Verdict.INVALID, 0)
-    assert check(find("bounded-queue"), valid).verdict is Verdict.VALID
-    assert searches
+    assert check(find("bounded-queue"), [*valid, phantom], explain=False).verdict is Verdict.INVALID
+    assert patiences == {FIRST_PATIENCE}
