@@ -18,6 +18,9 @@ FIRST_USES = 50
 USES_BETWEEN_SAMPLES = 97
 """The first steps of each action are examined, and then a regular sample. A prime does not follow a log's period."""
 
+CHARACTERS_PER_SAMPLE = 5_000
+"""Examining a step takes time in proportion to its state. For each so many characters, one sample is left out."""
+
 MAX_SAMPLED_STEPS = 5000
 MAX_SAMPLED_STATES = 500
 
@@ -28,9 +31,10 @@ class LogAudit:
     def __init__(self, instance: ModelInstance, properties: Sequence[Property], initial: Sequence[Any]) -> None:
         self.findings = audit_model(instance.specification, instance.constants, properties, initial)
         self._uses: Counter[str] = Counter()
+        self._next_sample: Counter[str] = Counter()  # by action, the earliest use
         self._steps_left = MAX_SAMPLED_STEPS
         self._states_left = MAX_SAMPLED_STATES
-        self._merges = 0  # comparisons that found named tuples of different classes equal
+        self.merges = 0  # comparisons that found named tuples of different classes equal
         self._examined_merges = 0
 
     def watching(self) -> AbstractContextManager[None]:
@@ -42,16 +46,18 @@ class LogAudit:
         uses = self._uses[name]
         if uses.bit_count() == 1:
             self._sample_state(state)
-        if self._steps_left and (uses <= FIRST_USES or uses % USES_BETWEEN_SAMPLES == 0):
+        is_due = uses <= FIRST_USES or (uses % USES_BETWEEN_SAMPLES == 0 and uses >= self._next_sample[name])
+        if is_due and self._steps_left:
             self._steps_left -= 1
-            self.findings.examine_step(state, action)
+            left_out = self.findings.examine_step(state, action) // CHARACTERS_PER_SAMPLE
+            self._next_sample[name] = uses + 1 + left_out * USES_BETWEEN_SAMPLES
 
     def after_call(self, *states: Any) -> None:
         """Examine the states that a function of the model was given, if it has merged two classes."""
-        if self._merges > self._examined_merges:
+        if self.merges > self._examined_merges:
             for state in states:
                 self._sample_state(state)
-            self._examined_merges = self._merges
+            self._examined_merges = self.merges
 
     def against_valid(self) -> list[Mistake]:
         """Return the mistakes that may have hidden a problem. A behavior that fits is one, whatever states equal it."""
@@ -65,7 +71,7 @@ class LogAudit:
         """
         findings = self.findings
         is_before_any_step = not self._uses
-        has_merged = self._merges or (is_before_any_step and findings.found("merged"))
+        has_merged = self.merges or (is_before_any_step and findings.found("merged"))
         if (violated is not None or is_before_any_step) and not has_merged and not findings.is_erratic:
             changes_steps = [findings.found(kind) for kind in ("discarded", "setting")]
             candidates = [each for each in findings.mistakes if each in changes_steps or each.may_violate]
@@ -79,5 +85,5 @@ class LogAudit:
             self.findings.examine(state)
 
     def _count_merge(self, one: Any, other: Any) -> bool:
-        self._merges += 1
+        self.merges += 1
         return True

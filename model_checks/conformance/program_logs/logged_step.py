@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
+from itertools import repeat
 from typing import Any, NamedTuple
 
 from telegraft.model_checks.conformance.program_logs.values import (
@@ -11,6 +12,7 @@ from telegraft.model_checks.conformance.program_logs.values import (
     Unnamed,
     class_key,
     converted,
+    matches,
     matches_fields,
     names_other_class,
     resolve,
@@ -34,11 +36,14 @@ class LoggedStep(NamedTuple):
     positional: tuple[Any, ...]
     named: dict[str, Any]
     state: Any  # ``ANY`` if the line has none
-    others: dict[str, Any]  # the remaining keys, of which some may be arguments
+    others: Mapping[str, Any]  # the remaining keys, of which some may be arguments
     has_empty_state: bool = False  # ``{}``, which fits any state
 
     def denotes(self, action: Any, unnamed: list[Unnamed] | None = None) -> bool:
         """Return whether the arguments are those of an action, whatever its name. ``matches`` explains ``unnamed``."""
+        if type(action) is tuple and not self.named:  # without fields, only the positions can bind
+            values = action_parameters(action).values()
+            return len(values) == len(self.positional) and all(map(matches, self.positional, values, repeat(unnamed)))
         if self.named and names_other_class(self.named, type(action), declared_fields(action)):
             return False
         has_arguments = self.positional or self.named or self.arguments_among_others(action)
@@ -79,7 +84,7 @@ class LoggedStep(NamedTuple):
         if self.positional or self.named or not self.others:
             return {}
         declared = declared_fields(action)
-        return {key: value for key, value in self.others.items() if resolve(key, declared)}
+        return {key: self.others[key] for key in self.others if resolve(key, declared)} if declared else {}
 
     def _bind(
         self, parameters: Mapping[str, Any], named: Mapping[str, Any], defaults: Mapping[str, Any]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import ast
 import difflib
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Hashable, Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from linearizability.values.named_tuples import exact
@@ -40,6 +41,25 @@ SURVEYED_STATES = 2_000
 """How many states are searched for the actions and classes that a model has."""
 
 
+class Calls:
+    """The calls of a model that leave a trace in a ``LogModel``, up to ``max_steps`` steps."""
+
+    def __init__(self, max_steps: int) -> None:
+        self._max_steps = max_steps
+        self.steps: list[tuple[Any, Any]] = []  # states and actions
+        self.examples: dict[str, Any] = {}
+        self.is_complete = True
+
+    def add_step(self, state: Any, action: Any) -> None:
+        if len(self.steps) < self._max_steps:
+            self.steps.append((state, action))
+        else:
+            self.discard()
+
+    def discard(self) -> None:
+        self.is_complete = False
+
+
 class LogModel:
     """Raises ``ExplorerError`` if the model has a wrong setting or no initial state."""
 
@@ -62,6 +82,8 @@ class LogModel:
         self.declares_names = isinstance(self._specification, NamesActions)
         self.names: set[str] = set(self._specification.action_names(self._constants) if self.declares_names else ())
         self.examples: dict[str, Any] = {}  # the latest enabled action of each name
+        self._class_changes = 0  # in ``examples``
+        self._calls: Calls | None = None
         self.nearby: list[Any] = []
         survey = Survey()
         self.survey_error: BaseException | None = None
@@ -70,6 +92,7 @@ class LogModel:
             self.nearby = survey.actions()
         except MODEL_ERRORS as error:  # raised later, unless a log leads to it, which shows how it comes about
             self.survey_error = error
+        self.surveyed = survey.states
         self.is_surveyed = survey.is_complete
         self.unnamed = UnnamedClasses(instance, survey)
         self.stray_field: str | None = None  # the first in the current log; see ``stray_fields``
@@ -120,8 +143,31 @@ class LogModel:
         """Note that the model has these actions."""
         for action in actions:
             name = action_name(action)
-            self.names.add(name)
+            if name not in self.examples or type(action) is not type(self.examples[name]):
+                self.names.add(name)
+                self._class_changes += 1
             self.examples[name] = action
+            if self._calls is not None:
+                self._calls.examples[name] = action
+
+    def revision(self) -> Hashable:
+        """Return a value that changes with anything that may make the same lines take another course."""
+        return self._class_changes, self.audit.merges
+
+    @contextmanager
+    def recording(self, calls: Calls) -> Iterator[None]:
+        self._calls = calls
+        try:
+            yield
+        finally:
+            self._calls = None
+
+    def replay(self, calls: Calls) -> None:
+        """Have the effects of recorded calls. Only the steps that the audit samples are taken again."""
+        self.examples.update(calls.examples)
+        for state, action in calls.steps:
+            self.audit.before_step(state, action)
+            self.audit.after_call(state)
 
     def actions(self, state: Any) -> list[Any]:
         enabled = list(self._specification.actions(self._constants, state))
@@ -130,6 +176,8 @@ class LogModel:
         return enabled
 
     def step(self, state: Any, action: Any) -> Any:
+        if self._calls is not None:
+            self._calls.add_step(state, action)
         self.audit.before_step(state, action)
         after = self._specification.step(self._constants, state, action)
         self.audit.after_call(state)

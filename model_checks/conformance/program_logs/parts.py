@@ -1,6 +1,6 @@
 """Splits a log into the parts that are each one run of the model.
 
-The lines wait in a temporary file, so a part costs only its name and their offsets until its turn comes.
+The lines wait in a temporary file, so a part costs only its name, their offsets and a digest until its turn comes.
 A *shared* line lacks the field by which the log is split, and is a step of every part.
 """
 
@@ -16,6 +16,7 @@ from linearizability.history import HistoryError
 from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.reader import LogReader
+from telegraft.model_checks.conformance.program_logs.signatures import DIGEST_BYTES, Signatures, digest
 from telegraft.model_checks.conformance.program_logs.values import ANY, folded, resolve
 from telegraft.model_checks.explorer.notation import fields_of
 
@@ -33,14 +34,18 @@ class Parts:
         self._shared = array("q")
         self._end: int | None = None  # the first line that belongs to a part, and does not say to which
         self.offsets: dict[str, array[int]] = {}
+        self.signatures = Signatures(model, field)
+        self.courses: dict[str, bytes] = {}  # by part, a digest of the signatures of its steps
+        self._shared_digests = bytearray()
+        self.shared_lines = array("q")
         self.shared_names: dict[str, int] = {}  # folded, with the first line of each
         self.keys: set[str] = set()  # some of those that shared lines have
         self._distribute()
 
-    def steps(self, part: str) -> Iterator[LoggedStep]:
+    def steps(self, part: str, start: int = 0) -> Iterator[LoggedStep]:
         """Yield the steps from the first line of a part to its last, with the shared ones between them."""
         span = self.shared_span(part)
-        for offset in sorted(self.offsets[part] + self._shared[span.start : span.stop]):
+        for offset in sorted(self.offsets[part] + self._shared[span.start : span.stop])[start:]:
             step = self._load(offset)
             if self._end is not None and step.line >= self._end:
                 return
@@ -71,17 +76,18 @@ class Parts:
         own_names = set()
         offset = 0
         for text, step in self._reader.lines():
-            values = {_text(keys[key]) for keys in (step.others, step.named) if (key := resolve(self.field, keys))}
-            values.discard("")
+            values = self._parts_named(step)
             if len(values) > 1 or ANY in values:
                 self._reader.error = HistoryError(f'"{self.field}" must have one known value', line=step.line)
                 break
 
             if values:
-                self.offsets.setdefault(values.pop(), array("q")).append(offset)
+                self._extend(values.pop(), step, offset)
                 own_names.add(folded(step.name))
             else:
                 self._shared.append(offset)
+                self.shared_lines.append(step.line)
+                self._shared_digests += digest(self.signatures.of(step))
                 self.shared_names.setdefault(folded(step.name), step.line)
                 if len(self.keys) < MAX_SUGGESTED_KEYS:
                     self.keys.update(step.others, step.named)
@@ -94,6 +100,27 @@ class Parts:
         if self._end is not None:
             fault = f'the line has no "{self.field}" (SPLIT_BY), but other lines of its action have'
             self._reader.error = HistoryError(fault, line=self._end, advice="Log it on all of them, or on none")
+
+    def _parts_named(self, step: LoggedStep) -> set[str]:
+        names = set()
+        for keys in (step.others, step.named):
+            if keys and (key := resolve(self.field, keys)):
+                names.add(_text(keys[key]))
+        names.discard("")
+        return names
+
+    def _extend(self, part: str, step: LoggedStep, offset: int) -> None:
+        offsets = self.offsets.get(part)
+        if offsets is None:
+            offsets = self.offsets[part] = array("q")
+            course = bytes(DIGEST_BYTES)
+        else:
+            course = self.courses[part]
+            if self._shared and self._shared[-1] > offsets[-1]:
+                first = bisect(self._shared, offsets[-1])
+                course = digest(course + self._shared_digests[first * DIGEST_BYTES :])
+        offsets.append(offset)
+        self.courses[part] = digest(course + self.signatures.of(step))
 
     def _load(self, offset: int) -> LoggedStep:
         self._spool.seek(offset)

@@ -16,6 +16,8 @@ from telegraft.model_checks.explorer.notation import NotationError, Vocabulary
 
 FORMAT = 'Write one object per line, such as {"action": "Tell", "args": [2]}'
 CACHED_ACTIONS = 4096
+CACHED_LAYOUTS = 1024
+"""For how many sequences of keys the meaning of each key is remembered."""
 
 FILTER = (
     "jq -Rr '. as $line | select(try (fromjson | objects | with_entries(.key |= ascii_downcase).action) "
@@ -24,6 +26,8 @@ FILTER = (
 """Removes other messages from a log. It keeps a torn step, and copies lines as text because jq rounds long numbers."""
 
 ActionParser = Callable[[str], tuple[str, tuple[Any, ...], dict[str, Any]]]
+
+_other_spelling = lru_cache(CACHED_LAYOUTS)(resolve)
 
 
 class NoStep(NotationError):
@@ -114,5 +118,5 @@ def _step(number: int, record: dict[str, Any], parse_action: ActionParser) -> Lo
 
 
 def _take(record: dict[str, Any], name: str) -> Any:
-    key = resolve(name, record)
+    key = name if name in record else _other_spelling(name, tuple(record))
     return None if key is None else record.pop(key)

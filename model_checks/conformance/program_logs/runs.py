@@ -6,13 +6,14 @@ from collections.abc import Callable, Hashable, Iterable
 from typing import Any, NamedTuple
 
 from linearizability.shared_output.formatting import visible
+from linearizability.values.named_tuples import exact
 from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 from telegraft.model_checks.conformance.program_logs.lost_lines import LostLines, TooMuchWork
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.parts import Parts
 from telegraft.model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates
 from telegraft.model_checks.explorer.notation import action_text
-from telegraft.model_checks.explorer.snapshot import snapshot
+from telegraft.model_checks.explorer.snapshot import TOO_LARGE, snapshot
 from telegraft.model_checks.explorer.transitions.transition_system import MODEL_ERRORS
 
 MAX_REMEMBERED_ENDS = 100_000
@@ -84,17 +85,42 @@ class PartRuns:
 
     def follow(self, part: str, lost: LostLines | None = None, *, counts: bool = False) -> Ending:
         span = self._parts.shared_span(part)
-        if span.start not in self._starts:
+        if not self.can_start(span):
             return self.unstarted
+        count = self.count_once if counts else None
+        ending = follow(self.started(span, lost), self._parts.steps(part), count)
+        return self.continued(ending, span, count)
 
+    def can_start(self, span: range) -> bool:
+        """Return whether the search has got as far as the part with this span of shared lines."""
+        return span.start in self._starts
+
+    def started(self, span: range, lost: LostLines | None = None) -> Search:
         candidates, cut_at_line = self._starts[span.start]
         search = Search(self._model, lost, candidates)
         search.cut_at_line = cut_at_line
-        count = self._count_once if counts else None
-        ending = follow(search, self._parts.steps(part), count)
-        if ending.step is not None or search.best().losses.example:
+        return search
+
+    def start_key(self, earlier: int) -> object:
+        """Return a key for the states after so many shared lines. It also has what their ``==`` ignores."""
+        candidates, _ = self._starts[earlier]
+        texts = [snapshot(each.state, uncompared=True) for each in candidates]
+        return earlier if TOO_LARGE in texts else (texts, [(exact(each.state), each.violated) for each in candidates])
+
+    def continued(self, ending: Ending, span: range, count: StepCounter | None) -> Ending:
+        """Take the shared lines after the last line of a part, unless it has stopped."""
+        if ending.step is not None or ending.search.best().losses.example:
             return ending
-        return self._follow_later_lines(search, span.stop, count)
+        return self._follow_later_lines(ending.search, span.stop, count)
+
+    def has_taken(self, span: range) -> bool:
+        """Return whether each of these shared lines has been counted."""
+        return self._taken_shared.issuperset(self._parts.shared_lines[span.start : span.stop])
+
+    def is_safe_end(self, earlier: int, states: Hashable) -> bool:
+        """Return whether ``continued`` has nothing to do for a part that ends after so many shared lines."""
+        lines = self._parts.shared_lines
+        return earlier == len(lines) or (lines[earlier], states) in self._safe_ends
 
     def first_untaken(self) -> LoggedStep | None:
         """Return a shared line that no part has taken."""
@@ -107,7 +133,7 @@ class PartRuns:
         initial = search.candidates
         self._starts[0] = (initial, None)
         for number, step in enumerate(self._parts.shared_steps(), 1):
-            ending = follow(search, [step], self._count_once)
+            ending = follow(search, [step], self.count_once)
             if ending.limit:
                 return ending
             if number in wanted:
@@ -133,7 +159,7 @@ class PartRuns:
         self._safe_ends.update(visited)
         return Ending(search)
 
-    def _count_once(self, step: LoggedStep, action: Any) -> None:
+    def count_once(self, step: LoggedStep, action: Any) -> None:
         if step.line not in self._taken_shared:
             self._count(step, action)
         if self._parts.is_shared(step.name):

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Sequence
 from functools import reduce
+from itertools import chain, islice
 from typing import Any, NamedTuple
 
 from linearizability.values.named_tuples import exact
@@ -81,6 +82,7 @@ class Search:
                 self._take_lost_steps(self._lost, groups, step.line)
         self._previous_line = step.line
 
+        first: Candidate | None = None
         found: Candidates = {}
         taken = None
         for candidate, action, after, unnamed in self.successors(step):
@@ -88,13 +90,25 @@ class Search:
                 if step.others and self.model.stray_field is None:
                     self.model.stray_field = stray_field(step, action, after, self.model.split_by, unnamed)
                 self.model.unnamed.note([*unnamed, *step.unnamed_in(action, after)], action, after)
-                self._add(found, self._extended(candidate, Move(action, after, step.line)))
+                successor = self._extended(candidate, Move(action, after, step.line))
                 taken = action
+
+                # A key costs time in proportion to the state, and a lone successor needs none.
+                if first is None and self._lost is None:
+                    first = successor
+                    continue
+                if first is not None and not found:
+                    self._add(found, first)
+                self._add(found, successor)
         if found:
             self.candidates = list(found.values())
+        elif first is not None:
+            self.candidates = [first]
         return taken
 
     def best(self) -> Candidate:
+        if len(self.candidates) == 1:
+            return self.candidates[0]
         return min(self.candidates, key=_assumptions)
 
     def states(self) -> Hashable:
@@ -147,19 +161,21 @@ class Search:
         if not self.model.silent:
             return candidates
 
+        successors = self._silent_successors(candidates)
+        first = list(islice(successors, 1))
+        if not first and len(candidates) == 1:
+            return candidates
+
         # Breadth first, so that each state uses as little of the bound as it can.
         found = {_key(candidate): candidate for candidate in candidates}
-        level = candidates
+        successors = chain(first, successors)
         for _ in range(self.model.max_silent_steps):
-            next_level = []
-            for candidate in self._silent_successors(level):
-                if self._add(found, candidate):
-                    next_level.append(candidate)
-            level = next_level
+            level = [candidate for candidate in successors if self._add(found, candidate)]
+            successors = self._silent_successors(level)
             if not level:
                 break
 
-        if any(not _covers(found.get(_key(each)), each) for each in self._silent_successors(level)):
+        if any(not _covers(found.get(_key(each)), each) for each in successors):
             self.cut_at_line = line
         return list(found.values())
 

@@ -27,8 +27,8 @@ _MISSING = object()
 
 def stray_field(step: LoggedStep, action: Any, state: Any, split_by: Any, unnamed: list[Unnamed]) -> str | None:
     """Return a reason if a key of the line has the name of a field of the state after it, and another value."""
-    fields = (state if isinstance(state, Mapping) else record_fields(state)) or {}
-    for key, name, path in _namesakes(tuple(step.others), tuple(fields)):
+    fields = state_fields(state)
+    for key, name, path in namesakes(tuple(step.others), tuple(fields)):
         if folded(key) in _claimed(step, action, split_by):
             continue
         if isinstance(step.state, dict) and folded(name) in map(folded, step.state):
@@ -44,8 +44,12 @@ def stray_field(step: LoggedStep, action: Any, state: Any, split_by: Any, unname
     return None
 
 
+def state_fields(state: Any) -> Mapping[Any, Any]:
+    return (state if isinstance(state, Mapping) else record_fields(state)) or {}
+
+
 @lru_cache(maxsize=1024)
-def _namesakes(keys: tuple[str, ...], fields: tuple[Any, ...]) -> list[tuple[str, str, list[str]]]:
+def namesakes(keys: tuple[str, ...], fields: tuple[Any, ...]) -> list[tuple[str, str, list[str]]]:
     """Return each key that names a field, with that field and the path to a part of it, as in ``state.log.0``."""
     names = [name for name in fields if isinstance(name, str)]
     found: list[tuple[str, str, list[str]]] = []

@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
@@ -20,6 +21,7 @@ from telegraft.model_checks.conformance.program_logs.lost_lines import Kill, Los
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.parts import Parts
 from telegraft.model_checks.conformance.program_logs.reader import LogReader
+from telegraft.model_checks.conformance.program_logs.repeated_parts import RepeatedParts
 from telegraft.model_checks.conformance.program_logs.runs import Ending, PartRuns, failure_text, follow
 from telegraft.model_checks.conformance.program_logs.search import Candidate, Search
 from telegraft.model_checks.conformance.program_logs.values import distinct_text, resolve
@@ -192,9 +194,10 @@ class _Validation:
     def _split(self, parts: Parts) -> LogResult:
         self._totals.parts = len(parts.offsets)
         runs = PartRuns(self._model, parts, self._count)
+        repeated = RepeatedParts(self._model, parts, runs, partial(self._count_repeat, parts))
         failures = []
         for part in parts.offsets:
-            ending = runs.follow(part, counts=True)
+            ending = repeated.follow(part)
             self._note_states(ending.search)
             if ending.step is not None:
                 failures.append((bool(ending.limit) or _refuses_shared(parts, ending), ending.step.line, part))
@@ -310,6 +313,13 @@ class _Validation:
         totals.taken[action_name(action)] += 1
         if len(totals.ignored_keys) < MAX_IGNORED_KEYS:
             totals.ignored_keys |= step.others.keys() - step.arguments_among_others(action).keys()
+
+    def _count_repeat(self, parts: Parts, part: str, names: list[str]) -> None:
+        if -self._explained % PROGRESS_EVERY_STEPS < len(names):
+            self._show(f"{self._totals.file}, line {next(parts.steps(part)).line:,}")
+        self._explained += len(names)
+        for name in names:
+            self._totals.taken[name] += 1
 
     def _note_states(self, search: Search) -> None:
         self._totals.shown = search.best()

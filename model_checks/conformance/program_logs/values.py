@@ -10,6 +10,7 @@ from base64 import b64encode
 from collections import UserString
 from collections.abc import Collection, Mapping, Sequence, Set
 from enum import Enum, Flag
+from functools import lru_cache
 from itertools import repeat
 from math import isfinite
 from types import MappingProxyType
@@ -71,6 +72,7 @@ def record_fields(value: Any) -> Mapping[str, Any] | None:
     return object_fields(value) if fields is None else fields
 
 
+@lru_cache(maxsize=4096)
 def folded(name: str) -> str:
     """Return a name without the conventions of a language, so that ``workerID`` is ``worker_id``."""
     return name.replace("_", "").replace("-", "").casefold()

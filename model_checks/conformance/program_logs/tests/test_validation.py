@@ -9,7 +9,7 @@ from typing import get_args
 
 import pytest
 
-from telegraft.model_checks.conformance.program_logs import log_audit
+from telegraft.model_checks.conformance.program_logs import log_audit, search
 from telegraft.model_checks.conformance.program_logs.log_audit import LogAudit
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.search import SHOWN_STEPS
@@ -285,11 +285,33 @@ def test_log_may_be_explained_by_exactly_the_allowed_number_of_states(tmp_path, 
     assert validated(graph, [Line("a").record()], tmp_path).verdict == verdict
 
 
-def test_audit_examines_the_first_50_uses_of_an_action_and_then_every_97th(monkeypatch):
+@pytest.mark.parametrize(("size", "later"), [(4_999, [97, 194, 291, 388, 485, 582]), (10_000, [291, 582])])
+def test_audit_examines_the_first_50_uses_of_an_action_and_then_every_97th_or_fewer_if_large(monkeypatch, size, later):
     examined = []
-    findings = SimpleNamespace(examine=lambda state: None, examine_step=lambda state, action: examined.append(state))
+
+    def examine_step(state, action):
+        examined.append(state)
+        return size
+
+    findings = SimpleNamespace(examine=lambda state: None, examine_step=examine_step)
     monkeypatch.setattr(log_audit, "audit_model", lambda *arguments: findings)
     audit = LogAudit(SimpleNamespace(specification=None, constants=None), (), ())
-    for use in range(1, 200):
+    for use in range(1, 600):
         audit.before_step(use, Edge("a", 0))
-    assert examined == [*range(1, 51), 97, 194]
+    assert examined == [*range(1, 51), *later]
+
+
+@pytest.mark.parametrize("silent", [set(), {"Tick"}])
+def test_the_only_state_that_explains_a_line_gets_no_key(tmp_path, monkeypatch, silent):
+    keyed = []
+    monkeypatch.setattr(search, "exact", lambda state: keyed.append(state) or state)
+    model = SimpleNamespace(
+        SILENT=silent,
+        initial=lambda constants: [0],
+        actions=lambda constants, state: ["Add"] if state else ["Add", "Tick"],
+        step=lambda constants, state, action: state + (action == "Add"),
+        properties=lambda constants: [],
+        within=lambda constants, state: "large" if state > 3 else None,
+    )
+    assert validated(model, [{"action": "Add"}] * 100, tmp_path).verdict == "valid"
+    assert set(keyed) <= {0}
