@@ -303,8 +303,8 @@ class RecordReader(ABC):
         is_unusual = self.first_uninvoked is not None or self._has_transactions or self.expects_long_lists
         return bool(self._operations) and not is_unusual
 
-    def _add_typed(self, first_line: int, records: Sequence[Any], record_type: RecordType) -> int:
-        """Process the records of consecutive lines with the same result as ``add_all``. Requires ``_accepts_typed``.
+    def _add_typed(self, lines: Sequence[int], records: Sequence[Any], record_type: RecordType) -> int:
+        """Process records, each with its line, with the same result as ``add_all``. Requires ``_accepts_typed``.
 
         Return the number of records that had to be passed on to ``add_all``.
         """
@@ -313,20 +313,20 @@ class RecordReader(ABC):
         others = {kind: [(name, attribute) for name, attribute in fields if name not in usual[kind]] for kind in TYPES}
 
         passed_on = 0
-        line = first_line
-        remaining = iter(records[:-1])  # ``add_all`` gets the last one, and so notes how far the file was read
-        while line < first_line + len(records):
+        first = self._count
+        remaining = zip(lines[:-1], records[:-1], strict=True)  # ``add_all`` gets the last one, and notes its place
+        while self._count < first + len(records):
             if not self.is_over:
-                line = self._add_ordinary(line, remaining, others if any(others.values()) else None)
-            self.add_all([(line, record_type.as_mapping(records[line - first_line]))])
+                self._add_ordinary(remaining, others if any(others.values()) else None)
+            position = self._count - first
+            self.add_all([(lines[position], record_type.as_mapping(records[position]))])
             passed_on += 1
-            line += 1
         return passed_on
 
     def _add_ordinary(
-        self, line: int, records: Iterator[Any], others: Mapping[str, Sequence[tuple[str, str]]] | None
-    ) -> int:
-        """Process typed records while they are faultless records of clients. Return the first line not processed.
+        self, records: Iterator[tuple[int, Any]], others: Mapping[str, Sequence[tuple[str, str]]] | None
+    ) -> None:
+        """Process typed records, each with its line, while they are faultless records of clients.
 
         ``others`` has the name and attribute of each further field, by type of record. Reading a long file is mostly
         this loop, so it calls no function for a plain record.
@@ -338,22 +338,22 @@ class RecordReader(ABC):
         has_times = bool(self._time.is_given)
         last_index = self._index.previous
         last_time = self._time.previous
-        line_to_number = self._count - line
+        count = self._count
 
-        for record in records:
+        for line, record in records:
             if has_indices:
                 index = record.index
                 if index <= last_index:
                     break
             elif record.index == -1:
-                index = line + line_to_number
+                index = count
             else:
                 break
 
             if has_times:
                 time = record.time
             elif record.time == -1:
-                time = line + line_to_number
+                time = count
             else:
                 break
 
@@ -427,14 +427,13 @@ class RecordReader(ABC):
             client.line = line
             client.time = last_time = time
             last_index = index
-            line += 1
+            count += 1
 
-        self._count = line + line_to_number
+        self._count = count
         if has_indices:
             self._index.previous = last_index
         if has_times:
             self._time.previous = last_time
-        return line
 
     def _add_of_client(
         self, line: int, found: Mapping[Any, Any], index: int, time: int, process: int, kind: str, f: str

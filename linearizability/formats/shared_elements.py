@@ -31,6 +31,8 @@ EXACT = PLAIN | {Keyword}
 
 def may_have_long_lists(text: bytes) -> bool:
     """Return whether samples of ``text`` show a long read or a long flat list. Small records cost only this."""
+    if len(text) <= SAMPLE_BYTES:
+        return False
     starts = range(0, len(text) - LONG_LINE_BYTES, SAMPLE_EVERY_BYTES)
     if any(text.find(b"\n", start, start + LONG_LINE_BYTES) < 0 for start in starts) and b"read" in text:
         return True

@@ -69,8 +69,7 @@ class RecordType:
         msgspec = import_module("msgspec")
         record = msgspec.defstruct("Record", fields, rename=names, kw_only=True, forbid_unknown_fields=True, gc=False)
         self._attributes = {names.get(field[0], field[0]): field[0] for field in fields}
-        self.line_decoder = msgspec.json.Decoder(record)
-        self.list_decoder = msgspec.json.Decoder(list[record])  # type: ignore[valid-type]
+        self.decoder = msgspec.json.Decoder(record)
 
     def as_mapping(self, record: Any) -> dict[str, Any]:
         fields = {name: getattr(record, attribute) for name, attribute in self._attributes.items()}
