@@ -10,11 +10,11 @@ every process has a lane. Operations that represent an initial value have the la
 
 from __future__ import annotations
 
-import json
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import islice
+from json.encoder import encode_basestring
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +23,7 @@ from linearizability.model import INITIAL
 from linearizability.report.fault_intervals import Fault, FaultPairing, Leadership, leaderships
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.shared_output import palette
-from linearizability.shared_output.formatting import NANOSECONDS, NS_PER_S, clock_of, shortened, visible
+from linearizability.shared_output.formatting import NANOSECONDS, NS_PER_S, clock_of, columns, shortened, visible
 from linearizability.values import ByContent, sorted_for_display
 
 VALUE_COLUMNS = 120
@@ -32,6 +32,9 @@ VALUE_COLUMNS = 120
 LIST_END_ITEMS = 3
 """The number of items of a long list that are shown at either end."""
 
+VALUE_DEPTH = 4
+"""The levels of nested lists and objects that are shown."""
+
 MAX_ABSOLUTE_START = 10_000 * NS_PER_S
 """If the first timestamp is later than this, displayed times are relative to it."""
 
@@ -39,6 +42,8 @@ MAX_KINDS = 60
 """The maximum number of operation kinds on a page; the rarest are merged."""
 
 OTHER_KINDS = "other"
+
+JSON_CONSTANTS = {None: "null", True: "true", False: "false"}
 
 DISPLAY_OUTCOMES = {
     Outcome.OK: DisplayOutcome.OK,
@@ -97,14 +102,14 @@ class HistoryView:
         """Format the recorded request."""
         if isinstance(op.input, tuple) and len(op.input) == 2 and isinstance(op.input[0], str):
             f, value = op.input
-            return display_text(f if value is None else f"{f} {format_value(value)}")
-        return display_text(format_value(op.input))
+            return display_text(f) if value is None else display_value(value, f"{f} ")
+        return display_value(op.input)
 
     def response_text(self, op: Operation) -> str:
         """Format the recorded response, or the outcome if there is none."""
         if op.output is UNKNOWN or op.outcome is not Outcome.OK:
             return NO_RESPONSE[op.outcome]
-        return display_text(format_value(op.output))
+        return display_value(op.output)
 
     def outcome(self, op: Operation) -> DisplayOutcome:
         return DISPLAY_OUTCOMES[op.outcome]
@@ -227,26 +232,61 @@ def display_text(text: str) -> str:
     return visible(shortened(text, VALUE_COLUMNS))
 
 
-def format_value(value: Any, depth: int = 4) -> str:
+def display_value(value: Any, text: str = "") -> str:
+    """Return the ``display_text`` of ``text`` and a formatted value, without formatting the part that is cut."""
+    for piece in _pieces(value, VALUE_DEPTH):
+        text += piece
+        if len(text) > VALUE_COLUMNS and columns(text) > VALUE_COLUMNS:
+            break
+    return display_text(text)
+
+
+def format_value(value: Any) -> str:
     """Format a value as JSON if possible, abbreviating long lists and strings."""
-    if value is None or isinstance(value, bool):
-        return json.dumps(value)
-    if isinstance(value, int | float):
-        return repr(value)
+    return "".join(_pieces(value, VALUE_DEPTH))
+
+
+def _pieces(value: Any, depth: int, before: str = "") -> Iterable[str]:
+    """Return the text of a value in pieces, of which the first begins with ``before``. A collection's are lazy."""
     if isinstance(value, str):
-        return json.dumps(value[:VALUE_COLUMNS], ensure_ascii=False)
+        return (before + encode_basestring(value[:VALUE_COLUMNS]),)
+    if value is None or isinstance(value, bool):
+        return (before + JSON_CONSTANTS[value],)
+    if isinstance(value, (int, float)):
+        return (before + repr(value),)
     if depth == 0:
-        return "…"
+        return (before + "…",)
+    if isinstance(value, (list, tuple)):  # most collections, and faster to tell than a ``Sequence``
+        return _list_pieces(value, depth, before)
     if isinstance(value, Mapping):
-        items = islice(value.items(), VALUE_COLUMNS)
-        return "{" + ", ".join(f"{format_value(k, 1)}: {format_value(v, depth - 1)}" for k, v in items) + "}"
-    if isinstance(value, set | frozenset):
+        return _object_pieces(value, depth, before)
+    if isinstance(value, (set, frozenset)):
         elements = [each.value if isinstance(each, ByContent) else each for each in value]
-        return format_value(sorted_for_display(elements), depth)
+        return _list_pieces(sorted_for_display(elements), depth, before)
     if isinstance(value, Sequence) and not isinstance(value, bytes):
-        if len(value) <= 2 * LIST_END_ITEMS + 1:
-            return "[" + ", ".join(format_value(item, depth - 1) for item in value) + "]"
-        first = [format_value(item, depth - 1) for item in value[:LIST_END_ITEMS]]
-        last = [format_value(item, depth - 1) for item in value[-LIST_END_ITEMS:]]
-        return "[" + ", ".join([*first, f"… {len(value) - 2 * LIST_END_ITEMS:,} more …", *last]) + "]"
-    return repr(value)
+        return _list_pieces(value, depth, before)
+    return (before + repr(value),)
+
+
+def _list_pieces(items: Sequence[Any], depth: int, before: str) -> Iterator[str]:
+    yield before + "["
+    omitted = len(items) - 2 * LIST_END_ITEMS
+    separator = ""
+    for item in items[:LIST_END_ITEMS] if omitted > 1 else items:
+        yield from _pieces(item, depth - 1, separator)
+        separator = ", "
+    if omitted > 1:
+        yield f", … {omitted:,} more …"
+        for item in items[-LIST_END_ITEMS:]:
+            yield from _pieces(item, depth - 1, separator)
+    yield "]"
+
+
+def _object_pieces(fields: Mapping[Any, Any], depth: int, before: str) -> Iterator[str]:
+    yield before + "{"
+    separator = ""
+    for name, content in islice(fields.items(), VALUE_COLUMNS):
+        yield from _pieces(name, 1, separator)
+        yield from _pieces(content, depth - 1, ": ")
+        separator = ", "
+    yield "}"

@@ -40,6 +40,7 @@ from linearizability.root_causes.trials import STEPS_PER_CONFIGURATION
 from linearizability.shrinking import shrink
 from linearizability.subclass_overrides import version_hooks
 from linearizability.values import scalars
+from linearizability.values.named_tuples import SCALARS
 from linearizability.verdict import Result, Verdict, reason_of
 
 MAX_CONFIGURATIONS = 20_000
@@ -156,6 +157,9 @@ def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> tuple[l
 
 def _minimize(trials: _Trials, operations: Sequence[Operation]) -> Reproduction | None:
     """Return the part of a history that its violation needs; None if that is not the original one, or stays long."""
+    # Each trial keeps at least half of the operations, so reaching the limit costs twice the excess, or more.
+    if 2 * (len(operations) - MAX_OPERATIONS) > trials.left:
+        return None
     whole = trials.check(operations)
     if whole is None or not whole.is_same:
         return None
@@ -178,6 +182,8 @@ def _minimize(trials: _Trials, operations: Sequence[Operation]) -> Reproduction 
 
 LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 """Lone surrogates, which truncated text may contain but a UTF-8 file cannot."""
+
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
 
 
 class _Trials:
@@ -338,13 +344,14 @@ def _other_fields(op: Operation) -> dict[Any, Any]:
 def _json_line(record: dict[str, Any]) -> str:
     """Encode a record. Raise ``_NotJson`` if its value would not be read back unchanged."""
     try:
-        line = json.dumps(record, ensure_ascii=False, allow_nan=False)
-        if LONE_SURROGATE.search(line):
+        line = _ENCODER.encode(record)
+        if not line.isascii() and LONE_SURROGATE.search(line):
             line = json.dumps(record, allow_nan=False)
-        same = json.loads(line)["value"] == record["value"]
+        value = record["value"]
+        is_kept = type(value) in SCALARS or isinstance(value, (tuple, list)) or json.loads(line)["value"] == value
     except (TypeError, ValueError) as error:
         raise _NotJson(str(error)) from error
-    if not same and not isinstance(record["value"], tuple | list):
+    if not is_kept:
         raise _NotJson("a value changes when it is written as JSON")
     return line + "\n"
 

@@ -11,6 +11,8 @@ import html
 import json
 import unicodedata
 from dataclasses import dataclass
+from functools import lru_cache
+from itertools import accumulate, takewhile
 from math import floor, log10
 from typing import Any
 
@@ -46,25 +48,29 @@ def script_json(value: Any) -> str:
     return text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
 
 
+@lru_cache(maxsize=1 << 16)
+def _width(char: str) -> int:
+    if unicodedata.combining(char):
+        return 0
+    return 2 if unicodedata.east_asian_width(char) in ("W", "F") else 1
+
+
+def _is_narrow(text: str) -> bool:
+    """Return True only if each character takes one column. Abbreviated ASCII text is the usual case."""
+    return text.replace("…", "").isascii()
+
+
 def columns(text: str) -> int:
     """Return the width of ``text`` in a fixed-width font."""
-    if text.isascii():
-        return len(text)
-    spacing = (char for char in text if not unicodedata.combining(char))
-    return sum(2 if unicodedata.east_asian_width(char) in "WF" else 1 for char in spacing)
+    return len(text) if _is_narrow(text) else sum(map(_width, text))
 
 
 def prefix(text: str, limit: int) -> str:
     """Return the longest prefix of ``text`` that fits in ``limit`` columns."""
-    if text.isascii():
+    if _is_narrow(text):
         return text[: max(limit, 0)]
-
-    used = 0
-    for position, char in enumerate(text):
-        used += columns(char)
-        if used > limit:
-            return text[:position]
-    return text
+    fitting = list(takewhile(limit.__ge__, accumulate(map(_width, text))))
+    return text[: len(fitting)]
 
 
 def shortened(text: str, limit: int) -> str:

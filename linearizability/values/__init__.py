@@ -396,11 +396,11 @@ def scalars(value: Any) -> Iterator[Any]:
     todo = [value]
     while todo:
         value = todo.pop()
-        if isinstance(value, str | int | float | Keyword) and type(value) is not bool:
+        if isinstance(value, (str, int, float, Keyword)) and type(value) is not bool:  # a union is built each time
             yield value
-        elif isinstance(value, ByContent | Tagged):
+        elif isinstance(value, (ByContent, Tagged)):
             todo.append(value.value)
         elif isinstance(value, dict):
             todo.extend(value.values())
-        elif isinstance(value, list | tuple | set | frozenset):
+        elif isinstance(value, (list, tuple, set, frozenset)):
             todo.extend(value)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from random import Random
 
 import pytest
 
@@ -10,7 +11,15 @@ from linearizability import Operation, Outcome, models
 from linearizability.model import initial_operations
 from linearizability.report import sections
 from linearizability.report.fault_intervals import FaultPairing, leaderships
-from linearizability.report.history_view import MAX_KINDS, OTHER_KINDS, HistoryView, format_value, infer_clients
+from linearizability.report.history_view import (
+    MAX_KINDS,
+    OTHER_KINDS,
+    HistoryView,
+    display_text,
+    display_value,
+    format_value,
+    infer_clients,
+)
 from linearizability.report.tests.fixtures import done, history, lost
 
 
@@ -116,3 +125,30 @@ def test_operations_that_are_called_all_are_counted_once() -> None:
     view = HistoryView(history([done(0, 0, 0, 1, "all", None, []), done(2, 0, 2, 3, "one", 1, 1)]))
     rows = re.findall(r'<th scope="row".*?</tr>', sections.operations_table(view))
     assert [re.findall(r'<td class="n">(\d+)', row)[0] for row in rows] == ["1", "1", "2"]
+
+
+def random_value(rng, depth):
+    size = rng.choice([0, 1, 2, 7, 8])
+    if not depth or rng.random() < 0.3:
+        return rng.choice([None, True, 1.5, 12345, "a" * 36, "e\u0301" * 30, "\u0301" * 100, "日本語" * size, "\n …"])
+    items = [random_value(rng, depth - 1) for _ in range(size)]
+    return rng.choice([items, tuple(items), dict(enumerate(items))])
+
+
+def test_a_displayed_value_is_the_whole_text_cut():
+    rng = Random(0)
+    for _ in range(300):
+        value = random_value(rng, 3)
+        assert display_value(value, "txn ") == display_text(f"txn {format_value(value)}")
+
+
+def test_the_part_of_a_value_that_is_cut_is_not_formatted():
+    formatted = []
+
+    class Item:
+        def __repr__(self):
+            formatted.append(self)
+            return "x" * 50
+
+    display_value([{key: [Item()] * 7 for key in "abc"}] * 7)
+    assert len(formatted) == 3

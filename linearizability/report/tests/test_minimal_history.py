@@ -271,3 +271,15 @@ def test_a_state_based_core_is_not_described_as_a_conflict() -> None:
 def test_the_page_notes_a_missing_reproduction() -> None:
     model, recorded = find("register"), history(sequential([("read", {"a"}, 2)]))
     assert "No short history was found" in render(model, recorded, check(model, recorded.operations))
+
+
+@pytest.mark.parametrize(("work", "is_tried"), [(590, False), (900, True)])
+def test_a_candidate_is_checked_only_if_the_budget_can_shrink_it_enough(monkeypatch, work, is_tried):
+    monkeypatch.setattr("linearizability.report.minimal_history.MAX_WORK", work)
+    monkeypatch.setattr("linearizability.report.minimal_history.LAST_TRIED", ())
+    sizes = []
+    check_trial = _Trials.check
+    monkeypatch.setattr(_Trials, "check", lambda self, ops: sizes.append(len(ops)) or check_trial(self, ops))
+    appends = [("append", f"v{number}", number + 1) for number in range(520)]
+    reproduce(find("log"), sequential([*appends, ("size", None, 519)]))
+    assert (max(sizes) > MAX_OPERATIONS) == is_tried
