@@ -2,7 +2,10 @@
 
 It adds one operation to ``logs``: ``sizes [names]`` returns ``{name: length}`` at a single instant. So the history
 cannot be partitioned. The fast check decides each log separately and then combines them (``log.multi_log``). It applies
-if there are no holes, no predicates, and no acknowledged appends of unknown position.
+if there are no predicates and no acknowledged appends of unknown position.
+
+The solver fills the holes of a log with its lost appends in call order. These have no return, so no other assignment
+lets any hole be written earlier, and the choice needs no regard for the other logs.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from typing import Any, TypeAlias
 
 from linearizability._reasons import prefixed
 from linearizability.fast_check import Contradiction, FastResult, Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation, by_call, by_end
+from linearizability.history import OK, UNKNOWN, HistoryError, Operation, by_call, by_end, rewrite
 from linearizability.log.check import check_log
 from linearizability.log.claims import Claims
 from linearizability.log.length_monitor import LengthBounds, LogLengths
@@ -143,19 +146,20 @@ def _projections(operations: Sequence[Operation]) -> dict[Hashable, list[Operati
     for op in operations:
         f, value = op.input
         if f != "sizes":
-            parts.setdefault(value[0], []).append(replace(op, input=(f, value[1])))
+            parts.setdefault(value[0], []).append(rewrite(op, (f, value[1]), op.output))
             continue
         for name in value:
             reported = op.output if op.output is UNKNOWN else op.output[name]
-            parts.setdefault(name, []).append(replace(op, input=("size", None), output=reported))
+            parts.setdefault(name, []).append(rewrite(op, ("size", None), reported))
     return parts
 
 
 def _has_unlocated(claims: Claims, found: Solution) -> bool:
-    """Return whether the solution contains an append whose position no reply reveals."""
-    reported = {a.message for a in claims.appends if a.position}
-    shown = {message for observation in claims.observations for message in observation.shown}
-    return any(append.message not in reported and append.message not in shown for append in found.order)
+    """Return whether the solution contains an acknowledged append whose position no reply reveals."""
+    unreported = {a.message for a in found.order if not a.position and a.op.outcome is OK}
+    if not unreported:
+        return False
+    return not unreported <= {message for observation in claims.observations for message in observation.shown}
 
 
 def _earliest_log_violation(
@@ -222,7 +226,7 @@ def _validate(op: Operation) -> None:
         )
     if not isinstance(input[1][0], str):
         raise HistoryError(f"operation {op.index}: invalid log name {literal(input[1][0])}", advice="Names are strings")
-    validate(replace(op, input=(input[0], input[1][1])))
+    validate(rewrite(op, (input[0], input[1][1]), output))
 
 
 def _is_valid_sizes(names: Any, output: Any) -> bool:
