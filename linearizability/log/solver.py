@@ -354,29 +354,6 @@ def _by_call(observations: Iterable[Observation]) -> list[Observation]:
 # --- predicates ----------------------------------------------------------------------------------------------------
 
 
-class Change(NamedTuple):
-    """A log length from which a condition on the log has the truth value ``holds``, until the next change."""
-
-    length: int
-    holds: bool
-
-
-def ranges_where(changes: Iterable[Change], wanted: bool) -> tuple[Range, ...]:
-    """Return the lengths at which a predicate equals ``wanted``. It starts as false; ``changes`` must ascend."""
-    ranges: list[Range] = []
-    since = 0
-    now = False
-    for length, holds in changes:
-        if holds != now:
-            if now == wanted and length > since:
-                ranges.append(Range(since, length - 1))
-            since = length
-            now = holds
-    if now == wanted:
-        ranges.append(Range(since, NO_BOUND))
-    return tuple(ranges)
-
-
 class OpenPredicate(NamedTuple):
     """A reply that allows several ranges of log lengths (``Predicate``), and the ranges not yet ruled out."""
 

@@ -1,7 +1,4 @@
-"""Compares the checks of the sparse-log, joined-logs and group-log models with brute force.
-
-Predicates over lengths (who was a member, what was refused) are checked on the log of a group.
-"""
+"""Compares the checks of the sparse-log, joined-logs and group-log models with brute force."""
 
 from __future__ import annotations
 
@@ -15,8 +12,6 @@ import pytest
 
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
 from linearizability.explanation.tests.cores import contradict_each_other
-from linearizability.log.claims import NO_BOUND, Range
-from linearizability.log.solver import Change, ranges_where
 from linearizability.log.tests.seeded_histories import (
     group_history,
     joined_history,
@@ -118,14 +113,6 @@ def test_the_monitor_has_no_false_positives_in_more_histories(name: str) -> None
     monitored(name, range(1_000, 1_000 + SLOW_HISTORIES // 5))
 
 
-def test_ranges_cover_the_lengths_at_which_a_predicate_holds() -> None:
-    changes = [Change(2, True), Change(4, True), Change(5, False), Change(9, True)]
-    assert ranges_where(changes, True) == (Range(2, 4), Range(9, NO_BOUND))
-    assert ranges_where(changes, False) == (Range(0, 1), Range(5, 8))
-    assert ranges_where([], True) == ()
-    assert ranges_where([], False) == (Range(0, NO_BOUND),)
-
-
 def test_a_refusal_that_held_at_no_possible_length_is_explained() -> None:
     operations = [
         Operation(0, 0, 0, 1, ("join", ["ann", "e0"]), 1),
@@ -152,6 +139,19 @@ def test_two_torn_reads_make_a_cycle() -> None:
     assert [op.index for op in result.core] == [0, 1, 2, 3]
     assert "the last before the first" in result.reason
     assert check(JoinedLogs(), operations[:3]).verdict is Verdict.VALID
+
+
+@pytest.mark.parametrize(("second_call", "verdict"), [(30, Verdict.VALID), (50, Verdict.INVALID)])
+def test_lost_appends_fill_the_holes_of_joined_logs_in_call_order(second_call: int, verdict: Verdict) -> None:
+    operations = [
+        Operation(0, 0, 0, None, ("append", ["x", "a"]), outcome=Outcome.UNKNOWN),
+        Operation(1, 1, 0, 100, ("sizes", ["x", "y"]), {"x": 2, "y": 0}),
+        Operation(2, 2, 0, 40, ("append", ["y", "b"]), 1),
+        Operation(3, 3, second_call, None, ("append", ["x", "c"]), outcome=Outcome.UNKNOWN),
+        Operation(4, 4, 60, None, ("append", ["x", "d"]), outcome=Outcome.UNKNOWN),
+    ]
+    result = check(JoinedLogs(), operations)
+    assert (result.verdict, result.partitions[0].method) == (verdict, "product of logs")
 
 
 def test_time_bounds_propagate_between_logs() -> None:

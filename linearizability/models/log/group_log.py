@@ -9,21 +9,21 @@
 
 Every entry has a unique ``id``. A refusal may omit the length: ``{"refused": null}``.
 
-Membership is a function of the log's length, so each reply about members is a predicate that holds in certain ranges of
-lengths (``log.solver``). A reply with ``as_of`` fixes the length and needs no search. The fast check applies
-if every entry's position is known; a write of unknown outcome leaves the history to the search.
+The fast check is ``log.membership``. It applies if every acknowledged write reports its position or its refusal.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.log.claims import NO_BOUND, Append, Claims, Observation, Predicate, Range
+from linearizability.limits import ticking
+from linearizability.log.claims import Append, Claims, Observation
 from linearizability.log.length_monitor import LengthBounds, LogLengths
-from linearizability.log.solver import Change, Solution, order_of, ranges_where, solve
+from linearizability.log.lost_writes import Effect
+from linearizability.log.membership import ALL_USERS, Condition, GroupClaims, decide
 from linearizability.model import NO_REPLY, WHOLE, Model
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.subclass_overrides import built_in
@@ -105,8 +105,8 @@ class GroupLog(Model[State]):
         return LogLengths(_length_bounds, self.describe_operation)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
-        claims = _claims(operations)
-        return {} if claims is None else {WHOLE: claims}
+        claims = group_claims(operations, lambda: None)
+        return {} if claims is None else {WHOLE: claims.lengths}
 
     def observes(self, input: Any, output: Any) -> bool:
         return True  # every write depends on the members
@@ -115,14 +115,11 @@ class GroupLog(Model[State]):
         return input[0] not in WRITES
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        tick()
-        claims = _claims(operations)
-        found = None if claims is None else solve(claims)
-        if found is None:
+        claims = group_claims(operations, tick)
+        if claims is None:
             return None
-        if not isinstance(found, Solution):
-            return FastResult(Verdict.INVALID, METHOD)
-        return FastResult(Verdict.VALID, METHOD, order_of(found))
+        verdict, order, _ = decide(claims, tick)
+        return None if verdict is Verdict.UNKNOWN else FastResult(verdict, METHOD, order)
 
 
 def _parse_reply(f: str, output: Any) -> tuple[Any, int | None]:
@@ -145,85 +142,67 @@ def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
     return {} if length is None else {WHOLE: LengthBounds(length, length)}
 
 
-def _claims(operations: Sequence[Operation]) -> Claims | None:
-    """Return what the replies imply about the log's length, or None unless every entry has a known position."""
-    members = _Members.of(operations)
-    if members is None:
-        return None
-    claims = Claims()
-    for op in operations:
+class _Users(dict[str, int]):
+    """Gives each user a bit of its own on first use."""
+
+    def __missing__(self, name: str) -> int:
+        bit = 1 << len(self)
+        self[name] = bit
+        return bit
+
+
+def group_claims(operations: Sequence[Operation], tick: Callable[[], None]) -> GroupClaims | None:
+    """Return what the replies of validated operations prove, or None if ``GroupClaims`` cannot express it."""
+    claims = GroupClaims()
+    users = _Users()
+    for op in ticking(operations, tick):
         f, value = op.input
         output = op.output
-        if f in WRITES:
-            if type(output) is int:
-                claims.appends.append(Append(op, value[1], output))
-                if not members.may_write(f, value[0], output):
-                    # The user was not allowed to write there: true at no length.
-                    claims.predicates.append(Predicate(op, f"{f} at {output} by {value[0]} was allowed", ()))
-            elif isinstance(output, dict):
-                ranges = members.ranges(value[0], f == "join")
-                _add_claim(claims, op, output["refused"], ranges, f"{f} by {value[0]} was refused")
-        elif op.outcome is Outcome.OK:
-            reported, as_of = _parse_reply(f, output)
-            if reported is UNKNOWN:
-                claims.observations.append(Observation(op, 0, NO_BOUND))
-            elif f == "size":
-                claims.observations.append(Observation(op, reported, reported))
-            elif f == "is_member":
-                text = f"{value} is {'a' if reported else 'not a'} member"
-                _add_claim(claims, op, as_of, members.ranges(value, reported), text)
-            else:
-                _add_claim(claims, op, as_of, members.ranges_with(reported), f"the members are {sorted(reported)}")
+        if f not in WRITES:
+            if op.outcome is Outcome.OK:
+                _claim_read(claims, op, users)
+            continue
+
+        user = users[value[0]]
+        required = 0 if f == "join" else user
+        if op.outcome is not Outcome.OK:
+            if op.ret is not None or output is not UNKNOWN:
+                return None
+            claims.lengths.appends.append(Append(op, op.index))
+            claims.lost.append((op, Effect(f, user)))
+        elif type(output) is int:
+            claims.lengths.appends.append(Append(op, op.index, output))
+            claims.changed_at[output] = 0 if f == "append" else user
+            claims.at_length.setdefault(output - 1, []).append(Condition(op, user, required))
+        elif isinstance(output, dict):
+            _claim_condition(claims, Condition(op, user, required ^ user), output["refused"])
+        else:
+            return None
     return claims
 
 
-def _add_claim(claims: Claims, op: Operation, length: int | None, ranges: Sequence[Range], text: str) -> None:
-    """Record that an operation saw a log length in ``ranges``, or exactly ``length`` if its reply gave a length."""
-    if length is not None and any(r.least <= length <= r.most for r in ranges):
-        claims.observations.append(Observation(op, length, length))
+def _claim_read(claims: GroupClaims, op: Operation, users: _Users) -> None:
+    f, value = op.input
+    reported, as_of = _parse_reply(f, op.output)
+    if reported is UNKNOWN:
+        _claim_condition(claims, Condition(op, 0, 0), None)
+    elif f == "size":
+        claims.lengths.observations.append(Observation(op, reported, reported))
+    elif f == "is_member":
+        _claim_condition(claims, Condition(op, users[value], users[value] if reported else 0), as_of)
+    elif len(set(reported)) < len(reported):  # nobody is a member twice, so this condition never holds
+        _claim_condition(claims, Condition(op, 0, ALL_USERS), as_of)
     else:
-        claims.predicates.append(Predicate(op, text, tuple(ranges) if length is None else ()))
+        _claim_condition(claims, Condition(op, ALL_USERS, sum(map(users.__getitem__, reported))), as_of)
 
 
-class _Members:
-    """The members at each length of the log."""
-
-    def __init__(self, entries: Mapping[int, tuple[str, str]]) -> None:
-        self._changes: dict[str, list[Change]] = {}
-        self._sets: list[tuple[int, frozenset[str]]] = [(0, frozenset())]
-        for position in sorted(entries):
-            f, user = entries[position]
-            if f == "append":
-                continue
-            self._changes.setdefault(user, []).append(Change(position, f == "join"))
-            now = self._sets[-1][1]
-            self._sets.append((position, now | {user} if f == "join" else now - {user}))
-
-    @classmethod
-    def of(cls, operations: Sequence[Operation]) -> _Members | None:
-        """Build the membership history; None if a write's outcome is unknown, or positions are missing or repeated."""
-        writes = [op for op in operations if op.input[0] in WRITES]
-        if len({op.input[1][1] for op in writes}) < len(writes) or any(op.outcome is not Outcome.OK for op in writes):
-            return None
-        accepted = [op for op in writes if not isinstance(op.output, dict)]
-        entries = {op.output: (op.input[0], op.input[1][0]) for op in accepted if type(op.output) is int}
-        return cls(entries) if len(accepted) == len(entries) == max([0, *entries]) else None
-
-    def ranges(self, user: str, wanted: bool) -> tuple[Range, ...]:
-        return ranges_where(self._changes.get(user, ()), wanted)
-
-    def ranges_with(self, listed: Collection[str]) -> tuple[Range, ...]:
-        wanted = frozenset(listed)
-        if len(wanted) < len(listed):  # nobody is a member twice
-            return ()
-        ends = [position for position, _ in self._sets[1:]] + [NO_BOUND + 1]
-        pairs = zip(self._sets, ends, strict=True)
-        return tuple(Range(since, until - 1) for (since, members), until in pairs if members == wanted)
-
-    def may_write(self, f: str, user: str, position: int) -> bool:
-        """Return whether the user's membership just before ``position`` allowed the write."""
-        is_member = any(r.least <= position - 1 <= r.most for r in self.ranges(user, True))
-        return is_member != (f == "join")
+def _claim_condition(claims: GroupClaims, condition: Condition, length: int | None) -> None:
+    """Record a condition of an operation that changed nothing, at the length that its reply gave, if any."""
+    if length is None:
+        claims.floating.append(condition)
+        return
+    claims.lengths.observations.append(Observation(condition.op, length, length))
+    claims.at_length.setdefault(length, []).append(condition)
 
 
 def _validate(op: Operation) -> None:
