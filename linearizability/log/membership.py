@@ -12,7 +12,8 @@ instant. So if the sweep has to write a position before its earliest time bound,
 A *hole* is a position that no reply reports, so a lost write fills it. The sweep tries each effect in turn: one user
 joins or leaves, or a member appends. ``lost_writes`` finds distinct writes for the chosen effects. A wrong effect
 usually contradicts one of the next replies. A choice that has failed is not tried again, unless it may have failed only
-because earlier holes had used up the lost writes.
+because earlier holes had used up the lost writes. That exception would make a refutation exponential, so a first sweep
+lets a lost write fill any number of holes. If even that one fails, the history is invalid.
 
 Without holes, the time is linear in the operations times the number of concurrent ones. With holes, the sweep gives up
 after ``MOVES_PER_OPERATION``.
@@ -20,7 +21,7 @@ after ``MOVES_PER_OPERATION``.
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from operator import itemgetter
@@ -63,11 +64,15 @@ class GroupClaims:
 
 
 class Decided(NamedTuple):
-    """The verdict of the sweep, which is unknown if it gave up, and the order if it is valid."""
+    """The verdict of the sweep, which is unknown if it gave up, and the order if it is valid.
+
+    If the lengths are consistent but a condition is not, ``suspect`` is the reply at which the sweep got furthest.
+    """
 
     verdict: Verdict
     order: Sequence[Operation] = ()
     moves: int = 0
+    suspect: Operation | None = None
 
 
 def decide(claims: GroupClaims, tick: Callable[[], None]) -> Decided:
@@ -83,7 +88,37 @@ def decide(claims: GroupClaims, tick: Callable[[], None]) -> Decided:
     bounds.add(lengths, {})
     if not bounds.propagate():
         return Decided(Verdict.INVALID)
-    return _Sweep(claims, bounds, length, tick).run()
+
+    if claims.lost:
+        relaxed = _Sweep(claims, bounds, length, tick, reuses_writes=True).run()
+        if relaxed.verdict is Verdict.INVALID:
+            return relaxed
+    return _Sweep(claims, bounds, length, tick, reuses_writes=False).run()
+
+
+def _known_memberships(claims: GroupClaims, bounds: Bounds, users: Sequence[int]) -> dict[int, list[tuple[int, int]]]:
+    """Return for each user the ascending lengths at which replies show the membership, each with the user or 0.
+
+    This only orders the choices. A floating reply counts at its least length, unless an exact one is in its range.
+    """
+    known: dict[int, list[tuple[int, int]]] = {user: [] for user in users}
+    if not known:
+        return known
+    for length in sorted(claims.at_length):
+        for _, user, wanted in claims.at_length[length]:
+            if user in known:
+                known[user].append((length, wanted))
+
+    approximate = []
+    for op, user, wanted in claims.floating:
+        if user in known:
+            least = bisect_left(bounds.latest, op.call, lo=1) - 1
+            beyond = bisect_right(bounds.earliest, deadline(op))
+            if bisect_left(known[user], (least, 0)) == bisect_left(known[user], (beyond, 0)):
+                approximate.append((user, least, wanted))
+    for user, length, wanted in approximate:
+        known[user].append((length, wanted))
+    return {user: sorted(shown) for user, shown in known.items()}
 
 
 class _Point(NamedTuple):
@@ -104,7 +139,12 @@ class _Hole(NamedTuple):
 
 
 class _Sweep:
-    def __init__(self, claims: GroupClaims, bounds: Bounds, length: int, tick: Callable[[], None]) -> None:
+    """One search. If it ``reuses_writes``, it can only refute, and ends at the last known length."""
+
+    def __init__(
+        self, claims: GroupClaims, bounds: Bounds, length: int, tick: Callable[[], None], *, reuses_writes: bool
+    ) -> None:
+        self._reuses_writes = reuses_writes
         self._claims = claims
         self._bounds = bounds
         self._length = length
@@ -113,13 +153,9 @@ class _Sweep:
         self._seen_at = [0] * len(claims.floating)  # the length at which each floating reply took effect
         self._failed: set[_Point] = set()
         self._moves = 0
-
-        # For each user, the lengths at which a reply shows the membership, each with the user or 0.
-        self._known: dict[int, list[tuple[int, int]]] = {user: [] for user in self._lost.changing_users}
-        for at in sorted(claims.at_length) if self._known else ():
-            for _, users, members in claims.at_length[at]:
-                if users in self._known:
-                    self._known[users].append((at, members))
+        self._furthest = -1  # the greatest length at which a condition has failed
+        self._suspect: Operation | None = None
+        self._known = _known_memberships(claims, bounds, self._lost.changing_users)
 
     def run(self) -> Decided:
         """Search the effects of the holes depth first."""
@@ -133,14 +169,17 @@ class _Sweep:
             if self._moves + self._lost.moves > max_moves:
                 return Decided(Verdict.UNKNOWN, moves=self._moves)
             stop, instant = self._advance(point)
-            if stop is None:
+            is_past_lengths = stop is not None and stop.length >= self._length
+            if stop is None or (is_past_lengths and self._waits_in_vain(stop)):
                 self._failed.add(point)
-            elif stop.length >= self._length and not stop.waiting:
+            elif is_past_lengths and self._reuses_writes:
+                return Decided(Verdict.UNKNOWN, moves=self._moves)
+            elif is_past_lengths and not stop.waiting:
                 return Decided(Verdict.VALID, self._order(stop.length), self._moves)
             else:
                 path.append(_Hole(point, self._lost.shortages, self._choices(stop, instant)))
             point = self._next_choice(path)
-        return Decided(Verdict.INVALID, moves=self._moves)
+        return Decided(Verdict.INVALID, moves=self._moves, suspect=self._suspect)
 
     def _next_choice(self, path: list[_Hole]) -> _Point | None:
         """Return the next choice of the last hole that has one left, and remove the holes after it."""
@@ -164,8 +203,9 @@ class _Sweep:
 
         for length in ticking(range(point.length, self._bounds.size), self._tick):
             self._moves += 1
-            for _, users, wanted in claims.at_length.get(length, ()):
+            for op, users, wanted in claims.at_length.get(length, ()):
                 if members & users != wanted:
+                    self._note_failure(length, op)
                     return None, 0
 
             instant = self._bounds.latest[length + 1]
@@ -190,6 +230,7 @@ class _Sweep:
 
             waiting = tuple(still)
             if instant < self._bounds.earliest[length + 1]:
+                self._note_failure(length, min((floating[number].op for number in waiting), key=deadline))
                 return None, 0
             changed = claims.changed_at.get(length + 1)
             if changed is None:
@@ -197,12 +238,36 @@ class _Sweep:
             members ^= changed
         raise AssertionError("the bounds have a position that no write can fill")
 
+    def _wrong_users(self, number: int, members: int) -> int:
+        """Return the users whose membership contradicts a floating reply."""
+        _, users, wanted = self._claims.floating[number]
+        return (members & users) ^ wanted
+
+    def _waits_in_vain(self, point: _Point) -> bool:
+        """Return whether a reply needs a change of a user who has no lost join or leave."""
+        fixed_users = ~sum(self._lost.changing_users)
+        for number in point.waiting:
+            if self._wrong_users(number, point.members) & fixed_users:
+                self._note_failure(point.length, self._claims.floating[number].op)
+                return True
+        return False
+
+    def _note_failure(self, length: int, op: Operation) -> None:
+        if length > self._furthest:
+            self._furthest = length
+            self._suspect = op
+
     def _choices(self, before: _Point, instant: int) -> Iterator[_Point]:
         """Yield the state after each way to fill the next position. Its write is reserved until the next is yielded."""
         for changed, effects in self._effects(before):
             self._moves += 1
             after = _Point(before.length + 1, before.members ^ changed, before.called, before.waiting)
-            if after not in self._failed and self._lost.reserve(effects, instant):
+            if after in self._failed or not self._lost.reserve(effects, instant):
+                continue
+            if self._reuses_writes:
+                self._lost.release_last()
+                yield after
+            else:
                 yield after
                 self._lost.release_last()
 
@@ -225,6 +290,10 @@ class _Sweep:
 
     def _needed_by(self, user: int, before: _Point) -> int:
         """Return the next length at which a user's membership is known, if it differs there; otherwise ``NO_BOUND``."""
+        if before.length >= self._length:  # only floating replies are left
+            urgent = min(before.waiting, key=lambda number: deadline(self._claims.floating[number].op))
+            return before.length if self._wrong_users(urgent, before.members) & user else NO_BOUND
+
         known = self._known[user]
         place = bisect_left(known, (before.length + 1, 0))
         if place == len(known):

@@ -105,7 +105,7 @@ def test_the_sweep_agrees_with_brute_force_on_lost_writes_and_repeated_ids() -> 
 
 @pytest.mark.long
 @pytest.mark.parametrize("lost", [0.0, 0.05])
-@pytest.mark.parametrize(("users", "reads"), [(5, READS), (100, ("size",))])
+@pytest.mark.parametrize(("users", "reads"), [(5, READS), (200, ("is_member",))])
 def test_a_long_history_takes_few_moves_per_call(users: int, reads: tuple[str, ...], lost: float) -> None:
     operations = simulated(random.Random(1), 5_000, users=users, span=50, lost=lost, reads=reads)
     found = decided(operations)
@@ -115,7 +115,7 @@ def test_a_long_history_takes_few_moves_per_call(users: int, reads: tuple[str, .
 
 @pytest.mark.long
 def test_a_wrong_member_after_many_holes_is_refuted() -> None:
-    operations = simulated(random.Random(1), 5_000, users=5, span=20, lost=0.05)
+    operations = simulated(random.Random(1), 5_000, users=20, span=50, lost=0.05)
     operations.append(Operation(5_000, 0, 4_900, 4_901, ("is_member", "stranger"), True))
     assert decided(sorted(operations, key=by_call)).verdict is Verdict.INVALID
 
@@ -153,3 +153,32 @@ def test_an_earlier_hole_gives_way_to_one_that_has_no_other_write() -> None:
     assert writes.reserve([by_ann], 2)
     assert not writes.reserve([by_ann, by_bob], 3)
     assert [op.index for op in writes.reserved()] == [1, 0]
+
+
+def test_the_first_impossible_reply_is_named_although_the_sweep_fails_at_another() -> None:
+    operations = [
+        Operation(0, 0, 0, 9, ("is_member", "ann"), {"holds": True, "as_of": 0}),
+        Operation(1, 1, 1, 2, ("members", None), []),
+        Operation(2, 1, 3, 4, ("is_member", "bob"), True),
+    ]
+    found = GroupLog().fast_check(operations, lambda: None)
+    assert found is not None
+    assert found.offending is operations[2]
+
+
+def test_lost_joins_that_only_the_last_reply_shows_are_found_directly() -> None:
+    operations = [lost_write(n, 0, "join", f"u{n}") for n in range(40)]
+    operations.append(Operation(40, 40, 1, 2, ("members", None), [f"u{n}" for n in range(20, 40)]))
+    found = decided(operations)
+    assert found.verdict is Verdict.VALID
+    assert found.moves < 50
+
+
+def test_later_replies_without_a_length_guide_the_choice_among_lost_joins() -> None:
+    operations = [lost_write(n, 0, "join", f"u{n}") for n in range(40)]
+    operations.append(Operation(40, 40, 1, 2, ("size", None), 20))
+    operations += [Operation(n + 21, 40, 3, 4, ("is_member", f"u{n}"), True) for n in range(20, 40)]
+    operations.append(Operation(61, 40, 5, 6, ("size", None), 20))
+    found = decided(operations)
+    assert found.verdict is Verdict.VALID
+    assert found.moves < 100

@@ -20,12 +20,14 @@ from typing import Any, NamedTuple
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.limits import ticking
-from linearizability.log.claims import Append, Claims, Observation
+from linearizability.log.claims import Append, Claims, Observation, deadline
+from linearizability.log.diagnosis import prefix_through
 from linearizability.log.length_monitor import LengthBounds, LogLengths
 from linearizability.log.lost_writes import Effect
 from linearizability.log.membership import ALL_USERS, Condition, GroupClaims, decide
 from linearizability.model import NO_REPLY, WHOLE, Model
 from linearizability.models.initial_value_matching import require_initial
+from linearizability.shrinking import least
 from linearizability.subclass_overrides import built_in
 from linearizability.values import literal
 from linearizability.verdict import Verdict
@@ -118,8 +120,28 @@ class GroupLog(Model[State]):
         claims = group_claims(operations, tick)
         if claims is None:
             return None
-        verdict, order, _ = decide(claims, tick)
-        return None if verdict is Verdict.UNKNOWN else FastResult(verdict, METHOD, order)
+        verdict, order, _, suspect = decide(claims, tick)
+        if verdict is Verdict.UNKNOWN:
+            return None
+        return FastResult(verdict, METHOD, order, offending=suspect and _first_impossible(operations, suspect, tick))
+
+
+def _first_impossible(
+    operations: Sequence[Operation], suspect: Operation, tick: Callable[[], None]
+) -> Operation | None:
+    """Return the operation at whose return an invalid history becomes invalid, or None if a prefix is undecided."""
+    returns = sorted((op for op in operations if op.outcome is Outcome.OK), key=deadline)
+    verdicts = set()
+
+    def is_invalid(number: int) -> bool:
+        claims = group_claims(prefix_through(operations, returns[number]), tick)
+        verdict = Verdict.UNKNOWN if claims is None else decide(claims, tick).verdict
+        verdicts.add(verdict)
+        return verdict is Verdict.INVALID
+
+    guess = next(number for number, op in enumerate(returns) if op is suspect)
+    first = least(is_invalid, -1, len(returns) - 1, guesses=(guess, guess - 1))
+    return None if Verdict.UNKNOWN in verdicts else returns[first]
 
 
 def _parse_reply(f: str, output: Any) -> tuple[Any, int | None]:
