@@ -130,7 +130,7 @@ def _observation(
         end = max(end, as_of)
     covered = known[bisect_left(known, start) : bisect_right(known, end)]
     if covered != positions and limit:
-        missing = next(p for p in covered if p not in positions)
+        missing = min(set(covered).difference(positions))
         return Gap(window, missing, message_at[missing])
 
     if as_of is not None:

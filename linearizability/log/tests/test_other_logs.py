@@ -18,6 +18,7 @@ from linearizability.log.tests.seeded_histories import (
     sparse_history,
 )
 from linearizability.models import find
+from linearizability.models.log import EMPTY, Entries
 from linearizability.models.log.group_log import GroupLog
 from linearizability.models.log.joined_logs import JoinedLogs
 from linearizability.models.log.sparse_log import SparseLog
@@ -174,6 +175,25 @@ def test_a_message_omitted_from_a_window_is_a_gap() -> None:
     result = check(SparseLog(), operations)
     assert (result.verdict, result.anomaly) == (Verdict.INVALID, "gap")
     assert check(SparseLog(), [*operations[:2], replace(operations[2], output=[[3, "a"], [9, "b"]])]).reason
+
+
+def test_a_read_of_an_old_page_compares_few_positions() -> None:
+    compared = []
+
+    class Position(int):
+        __hash__ = int.__hash__
+
+        def __ge__(self, other: int) -> bool:
+            compared.append(self)
+            return super().__ge__(other)
+
+    entries = EMPTY
+    for number in range(1, 1_001):
+        entries = Entries(entries, (Position(3 * number), number))
+    for start in (28, 30):
+        read = ("read", {"from": start, "limit": 2}, 3_000)
+        assert list(SparseLog().step((3_000, entries), read, [[30, 10], [33, 11]]))
+    assert len(compared) < 100
 
 
 def test_a_decreasing_index_is_invalid_even_without_messages() -> None:

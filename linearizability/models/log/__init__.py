@@ -10,12 +10,11 @@ near-linear check for histories with unique messages and few unknowns; all other
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from itertools import islice
 from typing import Any
 
 from linearizability.fast_check import FastResult, Monitor
-from linearizability.history import UNKNOWN, Operation
+from linearizability.history import UNKNOWN, Operation, rewrite
 from linearizability.log.check import check_log
 from linearizability.log.claims import NO_BOUND, Claims, key_of, keys_of
 from linearizability.log.online import Following, FollowingEach
@@ -69,6 +68,14 @@ class Entries:
             assert found.before is not None
             found = found._jump if found._jump.length >= length else found.before
         return found
+
+    def count_below(self, message: Any) -> int:
+        """Return the number of messages that are less than ``message``. The messages must ascend."""
+        found = self
+        while found.before is not None and found.last >= message:
+            far = found._jump
+            found = far if far.length and far.last >= message else found.before
+        return found.length
 
     def backwards(self) -> Iterator[Hashable]:
         """Yield the messages in reverse order."""
@@ -201,7 +208,7 @@ class Logs(Log):
             f, value = op.input
             if not isinstance(value, list | tuple) or len(value) != 2:
                 raise invalid_value(op, "In a history of several logs each value is [name of the log, value]")
-            projected = replace(op, input=(f, value[1]))
+            projected = rewrite(op, (f, value[1]), op.output)
             validate(projected)
             parts.setdefault(as_key(value[0]), []).append(projected)
         return parts

@@ -10,9 +10,8 @@ of operations; all greater ones are equivalent.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from itertools import takewhile
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult, Monitor
@@ -71,16 +70,15 @@ class SparseLog(Model[State]):
         start, limit = window_of(value)
         pairs, as_of = messages_read(output)
         shown = [(position, key_of(message)) for position, message in pairs]
-        entries: Iterator[Any] = messages.backwards()
-        inside = [*takewhile(lambda entry: entry[0] >= start, entries)]
-        if inside[::-1][:limit] == shown and (as_of is None or as_of >= index):
+        skipped = messages.count_below((start,))  # a pair at ``start`` is greater than this tuple
+        if messages.window(skipped + 1, limit) == shown and (as_of is None or as_of >= index):
             yield (max(index, as_of or 0), messages)  # entries that are not messages advance the index, too
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         for op in operations:
             _validate(op)
         highest = max(map(_highest_position, operations), default=0)
-        return {WHOLE: [replace(op, input=(*op.input, highest + len(operations))) for op in operations]}
+        return {WHOLE: [rewrite(op, (*op.input, highest + len(operations)), op.output) for op in operations]}
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         reported = _parse_operations(operations)
@@ -210,8 +208,9 @@ def _highest_position(op: Operation) -> int:
         return op.output if type(op.output) is int else 0
     if op.output is UNKNOWN:
         return 0
-    window = _read_window(op)
-    return max(window.start, window.as_of or 0, *(position for position, _ in window.shown), 0)
+    start, _ = window_of(op.input[1])
+    pairs, as_of = messages_read(op.output)
+    return max(start, as_of or 0, *[position for position, _ in pairs])
 
 
 def _validate(op: Operation) -> None:
