@@ -210,6 +210,14 @@ def rewrite(op: Operation, input: Any, output: Any) -> Operation:
     return copy  # type: ignore[no-any-return]
 
 
+def retime(op: Operation, call: int, ret: int | None) -> Operation:
+    """Return ``op`` with another interval, several times as fast as ``dataclasses.replace``."""
+    copy = rewrite(op, op.input, op.output)
+    _set_call(copy, call)
+    _set_ret(copy, ret)
+    return copy
+
+
 class Details(dict[Any, Any]):
     """The ``Operation.details`` from a file. ``missing`` has the standard fields that its records should have had.
 

@@ -12,7 +12,7 @@ from functools import cache
 from itertools import chain
 from typing import NamedTuple, TypeAlias
 
-from linearizability.history import UNKNOWN, Operation, Outcome, by_call
+from linearizability.history import UNKNOWN, Operation, Outcome, by_call, retime
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, Observation, Predicate
 from linearizability.log.content_conflicts import ContentConflict, by_return, first_to_show
 from linearizability.log.operations import is_read_only
@@ -170,7 +170,7 @@ MAX_BISECTED_OPERATIONS = 20_000
 
 def widened(operations: Sequence[Operation], by: int) -> list[Operation]:
     """Return the operations with each interval extended by ``by`` at both ends."""
-    return [replace(op, call=op.call - by, ret=None if op.ret is None else op.ret + by) for op in operations]
+    return [retime(op, op.call - by, None if op.ret is None else op.ret + by) for op in operations]
 
 
 def clock_error(operations: Sequence[Operation], violation: Violation, claims_of: ClaimsOf) -> int | None:
@@ -187,7 +187,8 @@ def clock_error(operations: Sequence[Operation], violation: Violation, claims_of
     too_low = 0
     if isinstance(violation, BoundsConflict):
         needed = (violation.bounds.excess() + 1) // 2
-        if is_excused(needed):
+        is_all_located = len(violation.position_of) == violation.bounds.size  # no holes, candidates or predicates
+        if is_all_located or is_excused(needed):
             return needed
         too_low = needed
     if len(operations) > MAX_BISECTED_OPERATIONS:

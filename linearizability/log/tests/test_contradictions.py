@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
+from linearizability.log.claims import Claims
 from linearizability.log.contradictions import ANOMALIES as CLASSES
-from linearizability.log.diagnosis import widened
+from linearizability.log.diagnosis import clock_error, widened
+from linearizability.log.operations import claims_of
+from linearizability.log.solver import BoundsConflict, solve
 from linearizability.log.tests.corners import ANOMALIES, Anomaly
 from linearizability.models.log import Log
 from telegraft.harness.bench.histories.concurrent_clients import Shape
@@ -29,6 +34,27 @@ def test_each_anomaly_has_its_class_core_and_clock_error(anomaly: Anomaly) -> No
         excused = widened(anomaly.operations, anomaly.clock_error)
         assert check(Log(), excused).verdict is Verdict.VALID
         assert check(Log(), widened(anomaly.operations, anomaly.clock_error - 1)).verdict is Verdict.INVALID
+
+
+@pytest.mark.parametrize(("last_size", "expected"), [(1, (5, False)), (2, (40, True))])
+def test_a_clock_error_is_checked_again_only_if_there_are_holes(last_size: int, expected: tuple[int, bool]) -> None:
+    operations = [
+        Operation(0, 0, 0, 0, ("append", "a"), 1),
+        Operation(1, 0, 10, 10, ("size", None), 0),
+        Operation(2, 0, 20, 20, ("size", None), last_size),
+        Operation(3, 0, 100, None, ("append", "b"), outcome=Outcome.UNKNOWN),
+    ]
+    checks = []
+
+    def counted(some: Sequence[Operation]) -> Claims | None:
+        checks.append(some)
+        return claims_of(some, lambda: None)
+
+    claims = claims_of(operations, lambda: None)
+    assert claims is not None
+    violation = solve(claims)
+    assert isinstance(violation, BoundsConflict)
+    assert (clock_error(operations, violation, counted), bool(checks)) == expected
 
 
 def test_a_violation_in_a_long_run_is_a_pair_as_well() -> None:
