@@ -29,6 +29,9 @@ NEVER = math.inf
 MAX_SHORT_HISTORY = 30
 """Maximum length of a history left to the general explanation, which may list all its operations."""
 
+GUESS_DISTANCES = (0, 1, 2, 4, 8, 16)
+"""The prefixes to try before bisecting, by the number of returns before ``Refutation.likely_offending``."""
+
 Placed = tuple[float, int, int, Operation]
 """An operation with its sort key: its instant, then two numbers that break ties."""
 
@@ -62,10 +65,14 @@ def sort_by_instant(placed: list[Placed], uninformative: Sequence[Operation]) ->
 
 @dataclass(frozen=True, slots=True)
 class Refutation:
-    """Proof that no linearization exists: conflicting operations (none if too many to list) and the reason."""
+    """Proof that no linearization exists: conflicting operations (none if too many to list) and the reason.
+
+    ``likely_offending`` may name an operation at or shortly before whose return the history probably becomes invalid.
+    """
 
     suspects: list[Operation]
     reason: str
+    likely_offending: Operation | None = None
 
 
 Decide: TypeAlias = Callable[[Sequence[Operation]], "list[Operation] | Refutation | None"]
@@ -132,9 +139,11 @@ def _shortest_invalid_prefix(
         refutation = outcome
         return True
 
+    near = refutation.likely_offending
     last = max((end(op) for op in refutation.suspects if op.outcome is Outcome.OK), default=-NEVER)
-    likely = bisect_right(returns, last, key=end)  # usually the last return of the suspects
-    count = least(is_invalid, 0, len(returns), guesses=(likely, likely - 1))
+    likely = bisect_right(returns, end(near) if near else last, key=end)  # usually the last return of the suspects
+    guesses = [likely - distance for distance in GUESS_DISTANCES] if near else [likely, likely - 1]
+    count = least(is_invalid, 0, len(returns), guesses)
     offending = returns[count - 1] if is_earliest else None
     return past, refutation, offending
 

@@ -200,7 +200,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
     for lifetimes, is_conclusive in _take_assignments(grouped):
         order, left = _order_values(lifetimes, tick)
         if left:
-            refused = Refutation(_cycle(left), NOT_FIFO)
+            refused = _refute_by_cycle(left)
         else:
             instants = empty_instants(lifetimes, grouped.empty)
             if not isinstance(instants, Refutation):
@@ -208,9 +208,10 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
                 if found is not None:
                     return found
                 continue
-            refused = Refutation([], instants.reason)
+            refused = Refutation([], instants.reason, likely_offending=instants.suspects[0])
         if is_conclusive:
-            return refused
+            # With unanswered dequeues some prefixes are undecided, so the explanation depends on which are tried.
+            return replace(refused, likely_offending=None) if grouped.unanswered else refused
     return None
 
 
@@ -273,8 +274,8 @@ def _order_values(lifetimes: Sequence[Lifetime], tick: Callable[[], None]) -> tu
     return order, []
 
 
-def _cycle(left: list[Lifetime]) -> list[Operation]:
-    """Return the operations on a cycle of values, each of which must precede the next."""
+def _refute_by_cycle(left: list[Lifetime]) -> Refutation:
+    """Return the refutation by a cycle of values, each of which must precede the next."""
     path: list[Lifetime] = []
     at = left[0]
     while at not in path:
@@ -283,9 +284,11 @@ def _cycle(left: list[Lifetime]) -> list[Operation]:
         assert before is not None
         at = before
     cycle = path[path.index(at) :]
+    operations = [op for lifetime in cycle for op in lifetime.operations()]
+    last = max((op for op in operations if op.outcome is OK), key=end, default=None)
     if any(lifetime.take is None or lifetime.take.output is UNKNOWN for lifetime in cycle):
-        return []  # whether that value is still there depends on all other dequeues
-    return [op for lifetime in cycle for op in lifetime.operations()]
+        operations = []  # whether that value is still there depends on all other dequeues
+    return Refutation(operations, NOT_FIFO, likely_offending=last)
 
 
 def _predecessor(lifetime: Lifetime, left: list[Lifetime]) -> Lifetime | None:
