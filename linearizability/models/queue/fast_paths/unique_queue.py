@@ -195,12 +195,14 @@ def _pair_at_head(lifetimes: Sequence[Lifetime]) -> tuple[Lifetime, Lifetime] | 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refutation | None:
     """Return a linearization or a contradiction, or None if the assumptions do not hold or the check is undecided."""
     grouped = group_by_value(operations, QUEUE, tick)
-    if grouped is None or grouped.violation is not None:
-        return grouped and grouped.violation
+    if grouped is None:
+        return None
+    if grouped.violation is not None:
+        return _located(grouped.violation, grouped.violation.suspects, grouped)
     for lifetimes, is_conclusive in _take_assignments(grouped):
         order, left = _order_values(lifetimes, tick)
         if left:
-            refused = _refute_by_cycle(left)
+            refused = _refute_by_cycle(left, grouped)
         else:
             instants = empty_instants(lifetimes, grouped.empty)
             if not isinstance(instants, Refutation):
@@ -208,11 +210,18 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
                 if found is not None:
                     return found
                 continue
-            refused = Refutation([], instants.reason, likely_offending=instants.suspects[0])
+            refused = _located(Refutation([], instants.reason), instants.suspects, grouped)
         if is_conclusive:
-            # With unanswered dequeues some prefixes are undecided, so the explanation depends on which are tried.
-            return replace(refused, likely_offending=None) if grouped.unanswered else refused
+            return refused
     return None
+
+
+def _located(refutation: Refutation, involved: Sequence[Operation], grouped: ValueHistory) -> Refutation:
+    """Return ``refutation`` with the last reply of the ``involved`` operations as the likely offending one."""
+    if grouped.unanswered:  # some prefixes are then undecided, so the explanation depends on which are tried
+        return refutation
+    last = max((op for op in involved if op.outcome is OK), key=end, default=None)
+    return replace(refutation, likely_offending=last)
 
 
 def _take_assignments(grouped: ValueHistory) -> Iterator[tuple[Sequence[Lifetime], bool]]:
@@ -274,7 +283,7 @@ def _order_values(lifetimes: Sequence[Lifetime], tick: Callable[[], None]) -> tu
     return order, []
 
 
-def _refute_by_cycle(left: list[Lifetime]) -> Refutation:
+def _refute_by_cycle(left: list[Lifetime], grouped: ValueHistory) -> Refutation:
     """Return the refutation by a cycle of values, each of which must precede the next."""
     path: list[Lifetime] = []
     at = left[0]
@@ -285,10 +294,9 @@ def _refute_by_cycle(left: list[Lifetime]) -> Refutation:
         at = before
     cycle = path[path.index(at) :]
     operations = [op for lifetime in cycle for op in lifetime.operations()]
-    last = max((op for op in operations if op.outcome is OK), key=end, default=None)
-    if any(lifetime.take is None or lifetime.take.output is UNKNOWN for lifetime in cycle):
-        operations = []  # whether that value is still there depends on all other dequeues
-    return Refutation(operations, NOT_FIFO, likely_offending=last)
+    # Whether a value without an answered dequeue is still there depends on all other dequeues.
+    is_certain = all(lifetime.take is not None and lifetime.take.output is not UNKNOWN for lifetime in cycle)
+    return _located(Refutation(operations if is_certain else [], NOT_FIFO), operations, grouped)
 
 
 def _predecessor(lifetime: Lifetime, left: list[Lifetime]) -> Lifetime | None:
