@@ -1,7 +1,4 @@
-"""Compares the checks of the sparse-log, joined-logs and group-log models with brute force.
-
-Predicates over lengths (who was a member, what was refused) are checked on the log of a group.
-"""
+"""Compares the checks of the sparse-log, joined-logs and group-log models with brute force."""
 
 from __future__ import annotations
 
@@ -15,14 +12,13 @@ import pytest
 
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
 from linearizability.explanation.tests.cores import contradict_each_other
-from linearizability.log.claims import NO_BOUND, Range
-from linearizability.log.solver import Change, ranges_where
 from linearizability.log.tests.seeded_histories import (
     group_history,
     joined_history,
     sparse_history,
 )
 from linearizability.models import find
+from linearizability.models.log import EMPTY, Entries
 from linearizability.models.log.group_log import GroupLog
 from linearizability.models.log.joined_logs import JoinedLogs
 from linearizability.models.log.sparse_log import SparseLog
@@ -118,14 +114,6 @@ def test_the_monitor_has_no_false_positives_in_more_histories(name: str) -> None
     monitored(name, range(1_000, 1_000 + SLOW_HISTORIES // 5))
 
 
-def test_ranges_cover_the_lengths_at_which_a_predicate_holds() -> None:
-    changes = [Change(2, True), Change(4, True), Change(5, False), Change(9, True)]
-    assert ranges_where(changes, True) == (Range(2, 4), Range(9, NO_BOUND))
-    assert ranges_where(changes, False) == (Range(0, 1), Range(5, 8))
-    assert ranges_where([], True) == ()
-    assert ranges_where([], False) == (Range(0, NO_BOUND),)
-
-
 def test_a_refusal_that_held_at_no_possible_length_is_explained() -> None:
     operations = [
         Operation(0, 0, 0, 1, ("join", ["ann", "e0"]), 1),
@@ -154,6 +142,19 @@ def test_two_torn_reads_make_a_cycle() -> None:
     assert check(JoinedLogs(), operations[:3]).verdict is Verdict.VALID
 
 
+@pytest.mark.parametrize(("second_call", "verdict"), [(30, Verdict.VALID), (50, Verdict.INVALID)])
+def test_lost_appends_fill_the_holes_of_joined_logs_in_call_order(second_call: int, verdict: Verdict) -> None:
+    operations = [
+        Operation(0, 0, 0, None, ("append", ["x", "a"]), outcome=Outcome.UNKNOWN),
+        Operation(1, 1, 0, 100, ("sizes", ["x", "y"]), {"x": 2, "y": 0}),
+        Operation(2, 2, 0, 40, ("append", ["y", "b"]), 1),
+        Operation(3, 3, second_call, None, ("append", ["x", "c"]), outcome=Outcome.UNKNOWN),
+        Operation(4, 4, 60, None, ("append", ["x", "d"]), outcome=Outcome.UNKNOWN),
+    ]
+    result = check(JoinedLogs(), operations)
+    assert (result.verdict, result.partitions[0].method) == (verdict, "product of logs")
+
+
 def test_time_bounds_propagate_between_logs() -> None:
     operations = [
         Operation(0, 0, 50, 60, ("append", ["x", "a"]), 1),
@@ -174,6 +175,25 @@ def test_a_message_omitted_from_a_window_is_a_gap() -> None:
     result = check(SparseLog(), operations)
     assert (result.verdict, result.anomaly) == (Verdict.INVALID, "gap")
     assert check(SparseLog(), [*operations[:2], replace(operations[2], output=[[3, "a"], [9, "b"]])]).reason
+
+
+def test_a_read_of_an_old_page_compares_few_positions() -> None:
+    compared = []
+
+    class Position(int):
+        __hash__ = int.__hash__
+
+        def __ge__(self, other: int) -> bool:
+            compared.append(self)
+            return super().__ge__(other)
+
+    entries = EMPTY
+    for number in range(1, 1_001):
+        entries = Entries(entries, (Position(3 * number), number))
+    for start in (28, 30):
+        read = ("read", {"from": start, "limit": 2}, 3_000)
+        assert list(SparseLog().step((3_000, entries), read, [[30, 10], [33, 11]]))
+    assert len(compared) < 100
 
 
 def test_a_decreasing_index_is_invalid_even_without_messages() -> None:
