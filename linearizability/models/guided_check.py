@@ -176,13 +176,13 @@ class GuidedCheck(NamedTuple):
         operations = sweep.operations
         last = found.offending or max(found.operations, key=by_end)
         if last.index == operations[sweep.urgent].index and last.ret == sweep.horizon:
-            return True
-
-        instant = by_end(last)[0]
-        tied = [op for op in operations if op.ret == instant and by_call(op) >= by_call(last)]
-        before = history_prefix(operations, instant, tied)
-        order, stuck = self._first_try(before)
-        return order is not None or _second_try(stuck, PREFIX_PATIENCE) is not None
+            order: list[Operation] | None = sweep.order()
+        else:
+            instant = by_end(last)[0]
+            tied = [op for op in operations if op.ret == instant and by_call(op) >= by_call(last)]
+            order, stuck = self._first_try(history_prefix(operations, instant, tied))
+            order = _second_try(stuck, PREFIX_PATIENCE) if order is None else order
+        return order is not None and replay_error(self.model, order, order, self.tick) is None
 
 
 def _second_try(stuck: list[Sweep[ModelGuide]], patience: int) -> list[Operation] | None:

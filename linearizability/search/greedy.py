@@ -206,7 +206,10 @@ class Sweep[G: Guide]:
             choice = heappop(self._choices)
             self._move_to(choice.point)
             self._descend(choice.debt, choice.tried, choice.point, choice.plans)
+        return self.order()
 
+    def order(self) -> list[Operation]:
+        """Return the order that meets the most deadlines."""
         steps = []
         path: Path | None = self._furthest.path
         while path is not None:

@@ -13,6 +13,7 @@ from linearizability.models import find, guided_check, intervals
 from linearizability.models.register import CasRegister
 from linearizability.models.register.guide import RegisterGuide
 from linearizability.models.reply_modes import WithReplies
+from linearizability.models.tests.monitor_support import sequential
 from linearizability.search import greedy
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
@@ -231,3 +232,10 @@ def test_a_sweep_ends_at_the_deadline():
     result = check(find("cas-register"), operations, deadline_s=8, clock=lambda: next(readings))
     assert result.verdict is Verdict.UNKNOWN
     assert next(readings) < 16
+
+
+def test_no_reply_is_called_the_first_wrong_one_on_the_strength_of_a_guess(sweeps_everything):
+    missed = "cas", ("k", ("b", "a")), False  # the guide does not know that the string is "b", since no reply shows it
+    operations = sequential(("append", ("k", "b"), None), missed, ("get", "k", "a"))
+    [part] = find("kv").partition(operations).values()
+    assert find("kv").fast_check(part, no_tick).contradiction.offending is None
