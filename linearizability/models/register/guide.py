@@ -251,7 +251,7 @@ class RegisterGuide:
         yield Projection("the value", self._model, list(projected), lambda op: describe(recorded[op.index]))
 
     def _project(self, place: int, kept: set[int]) -> Operation | None:
-        """Return what an operation says about the ``kept`` values, or None.
+        """Return what an operation says about the ``kept`` values, which are unique, or None.
 
         Whenever the real register holds one of them, so does the projected one. Otherwise, it may hold anything.
         """

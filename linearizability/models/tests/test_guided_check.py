@@ -139,7 +139,7 @@ def test_a_valid_history_with_lost_replies_needs_no_search(attempts, name, shape
     result = checked(name, shape)
     assert result.verdict is Verdict.VALID
     assert {part.method for part in result.partitions} == {guided_check.METHOD}
-    assert attempts["all"] < 2 * shape.operations
+    assert attempts["all"] < (0.5 if name == "cas-register" else 2) * shape.operations
 
 
 @pytest.mark.long
@@ -206,14 +206,26 @@ def test_a_sweep_that_gives_up_leaves_a_valid_history_to_the_search(sweeps_every
 
 
 def test_a_model_with_other_rules_gets_no_sweep(sweeps_everything):
-    class Forgetful(CasRegister):
-        def step(self, state, input, output):
-            states = super().step(state, input, output)
-            return (*states, None) if input[0] == "cas" else states
+    class StartsWithList(CasRegister):
+        def init(self):
+            return []
 
-    operations = [Operation(0, 0, 0, 1, ("cas", (None, 1)), True), Operation(1, 0, 2, 3, ("read", None), None)]
-    assert check(Forgetful(), operations).verdict is Verdict.VALID
-    assert check(CasRegister(), operations).verdict is Verdict.INVALID
+    operations = sequential(("write", 1, None), ("cas", (1, 2), True))
+    methods = [check(model(), operations).partitions[0].method for model in (StartsWithList, CasRegister)]
+    assert methods == ["search", guided_check.METHOD]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["cas-register, rare values", "map, rare values"])
+def test_every_projection_of_a_valid_register_is_valid(name):
+    model = SMALL[name].model()
+    for seed in range(HISTORIES):
+        rng = random.Random(f"projection {name} {seed}")
+        [part] = model.partition(sorted(draw(rng, SMALL[name], 7), key=by_call)).values()
+        guide = RegisterGuide(model, part)
+        kept = {value for value, is_unique in enumerate(guide._is_unique) if is_unique and rng.random() < 0.5}
+        projected = [op for place in range(len(part)) if (op := guide._project(place, kept))]
+        assert explainable(model, projected) or not explainable(model, part), (seed, part)
 
 
 def test_only_many_concurrent_calls_or_lost_replies_make_a_history_hard_to_search():
@@ -226,12 +238,11 @@ def test_only_many_concurrent_calls_or_lost_replies_make_a_history_hard_to_searc
 
 
 @pytest.mark.long
-def test_a_sweep_ends_at_the_deadline():
-    readings = iter(range(10**9))
-    operations = workload_history("cas-register", TEN_CLIENTS)
-    result = check(find("cas-register"), operations, deadline_s=8, clock=lambda: next(readings))
-    assert result.verdict is Verdict.UNKNOWN
-    assert next(readings) < 16
+def test_a_sweep_keeps_checking_the_limits():
+    ticks, operations = [], workload_history("cas-register", TEN_CLIENTS)
+    sweep = greedy.Sweep(operations, RegisterGuide(CasRegister(), operations), lambda: ticks.append(sweep.attempts))
+    assert sweep.run(1_000, 10_000)
+    assert len(ticks) >= sweep.attempts // greedy.ATTEMPTS_PER_TICK > 0
 
 
 def test_no_reply_is_called_the_first_wrong_one_on_the_strength_of_a_guess(sweeps_everything):

@@ -69,7 +69,8 @@ def test_a_token_that_goes_back_costs_no_more_than_the_valid_history(monkeypatch
 @pytest.mark.long
 def test_a_search_that_stalls_before_the_monitors_violation_goes_on(monkeypatch):
     monkeypatch.setattr(checker, "STALL_MOVES", 10)
-    turns = [call for token in range(500) for call in (grant(token), release(token))]
+    lost = "renew", -1  # which makes backtracking take moves
+    turns = [lost] + [call for token in range(500) for call in (grant(token), release(token))]
     refused_while_free = "acquire", None, False
     operations = sequential(*turns, refused_while_free, grant(3))
     assert check(FencedLock(), operations).partitions[0].offending.index == len(turns)
