@@ -34,19 +34,21 @@ class LoggedStep(NamedTuple):
     action: str  # as written
     name: str
     positional: tuple[Any, ...]
-    named: dict[str, Any]
+    named: Mapping[str, Any]
     state: Any  # ``ANY`` if the line has none
     others: Mapping[str, Any]  # the remaining keys, of which some may be arguments
     has_empty_state: bool = False  # ``{}``, which fits any state
+    part_key: str | None = None  # the key of ``named`` by which the log is split
 
     def denotes(self, action: Any, unnamed: list[Unnamed] | None = None) -> bool:
         """Return whether the arguments are those of an action, whatever its name. ``matches`` explains ``unnamed``."""
-        if type(action) is tuple and not self.named:  # without fields, only the positions can bind
+        named = self._named_for(action)
+        if type(action) is tuple and not named:  # without fields, only the positions can bind
             values = action_parameters(action).values()
             return len(values) == len(self.positional) and all(map(matches, self.positional, values, repeat(unnamed)))
-        if self.named and names_other_class(self.named, type(action), declared_fields(action)):
+        if named and names_other_class(named, type(action), declared_fields(action)):
             return False
-        has_arguments = self.positional or self.named or self.arguments_among_others(action)
+        has_arguments = self.positional or named or self.arguments_among_others(action)
         if not has_arguments and standard_fields_of(action) is None and fields_of(action):
             return True  # before 0.9, a log could give no arguments for such a record
         return any(matches_fields(given, parameters, unnamed) for given, parameters in self.bindings(action))
@@ -67,7 +69,7 @@ class LoggedStep(NamedTuple):
         A counterexample omits defaults and spreads a tuple of arguments, while a program may log every field.
         """
         printed = action_parameters(action)
-        named = {**self.named, **self.arguments_among_others(action)}
+        named = {**self._named_for(action), **self.arguments_among_others(action)}
         declared = declared_fields(action)
         named.pop(class_key(declared), None)
 
@@ -81,10 +83,16 @@ class LoggedStep(NamedTuple):
 
     def arguments_among_others(self, action: Any) -> dict[str, Any]:
         """Return the arguments that stand beside ``action``, where structured loggers put them."""
-        if self.positional or self.named or not self.others:
+        if self.positional or not self.others or self._named_for(action):
             return {}
         declared = declared_fields(action)
         return {key: self.others[key] for key in self.others if resolve(key, declared)} if declared else {}
+
+    def _named_for(self, action: Any) -> Mapping[str, Any]:
+        """Return the named arguments. The name of the part is one only if the action has that parameter."""
+        if self.part_key is None or resolve(self.part_key, declared_fields(action)) is not None:
+            return self.named
+        return {key: self.named[key] for key in self.named if key != self.part_key}
 
     def _bind(
         self, parameters: Mapping[str, Any], named: Mapping[str, Any], defaults: Mapping[str, Any]

@@ -18,7 +18,6 @@ from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.reader import LogReader
 from telegraft.model_checks.conformance.program_logs.signatures import DIGEST_BYTES, Signatures, digest
 from telegraft.model_checks.conformance.program_logs.values import ANY, folded, resolve
-from telegraft.model_checks.explorer.notation import fields_of
 
 MAX_SUGGESTED_KEYS = 20
 
@@ -27,7 +26,6 @@ class Parts:
     """The parts of a log up to its first unusable line, in the order of their first lines."""
 
     def __init__(self, model: LogModel, field: str, reader: LogReader, spool: IO[bytes]) -> None:
-        self._model = model
         self.field = field
         self._reader = reader
         self._spool = spool
@@ -126,17 +124,8 @@ class Parts:
         self._spool.seek(offset)
         number, _, text = self._spool.readline().decode().partition(" ")
         step = self._reader.step(int(number), text)
-
-        # The field is an argument only if the model's action has it.
-        if (key := resolve(self.field, step.named)) is not None and not self._is_parameter(step.name):
-            return step._replace(named={name: value for name, value in step.named.items() if name != key})
-        return step
-
-    def _is_parameter(self, action: str) -> bool:
-        examples = self._model.examples
-        name = resolve(action, examples)
-        similar = examples.values() if name is None else [examples[name]]
-        return any(resolve(self.field, fields_of(example) or ()) for example in similar)
+        key = resolve(self.field, step.named)
+        return step if key is None else step._replace(part_key=key)
 
 
 def _text(value: Any) -> str:

@@ -50,9 +50,8 @@ class Signatures:
         """Yield equal steps, and call ``on_miss`` if the check uses a value that their signatures lack."""
         for step in steps:
             _, keys, names = self._layout(step.action, tuple(step.others), tuple(step.named))
-            if len(names) < len(step.named):
-                on_miss()
-            yield step._replace(others=_Watched(step.others, keys, on_miss))
+            named = step.named if len(names) == len(step.named) else _Watched(step.named, names, on_miss)
+            yield step._replace(named=named, others=_Watched(step.others, keys, on_miss))
 
     def _find_layout(
         self, action: str, others: tuple[str, ...], named: tuple[str, ...]
@@ -71,9 +70,10 @@ class _Watched(Mapping[str, Any]):
         self._on_miss = on_miss
 
     def __getitem__(self, key: str) -> Any:
+        value = self._values[key]  # the signature tells which keys are absent
         if key not in self._signed:
             self._on_miss()
-        return self._values[key]
+        return value
 
     def __contains__(self, key: object) -> bool:
         return key in self._values

@@ -2,11 +2,12 @@
 
 import itertools
 import random
-from collections import Counter
+from collections import Counter, namedtuple
 
 import pytest
 
 from telegraft.model_checks.conformance.program_logs import lost_lines
+from telegraft.model_checks.conformance.program_logs import model as model_module
 from telegraft.model_checks.conformance.program_logs.lost_lines import Kill, LostLines
 from telegraft.model_checks.conformance.program_logs.tests.test_lost_lines import check
 from telegraft.spec.language import Always
@@ -155,3 +156,38 @@ def test_kills_excuse_a_log_exactly_if_each_missing_line_has_its_own(tmp_path):
         assert verdict == ("valid" if not gaps else "unknown" if is_excused else "invalid"), seed
         verdicts[verdict] += 1
     assert len(verdicts) == 3
+
+
+Open = namedtuple("Open", "tx")
+Ship = namedtuple("Ship", "tx")
+Close = namedtuple("Close", "code")
+
+
+class Order(Transaction):
+    """Only the order a can be shipped."""
+
+    def initial(self, constants):
+        yield 0
+
+    def actions(self, constants, state):
+        return [[Open(tx) for tx in "abc"], ["Pay"], [Ship("a"), Close(1)], []][state]
+
+    def step(self, constants, state, action):
+        return state + 1
+
+
+@pytest.mark.parametrize("surveyed", [0, 1, 100])
+@pytest.mark.parametrize(
+    ("action", "arguments", "expected"),
+    [("Ship", {}, ("invalid", 6, "b")), ("Close", {"code": 1}, ("valid", None, None))],
+)
+def test_the_field_is_an_argument_of_just_the_actions_that_have_it_even_if_the_survey_missed_them(
+    tmp_path, monkeypatch, surveyed, action, arguments, expected
+):
+    monkeypatch.setattr(model_module, "SURVEYED_STATES", surveyed)
+    steps = [("Open", {}), ("Pay", {}), (action, arguments)]
+    records = [{"action": name, "args": {**given, "tx": tx}} for tx in "abc" for name, given in steps]
+
+    result = check(tmp_path, records, model=Order())
+    assert (result.verdict, result.line, result.part) == expected
+    assert check(tmp_path, records[:3], model=Order()).verdict == "valid"
