@@ -18,9 +18,6 @@ FIRST_USES = 50
 USES_BETWEEN_SAMPLES = 97
 """The first steps of each action are examined, and then a regular sample. A prime does not follow a log's period."""
 
-CHARACTERS_PER_SAMPLE = 5_000
-"""Examining a step takes time in proportion to its state. For each so many characters, one sample is left out."""
-
 MAX_SAMPLED_STEPS = 5000
 MAX_SAMPLED_STATES = 500
 
@@ -31,7 +28,6 @@ class LogAudit:
     def __init__(self, instance: ModelInstance, properties: Sequence[Property], initial: Sequence[Any]) -> None:
         self.findings = audit_model(instance.specification, instance.constants, properties, initial)
         self._uses: Counter[str] = Counter()
-        self._next_sample: Counter[str] = Counter()  # by action, the earliest use
         self._steps_left = MAX_SAMPLED_STEPS
         self._states_left = MAX_SAMPLED_STATES
         self.merges = 0  # comparisons that found named tuples of different classes equal
@@ -46,11 +42,9 @@ class LogAudit:
         uses = self._uses[name]
         if uses.bit_count() == 1:
             self._sample_state(state)
-        is_due = uses <= FIRST_USES or (uses % USES_BETWEEN_SAMPLES == 0 and uses >= self._next_sample[name])
-        if is_due and self._steps_left:
+        if self._steps_left and (uses <= FIRST_USES or uses % USES_BETWEEN_SAMPLES == 0):
             self._steps_left -= 1
-            left_out = self.findings.examine_step(state, action) // CHARACTERS_PER_SAMPLE
-            self._next_sample[name] = uses + 1 + left_out * USES_BETWEEN_SAMPLES
+            self.findings.examine_step(state, action)
 
     def after_call(self, *states: Any) -> None:
         """Examine the states that a function of the model was given, if it has merged two classes."""

@@ -93,8 +93,9 @@ class Search:
                 successor = self._extended(candidate, Move(action, after, step.line))
                 taken = action
 
-                # A key costs time in proportion to the state, and a lone successor needs none.
+                # A key takes a walk through the state, and a lone successor needs none.
                 if first is None and self._lost is None:
+                    hash(after)  # refuses a list or a set, which a later step could change unnoticed
                     first = successor
                     continue
                 if first is not None and not found:

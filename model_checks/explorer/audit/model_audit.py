@@ -166,15 +166,13 @@ class Audit:
             return answers
         return Answers()
 
-    def examine_step(self, state: Any, action: Any) -> int:
-        """Test that a step leaves its state alone, and has one result. Return the state's size in characters."""
-        text = ""
+    def examine_step(self, state: Any, action: Any) -> None:
+        """Test that a step leaves its state alone, and has one result."""
         with suppress(*MODEL_ERRORS):
             text = snapshot(state)
             first = self.probe.specification.step(self.probe.constants, state, action)
             self.note("erratic", changed_in_place(f"the step {action_text(action)}", text, state))
             self._repeat_step(state, action, first)
-        return _size(text)
 
     def _repeat_step(self, state: Any, action: Any, first: Any) -> None:
         for _ in self._repeats(action):

@@ -285,20 +285,14 @@ def test_log_may_be_explained_by_exactly_the_allowed_number_of_states(tmp_path, 
     assert validated(graph, [Line("a").record()], tmp_path).verdict == verdict
 
 
-@pytest.mark.parametrize(("size", "later"), [(4_999, [97, 194, 291, 388, 485, 582]), (10_000, [291, 582])])
-def test_audit_examines_the_first_50_uses_of_an_action_and_then_every_97th_or_fewer_if_large(monkeypatch, size, later):
+def test_audit_examines_the_first_50_uses_of_an_action_and_then_every_97th(monkeypatch):
     examined = []
-
-    def examine_step(state, action):
-        examined.append(state)
-        return size
-
-    findings = SimpleNamespace(examine=lambda state: None, examine_step=examine_step)
+    findings = SimpleNamespace(examine=lambda state: None, examine_step=lambda state, action: examined.append(state))
     monkeypatch.setattr(log_audit, "audit_model", lambda *arguments: findings)
     audit = LogAudit(SimpleNamespace(specification=None, constants=None), (), ())
-    for use in range(1, 600):
+    for use in range(1, 200):
         audit.before_step(use, Edge("a", 0))
-    assert examined == [*range(1, 51), *later]
+    assert examined == [*range(1, 51), 97, 194]
 
 
 @pytest.mark.parametrize("silent", [set(), {"Tick"}])
