@@ -19,6 +19,7 @@ from telegraft.model_checks.explorer.audit.mistake import Mistake
 from telegraft.model_checks.explorer.audit.model_code import source_of
 from telegraft.model_checks.explorer.callbacks import strict_properties
 from telegraft.model_checks.explorer.notation import Vocabulary, action_name, suggestion
+from telegraft.model_checks.explorer.snapshot import TOO_LARGE, snapshot
 from telegraft.model_checks.explorer.specification import NamesActions
 from telegraft.model_checks.explorer.transitions.transition_system import (
     MODEL_ERRORS,
@@ -40,18 +41,23 @@ MISSPELLING_SIMILARITY = 0.85
 SURVEYED_STATES = 2_000
 """How many states are searched for the actions and classes that a model has."""
 
+CHARACTERS_PER_STEP = 200
+"""A recorded step keeps its state in memory, so it counts once more for each so many characters of that."""
+
 
 class Calls:
-    """The calls of a model that leave a trace in a ``LogModel``, up to ``max_steps`` steps."""
+    """The calls of a model that leave a trace in a ``LogModel``, up to a ``weight`` of ``max_steps`` steps."""
 
     def __init__(self, max_steps: int) -> None:
         self._max_steps = max_steps
         self.steps: list[tuple[Any, Any]] = []  # states and actions
         self.examples: dict[str, Any] = {}
+        self.weight = 0
         self.is_complete = True
 
-    def add_step(self, state: Any, action: Any) -> None:
-        if len(self.steps) < self._max_steps:
+    def add_step(self, state: Any, action: Any, state_text: str) -> None:
+        self.weight += 1 + len(state_text) // CHARACTERS_PER_STEP
+        if self.weight <= self._max_steps and state_text != TOO_LARGE:
             self.steps.append((state, action))
         else:
             self.discard()
@@ -176,8 +182,19 @@ class LogModel:
         return enabled
 
     def step(self, state: Any, action: Any) -> Any:
-        if self._calls is not None:
-            self._calls.add_step(state, action)
+        if self._calls is None or not self._calls.is_complete:
+            return self._step(state, action)
+
+        text = snapshot(state)
+        self._calls.add_step(state, action, text)
+        after = self._step(state, action)
+
+        # A replay would audit the changed state, which the step may not change again.
+        if snapshot(state) != text:
+            self._calls.discard()
+        return after
+
+    def _step(self, state: Any, action: Any) -> Any:
         self.audit.before_step(state, action)
         after = self._specification.step(self._constants, state, action)
         self.audit.after_call(state)

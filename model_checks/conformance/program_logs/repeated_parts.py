@@ -19,7 +19,7 @@ from telegraft.model_checks.explorer.notation import action_name
 
 MAX_COURSE_STEPS = 2_000
 MAX_REMEMBERED_STEPS = 20_000
-"""How many steps of the model are kept with their states: for one course, and for all together."""
+"""How many steps of the model are kept with their states: for one course, and for all together. See ``Calls``."""
 
 RepeatCounter = Callable[[str, list[str]], None]
 """Is told each skipped part, with the names of the actions of its own lines."""
@@ -107,11 +107,11 @@ class RepeatedParts:
                 passed -= 1
             states = ending.search.states() if self._parts.shared_lines else None
             self._remembered[key] = _Course(conditions, calls, names, passed, ending, states)
-            self._remembered_steps += 1 + len(calls.steps)
+            self._remembered_steps += 1 + calls.weight
         else:
             self._parts_left[key] = 1  # the others would fare no better
         return self._runs.continued(ending, span, self._runs.count_once)
 
     def _forget(self, key: bytes) -> None:
         if (course := self._remembered.pop(key, None)) is not None:
-            self._remembered_steps -= 1 + len(course.calls.steps)
+            self._remembered_steps -= 1 + course.calls.weight

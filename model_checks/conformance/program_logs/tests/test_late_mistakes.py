@@ -63,3 +63,25 @@ def test_a_large_state_is_watched_for_changes_as_often_as_a_small_one(tmp_path):
     result = check(tmp_path, [{"action": "Go"}] * 300, model=Large())
     assert result.verdict == "unknown"
     assert "changes a state in place" in result.reason
+
+
+def test_a_change_in_place_is_found_in_a_part_that_others_repeat(tmp_path):
+    class Split(Model):
+        SPLIT_BY = "tx"
+
+        def actions(self, constants, state):
+            return [("Go", 0), ("Go", 1)] if state.steps < 2 else [("End", state.steps)]
+
+        def step(self, constants, state, action):
+            if action == ("End", 3):
+                state.part.is_broken = True  # a second time, this changes nothing
+            return State(state.steps + 1 + (action == ("Go", 1)), state.part or Lock())
+
+    records = []
+    for tx in range(110):
+        is_late = int(tx >= 70)
+        records += [{"action": action, "tx": tx} for action in ("Go(0)", f"Go({is_late})", "End(_)")]
+
+    result = check(tmp_path, records, model=Split())
+    assert result.verdict == "unknown"
+    assert "changes a state in place" in result.reason

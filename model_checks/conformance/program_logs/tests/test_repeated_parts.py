@@ -118,7 +118,7 @@ def outcome(log, traits, kills):
     """Return all that a report can show, and what the audit has examined."""
     model = LogModel(ModelInstance("model", Shop(traits), None))
     examined = []
-    model.audit.findings.examine_step = lambda *step: examined.append(step) or 0
+    model.audit.findings.examine_step = lambda *step: examined.append(step)
     try:
         result = replace(validate(model, log, lambda text: None, kills), seconds=0)
     except ZeroDivisionError as error:
@@ -217,6 +217,23 @@ def test_a_course_with_too_many_steps_is_not_kept(tmp_path, monkeypatch, repeats
     monkeypatch.setattr(repeated_parts, "MAX_COURSE_STEPS", limit)
     records = [{"action": action, "tx": tx} for tx in range(11) for action in COMMIT]
     assert check(tmp_path, records, model=Transaction()).verdict == "valid"
+    assert len(repeats) == skipped
+
+
+@pytest.mark.parametrize(("size", "skipped"), [(10, 3), (2_000, 0)])
+def test_a_course_with_large_states_is_not_kept(tmp_path, monkeypatch, repeats, size, skipped):
+    class Padded(Transaction):
+        def initial(self, constants):
+            yield "x" * size
+
+        def actions(self, constants, state):
+            return ["Begin"] if state else []
+
+        def step(self, constants, state, action):
+            return ""
+
+    monkeypatch.setattr(repeated_parts, "MAX_COURSE_STEPS", 8)
+    assert check(tmp_path, [{"action": "Begin", "tx": tx} for tx in range(5)], model=Padded()).verdict == "valid"
     assert len(repeats) == skipped
 
 
