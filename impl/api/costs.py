@@ -32,6 +32,7 @@ class Cost(msgspec.Struct, frozen=True):
     per_session: bool = False  # each login has a quota of its own, which a stolen token cannot exhaust
     per_kib: int = 1  # units for each ``BYTES_PER_UNIT`` of a read's response
     is_transfer: bool = False  # it moves the bytes of a file
+    may_be_idle: bool = False  # clients repeat it while they wait for news, so it does not make its user active
 
 
 FREE = Cost(False, 0)
@@ -43,6 +44,7 @@ WEBHOOK = Cost(True, 20, 32)  # translating its body costs more than the write
 JOB = Cost(True, 20, 32)  # its first step
 REVOCATION = Cost(True, 40, 32, per_session=True)
 READ = Cost(False, 4)
+SUBSCRIPTION = Cost(False, 4, may_be_idle=True)
 LIST = Cost(False, 20, 64, per_kib=12)  # its items are small, and each is encoded by itself
 MESSAGE_PAGE = Cost(False, 1, 64)
 TIMELINE = Cost(False, 8, 64, per_kib=2)
@@ -52,7 +54,7 @@ BACKUP = Cost(False, 8000)
 UPLOAD = Cost(True, 8, 32, is_transfer=True)  # the least for a chunk
 DOWNLOAD = Cost(False, 64, 64, is_transfer=True)  # each chunk
 
-CATCH_UP_STEP = Cost(False, 125, 64)
+CATCH_UP_STEP = Cost(False, 125, 64, may_be_idle=True)
 """One query of a subscriber that is behind. The query with which it finishes catching up costs ``READ``."""
 
 MIN_CATCH_UP_UNITS = 25

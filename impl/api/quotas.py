@@ -12,6 +12,10 @@ during a long wait is dropped when its turn comes, so abandoned requests do not 
 
 The chunks of uploads and downloads wait like reads, but under two further quotas, so files never delay a client's
 other requests.
+
+By default, the rates of reads and files bind a user only while another is active (``telegraft.impl.api.active_users``).
+A lone user still empties its buckets, so the rates apply as soon as someone else arrives, but it incurs no debt. All
+other limits always bind, and so do all rates of an address, or if the operator has set one.
 """
 
 from __future__ import annotations
@@ -19,11 +23,13 @@ from __future__ import annotations
 import math
 from collections import Counter, deque
 from collections.abc import Callable
+from functools import partial
 from typing import Final, NamedTuple, Self
 
 import msgspec
 import trio
 
+from telegraft.impl.api.active_users import ActiveUsers
 from telegraft.impl.api.costs import BYTES_PER_UNIT, Cost
 from telegraft.impl.api.rate_limiter import Key, RateLimiter
 from telegraft.impl.http.limits import (
@@ -59,6 +65,10 @@ def quota_key(user_id: int, *, has_token: bool) -> int:
     return user_id if has_token else -user_id
 
 
+def _always(_client: Key) -> float:
+    return math.inf
+
+
 class QuotaStatistics(NamedTuple):
     """The current use of a ``Quota``."""
 
@@ -70,15 +80,19 @@ class QuotaStatistics(NamedTuple):
 class Quota:
     """Limits the rate and the work in flight of each client, for one kind of request."""
 
-    def __init__(self, rate: RateLimiter, max_in_flight: float, *, is_paced: bool) -> None:
+    def __init__(
+        self, rate: RateLimiter, max_in_flight: float, *, is_paced: bool, binds_for_s: Callable[[Key], float] = _always
+    ) -> None:
         """Limit each client to ``rate``, and admit its requests only while their total weight is below
         ``max_in_flight``.
 
-        With ``is_paced``, a request over the rate limit waits instead of being rejected at once.
+        With ``is_paced``, a request over the rate limit waits instead of being rejected at once. ``binds_for_s``
+        returns how much longer the rate binds a client, or 0 if it does not.
         """
         self.rate = rate
         self.max_in_flight = max_in_flight
         self._is_paced = is_paced
+        self._binds_for_s = binds_for_s
         self._in_flight: dict[Key, int] = {}
         self._waiting: dict[Key, deque[Waiter[bool]]] = {}
         self.paced: Counter[Key] = Counter()
@@ -105,6 +119,14 @@ class Quota:
         """Return whether a request of the client waits for its turn or for the rate limiter."""
         return client in self._waiting or client in self.paced
 
+    def take(self, client: Key, units: int, *, on_credit: bool = False) -> float:
+        """Charge a client as ``RateLimiter.take`` does. While the rate does not bind, that succeeds without debt."""
+        if self._binds_for_s(client):
+            return self.rate.take(client, units, on_credit=on_credit)
+        self.rate.take(client, units, on_credit=True)
+        self.rate.forgive_debt(client)
+        return 0.0
+
     def try_enter(self, client: Key, units: int, weight: int) -> bool:
         """Admit a request if it need not wait, and return whether it was admitted.
 
@@ -114,7 +136,7 @@ class Quota:
         in_flight = self._in_flight.get(client, 0)
         if in_flight >= self.max_in_flight or client in self._waiting:
             return False
-        wait_s = self.rate.take(client, units)
+        wait_s = self.take(client, units)
         if wait_s:
             return False
         self._in_flight[client] = in_flight + weight
@@ -146,7 +168,7 @@ class Quota:
         # client for too long.
         if self._is_paced:
             units = min(units, self.rate.burst)
-        self.rate.take(client, units - advance, on_credit=True)
+        self.take(client, units - advance, on_credit=True)
         return current_time() - began_s
 
     async def _pay(self, client: Key, units: int, deadline: float) -> None:
@@ -157,11 +179,12 @@ class Quota:
         """
         self.paced[client] += 1
         try:
-            while wait_s := self.rate.take(client, units):
+            while wait_s := self.take(client, units):
                 can_wait = self._is_paced and current_time() + wait_s <= deadline
                 if not can_wait:
                     await trio.sleep(REJECTION_PAUSE_S)  # slows down a client that ignores rejections
                     raise self.rate.problem(wait_s)
+                wait_s = min(wait_s, self._binds_for_s(client))
                 await trio.sleep(max(wait_s, MIN_PAUSE_S))
         finally:
             self.paced[client] -= 1
@@ -194,7 +217,7 @@ class Quota:
 
     def abandon(self, client: Key, units: int, weight: int) -> NotDone:
         """Undo the admission of a read whose client has given up, and return the error to raise."""
-        self.rate.take(client, -min(units, self.rate.burst), on_credit=True)
+        self.take(client, -min(units, self.rate.burst), on_credit=True)
         self.leave(client, weight)
         return NotDone(reasons.OVERLOADED, "the client closed the connection while the request waited for its quota")
 
@@ -211,11 +234,17 @@ class Quota:
 class Quotas:
     """The quotas of one node, shared by requests and WebSockets."""
 
-    def __init__(self, writes_per_s: int = 0, limits: Limits = DEFAULT_LIMITS) -> None:
-        """Create the quotas for a limit of ``writes_per_s`` per user, where 0 means unlimited.
+    def __init__(self, writes_per_s: int | None = 0, limits: Limits = DEFAULT_LIMITS) -> None:
+        """Create the quotas for a limit of ``writes_per_s`` per user. 0 means unlimited, and None the default.
 
         If that rate is above its default, the other rates and the limits on work in flight grow in proportion.
         """
+        self.active_users = ActiveUsers()
+        binds_for_s: Callable[[Key], float] = _always
+        if writes_per_s is None:
+            writes_per_s = DEFAULT_WRITES_PER_S
+            binds_for_s = self._until_alone
+
         if writes_per_s:
             scale = max(writes_per_s / DEFAULT_WRITES_PER_S, 1)
             reads_per_s = limits.read_cost_per_s * scale
@@ -228,9 +257,18 @@ class Quotas:
         self.wait_s = min(limits.max_wait_s, limits.request_timeout_s / 2)
         """How long a request may wait to be admitted."""
         self.writes = Quota(_limiter(writes_per_s, WRITE_BURST_S, TOO_MANY_WRITES), max_in_flight, is_paced=False)
-        self.reads = Quota(_limiter(reads_per_s, READ_BURST_S, TOO_MANY_REQUESTS), max_in_flight, is_paced=True)
-        self.uploads = _transfer_quota(UPLOAD_BYTES_PER_S * scale, max_in_flight, TOO_MANY_WRITES)
-        self.downloads = _transfer_quota(DOWNLOAD_BYTES_PER_S * scale, max_in_flight, TOO_MANY_REQUESTS)
+        paced_quota = partial(Quota, max_in_flight=max_in_flight, is_paced=True, binds_for_s=binds_for_s)
+        self.reads = paced_quota(_limiter(reads_per_s, READ_BURST_S, TOO_MANY_REQUESTS))
+        self.uploads = paced_quota(_transfer_limiter(UPLOAD_BYTES_PER_S * scale, TOO_MANY_WRITES))
+        self.downloads = paced_quota(_transfer_limiter(DOWNLOAD_BYTES_PER_S * scale, TOO_MANY_REQUESTS))
+
+    def _until_alone(self, client: Key) -> float:
+        return self.active_users.alone_in_s(client) if isinstance(client, int) else math.inf
+
+    def note_active(self, client: Key) -> None:
+        """Record that a client waits for work. Only users count, so that monitoring slows nobody down."""
+        if isinstance(client, int):
+            self.active_users.note(client)
 
     def check_invariants(self) -> None:
         for quota in (self.writes, self.reads, self.uploads, self.downloads):
@@ -242,6 +280,9 @@ class Quotas:
         ``units`` is an estimate for this request, and is charged if it exceeds ``cost.units``. A nonzero ``timeout_s``
         replaces the default limit on waiting. ``has_ended`` returns whether the client has closed the connection.
         """
+        if cost.units and not cost.may_be_idle:
+            self.note_active(client)
+
         weight = units if units > cost.weight else cost.weight
         if not cost.units:
             weight = 0
@@ -257,9 +298,9 @@ class Quotas:
         return Turn(client, has_ended, units, weight, self, quota, timeout_s)
 
 
-def _transfer_quota(bytes_per_s: float, max_in_flight: float, kind: Kind) -> Quota:
+def _transfer_limiter(bytes_per_s: float, kind: Kind) -> RateLimiter:
     units_per_s = 0 if math.isinf(bytes_per_s) else bytes_per_s / BYTES_PER_UNIT
-    return Quota(_limiter(units_per_s, FILE_BURST_S, kind), max_in_flight, is_paced=True)
+    return _limiter(units_per_s, FILE_BURST_S, kind)
 
 
 def _limiter(per_s: float, burst_s: float, kind: Kind) -> RateLimiter:
@@ -304,7 +345,7 @@ class Turn(msgspec.Struct, gc=False):
     def charge(self, units: int) -> None:
         """Charge more units to the client's rate limit, or refund them if negative. A free request stays free."""
         if self.units:
-            self._quota.rate.take(self.client, units, on_credit=True)
+            self._quota.take(self.client, units, on_credit=True)
             self.units += units
 
     def raise_to(self, units: int) -> None:

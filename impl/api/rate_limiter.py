@@ -58,6 +58,11 @@ class RateLimiter:
             del self._full_at[next(iter(self._full_at))]  # the least recently used key
         return wait_s
 
+    def forgive_debt(self, key: Key) -> None:
+        """Make the key's bucket empty if it is in debt."""
+        if key in self._full_at:
+            self._full_at[key] = min(self._full_at[key], current_time() + self.burst * self._refill_s)
+
     def problem(self, over_s: float) -> Problem:
         """Return the 429 problem for a client that must wait ``over_s`` seconds."""
         wait_s = math.ceil(over_s)

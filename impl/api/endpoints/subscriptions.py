@@ -48,7 +48,7 @@ _PROBLEMS = (problems.NOT_A_MEMBER, problems.NOT_FOUND, problems.CLUSTER_RESTORE
 
 
 class SubscriptionEndpoints(EndpointGroup):
-    @Operation("GET", "/v1/events", problems=_PROBLEMS, media_type=MEDIA_TYPE)
+    @Operation("GET", "/v1/events", problems=_PROBLEMS, media_type=MEDIA_TYPE, cost=costs.SUBSCRIPTION)
     async def events(
         self,
         actor: Caller,
@@ -66,7 +66,7 @@ class SubscriptionEndpoints(EndpointGroup):
         headers = {"Content-Type": f"{MEDIA_TYPE}; charset=utf-8", "X-Accel-Buffering": "no"}
         return _Stream(subscriber, EventStream(subscriber, first, position).run, 200, headers)
 
-    @Operation("GET", "/v1/socket", status=101, problems=(*_PROBLEMS, problems.FOREIGN_PAGE))
+    @Operation("GET", "/v1/socket", status=101, problems=(*_PROBLEMS, problems.FOREIGN_PAGE), cost=costs.SUBSCRIPTION)
     async def socket(
         self,
         actor: Caller,
@@ -105,7 +105,7 @@ class SubscriptionEndpoints(EndpointGroup):
             timeout_s = self._context.request_timeout_s - turn.waited_s
             return await ChatEndpoints(self._service, self._context, turn, timeout_s).send_many(actor, frame)
 
-    @Operation("GET", "/v1/sync", problems=_PROBLEMS)
+    @Operation("GET", "/v1/sync", problems=_PROBLEMS, cost=costs.SUBSCRIPTION)
     async def sync(
         self, actor: Caller, position: Position, wait_s: Wait, only_chat: ChatFilter, disconnect: Disconnect
     ) -> Annotated[bytes, schemas.News]:
@@ -175,6 +175,8 @@ class SubscriptionEndpoints(EndpointGroup):
                     turn.charge(len(reply.chats) // costs.CHATS_PER_UNIT)
                     if reply.is_all:  # a refund: the last step costs only as much as a plain read
                         turn.charge(costs.READ.units - cost.units)
+                    else:
+                        self._context.quotas.note_active(turn.client)
                 return reply
         except Problem:  # a stream cannot respond with 429
             raise NotDone(reasons.OVERLOADED, "the caller has exceeded the rate limit for reads") from None

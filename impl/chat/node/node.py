@@ -96,6 +96,7 @@ BATCH_KIND = 4
 CHUNK_KIND = 5
 FILE_QUOTA_KIND = 6
 PRESENCE_KIND = 100
+ACTIVE_USER_KIND = 117
 """Kinds of messages between nodes. The numbers are part of the wire format."""
 
 MAX_ENTRY_BYTES = 2 * 1024 * 1024

@@ -25,7 +25,7 @@ import trio
 from telegraft.impl.api.app import create_app
 from telegraft.impl.api.auth.sessions import Authenticator
 from telegraft.impl.api.quotas import Quotas
-from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.node.node import ACTIVE_USER_KIND, ChatNode
 from telegraft.impl.chat.store.database import StateUnusable
 from telegraft.impl.chat.store.logical_state import UnusableEntry
 from telegraft.impl.chat.store.snapshots import SnapshotUnusable
@@ -198,7 +198,11 @@ class NodeServer:
         self.counters = HttpCounters()
         timeout_s = environment.limits.request_timeout_s
         self.authenticator = Authenticator(node.service, request_timeout_s=timeout_s, limits=environment.limits)
-        self.quotas = Quotas(config.user_writes_per_s, environment.limits)
+
+        is_rate_configured = "user_writes_per_s" in config.model_fields_set
+        self.quotas = Quotas(config.user_writes_per_s if is_rate_configured else None, environment.limits)
+        self.quotas.active_users.broadcast = partial(node.raft.requests.broadcast, ACTIVE_USER_KIND)
+        node.raft.on_broadcast[ACTIVE_USER_KIND] = self.quotas.active_users.receive_report
         node.raft.invariant_checks.append(self.quotas.check_invariants)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
