@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 import ssl
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from importlib import metadata
@@ -28,8 +28,9 @@ from telegraft.harness.systems.system import HOST, Capabilities, NotDone, Site, 
 from telegraft.impl.chat.out_of_process.server import address_of
 from telegraft.impl.client import errors
 from telegraft.impl.client.client import Client
+from telegraft.impl.client.http.async_exchange import AsyncHttp
 from telegraft.impl.client.http.connections import decode_status
-from telegraft.impl.client.http.exchange import AsyncHttp, HttpRequest, HttpResponse
+from telegraft.impl.client.http.exchange import HttpRequest, HttpResponse
 from telegraft.impl.http.header_formats import ID_MAX
 from telegraft.impl.http.limits import PAGE_MAX_ITEMS
 from telegraft.impl.node.service import Consistency, NodeStatus
@@ -94,8 +95,10 @@ class PooledClient(Client):
     """The client of the generic workloads. The chat's own workload tests the unmodified ``Client``."""
 
     @staticmethod
-    def _open_http(transport: httpx2.AsyncBaseTransport | None, tls: ssl.SSLContext | None) -> PooledHttp:
-        return PooledHttp(transport, tls)
+    def _http_factory(
+        transport: httpx2.AsyncBaseTransport | None, tls: ssl.SSLContext | None
+    ) -> Callable[[], PooledHttp]:
+        return lambda: PooledHttp(transport, tls)
 
 
 class Chat(System):

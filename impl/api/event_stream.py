@@ -20,7 +20,8 @@ from typing import Final
 
 from telegraft.impl.api import schemas
 from telegraft.impl.chat.commands import Message
-from telegraft.impl.chat.subscriptions.subscriber import ChatPresence, Ended, Gap, SharedMessage, Subscriber
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
+from telegraft.impl.chat.subscriptions.subscriber import Ended, Gap, SharedMessage, Subscriber
 from telegraft.impl.http.responses import CHUNKED_LINE, LAST_CHUNK, chunk
 from telegraft.impl.http.stream import ClientStream
 from telegraft.impl.node.service import NotDone

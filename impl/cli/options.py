@@ -106,7 +106,7 @@ def operate(
 
     from telegraft.impl.client.http.connections import open_http
     from telegraft.impl.client.operator import REQUEST_TIMEOUT_S, InvalidUrl, NodeApi, OperatorError
-    from telegraft.impl.transport.tls.certificates import CertificateUnusable
+    from telegraft.impl.transport.tls.errors import CertificateUnusable
 
     if in_session and (problem := token_encoding_problem()):
         raise typer.Exit(print_error(problem))

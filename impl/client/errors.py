@@ -7,7 +7,7 @@ from typing import Any
 from telegraft.impl.chat.commands import Rejected
 from telegraft.impl.client.credentials import redacted
 from telegraft.impl.node import service
-from telegraft.impl.transport.tls import certificates
+from telegraft.impl.transport.tls import errors as tls_errors
 
 
 class TelegraftError(Exception):
@@ -101,7 +101,7 @@ class Unsendable(TelegraftError, ValueError):
         super().__init__(redacted(message))
 
 
-class CertificateUnusable(TelegraftError, certificates.CertificateUnusable):
+class CertificateUnusable(TelegraftError, tls_errors.CertificateUnusable):
     """A file that ``TELEGRAFT_CA`` or ``TELEGRAFT_CLIENT_CERTIFICATE`` names cannot be loaded."""
 
 

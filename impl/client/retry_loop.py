@@ -41,7 +41,7 @@ import re
 import ssl
 import threading
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
 from dataclasses import dataclass
@@ -83,7 +83,6 @@ from telegraft.impl.client.forks import ProcessLocal
 from telegraft.impl.client.http.connections import MAX_CALLS, MAX_REQUESTS, MAX_SLOW_CALLS, MAX_TRANSFERS
 from telegraft.impl.client.http.exchange import (
     STREAM_READ_TIMEOUT_S,
-    AsyncHttp,
     DeadlinePassed,
     Http,
     HttpRequest,
@@ -97,6 +96,7 @@ from telegraft.impl.client.txn_ids import TxnIds
 from telegraft.impl.http import header_formats
 from telegraft.impl.http.limits import BATCH_MAX_MESSAGES
 from telegraft.impl.node.service import Consistency
+lazy from telegraft.impl.client.http.async_exchange import AsyncHttp
 
 Expected = TypeVar("Expected")
 
@@ -214,8 +214,9 @@ class RetryingClient:
     _scheduler: Scheduler = AsyncScheduler()
 
     @staticmethod
-    def _open_http(transport: httpx2.AsyncBaseTransport | None, tls: ssl.SSLContext | None) -> Http:
-        return AsyncHttp(transport, tls)
+    def _http_factory(transport: httpx2.AsyncBaseTransport | None, tls: ssl.SSLContext | None) -> Callable[[], Http]:
+        """Return what opens a process's connections. Its lazy import happens here, before any deadline runs."""
+        return partial(AsyncHttp, transport, tls)
 
     def __init__(
         self,
@@ -254,7 +255,7 @@ class RetryingClient:
         self.token = trimmed(token)
         self._nodes = NodeSelector(nodes)
         self._lifetime = _Lifetime()
-        self._http = ProcessLocal(partial(self._open_http, transport, tls))
+        self._http = ProcessLocal(self._http_factory(transport, tls))
         self._calls = ProcessLocal(CallCounters)
         self._coalescer = ProcessLocal(partial(SendCoalescer, self._scheduler))
         self._queues = ProcessLocal(partial(Queues, self._scheduler))

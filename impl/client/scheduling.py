@@ -7,15 +7,15 @@ an ``telegraft.impl.client.http.exchange.Http``. With their blocking variants, s
 
 from __future__ import annotations
 
-import asyncio
 import threading
 import time
 from collections.abc import Coroutine, Hashable
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Protocol, TypeVar
+lazy import asyncio
 
-import anyio
-import anyio.lowlevel
+lazy import anyio
+lazy import anyio.lowlevel
 
 T = TypeVar("T")
 

@@ -20,10 +20,9 @@ from typing import Final, NamedTuple, Self, TypeAlias
 
 import httpx2
 import msgspec
-import trio
 
 from telegraft.impl.chat.commands import Event, Missed, Rejected
-from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
 from telegraft.impl.client.attempts import outcomes
 from telegraft.impl.client.attempts.failures import Failures
 from telegraft.impl.client.attempts.outcomes import AttemptOutcome
@@ -114,7 +113,7 @@ def _link_to(url: str) -> Link:
     return Link(url, datetime.now(UTC))
 
 
-class Events(trio.abc.AsyncResource):
+class Events:
     """An async iterator and context manager that yields new messages exactly once, in log order.
 
     Entering it begins the subscription. A cancelled read loses no message, and the next one reconnects.
@@ -164,6 +163,9 @@ class Events(trio.abc.AsyncResource):
         finally:
             self._is_starting = False
         return self
+
+    async def __aexit__(self, *exc_info: object) -> None:
+        await self.aclose()
 
     def __aiter__(self) -> Self:
         return self

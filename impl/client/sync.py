@@ -12,23 +12,23 @@ import threading
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
 from copy import copy
-from functools import update_wrapper
+from functools import partial, update_wrapper
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
 
 import httpx2
 
 from telegraft.impl.chat.commands import Event
-from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import ClientClosed
 from telegraft.impl.client.forks import ProcessLocal
 from telegraft.impl.client.http.blocking_exchange import BlockingHttp
 from telegraft.impl.client.http.exchange import Http
-from telegraft.impl.client.http.transport_thread import TransportThread
 from telegraft.impl.client.options import ClientOptions
 from telegraft.impl.client.retry_loop import ClientStatistics
 from telegraft.impl.client.scheduling import BlockingScheduler, run_blocking
 from telegraft.impl.client.subscriptions import Events, Link
+lazy from telegraft.impl.client.http.transport_thread import TransportThread
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -40,8 +40,8 @@ class _BlockingClient(Client):
     _scheduler = BlockingScheduler()
 
     @staticmethod
-    def _open_http(transport: httpx2.AsyncBaseTransport | None, tls: ssl.SSLContext | None) -> Http:
-        return BlockingHttp(tls) if transport is None else TransportThread(transport)
+    def _http_factory(transport: httpx2.AsyncBaseTransport | None, tls: ssl.SSLContext | None) -> Callable[[], Http]:
+        return partial(BlockingHttp, tls) if transport is None else partial(TransportThread, transport)
 
 
 class _BlockingIterator(Iterator[T]):

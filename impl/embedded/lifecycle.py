@@ -30,7 +30,7 @@ from telegraft.impl.storage.initialization import format_directory
 from telegraft.impl.transport.peer_tls import peer_security
 from telegraft.impl.transport.plaintext import ARGUMENTS, check_encryption
 from telegraft.impl.transport.tcp import AddressUnusable
-from telegraft.impl.transport.tls.certificates import CertificateUnusable
+from telegraft.impl.transport.tls.errors import CertificateUnusable
 
 log = structlog.get_logger()
 

@@ -13,8 +13,9 @@ from telegraft.impl.http import problems
 from telegraft.impl.http.problems import Problem
 from telegraft.impl.http.responses import final_response
 from telegraft.impl.http.stream import ClientStream
-from telegraft.impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_clients
+from telegraft.impl.transport.tls.certificates import CertificateFiles, Certificates, for_clients
 from telegraft.impl.transport.tls.error_log import ErrorLog
+from telegraft.impl.transport.tls.errors import describe_ssl_error
 from telegraft.impl.transport.tls.session import Session
 
 

@@ -13,10 +13,10 @@ conditions that hold after every step. Nothing in this package does input or out
 number.
 """
 
-from telegraft.impl.raft.core import Core
-from telegraft.impl.raft.events import ProtocolViolation
-from telegraft.impl.raft.invariants import CheckedCore
-from telegraft.impl.raft.messages import NO_OP
-from telegraft.impl.raft.settings import PeerStatistics, Role, Settings, Statistics
+lazy from telegraft.impl.raft.core import Core
+lazy from telegraft.impl.raft.events import ProtocolViolation
+lazy from telegraft.impl.raft.invariants import CheckedCore
+lazy from telegraft.impl.raft.messages import NO_OP
+lazy from telegraft.impl.raft.settings import PeerStatistics, Role, Settings, Statistics
 
 __all__ = ["NO_OP", "CheckedCore", "Core", "PeerStatistics", "ProtocolViolation", "Role", "Settings", "Statistics"]

@@ -21,8 +21,9 @@ from telegraft.impl.raft.messages import NodeId
 from telegraft.impl.runtime.config import ConfigError, NodeConfig
 from telegraft.impl.transport.framing import BadFrame
 from telegraft.impl.transport.stream import DirectStream
-from telegraft.impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_peers
+from telegraft.impl.transport.tls.certificates import CertificateFiles, Certificates, for_peers
 from telegraft.impl.transport.tls.error_log import ErrorLog
+from telegraft.impl.transport.tls.errors import describe_ssl_error
 from telegraft.impl.transport.tls.session import Session
 
 PLAINTEXT_FALLBACK_S = 60.0

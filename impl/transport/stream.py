@@ -24,7 +24,7 @@ import trio
 from telegraft.impl.runtime.event_loop import give_way
 from telegraft.impl.runtime.sockets.direct_socket import direct_socket
 from telegraft.impl.runtime.sockets.socket_progress import PathStatistics, path_statistics
-from telegraft.impl.transport.tls.certificates import describe_ssl_error
+from telegraft.impl.transport.tls.errors import describe_ssl_error
 from telegraft.impl.transport.tls.session import Session
 
 READ_BYTES = 64 * 1024

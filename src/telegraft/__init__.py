@@ -7,7 +7,7 @@
         print(ann.chats())
 
 ``Client`` is the same for asyncio and trio. ``telegraft.state_machine`` is for services that a cluster replicates, and
-``telegraft.embedded`` runs a node inside your own program. Neither loads the client, which takes half a second.
+``telegraft.embedded`` runs a node inside your own program. Neither loads the client.
 ``assert_valid_under_faults`` runs the fault-injection harness on any system from a test.
 """
 
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
         Users,
     )
     from telegraft.impl.chat.markdown import MarkdownNode
-    from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+    from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
     from telegraft.impl.client.client import Client
     from telegraft.impl.client.credentials import ResetCode, Session, Webhook
     from telegraft.impl.client.errors import (
@@ -146,7 +146,7 @@ __all__ = [
 _NAMES_BY_MODULE = {
     "telegraft.harness.pytest_helpers.assertions": ("assert_valid_under_faults",),
     "telegraft.impl.chat.markdown": ("MarkdownNode",),
-    "telegraft.impl.chat.subscriptions.subscriber": ("ChatPresence",),
+    "telegraft.impl.chat.subscriptions.chat_presence": ("ChatPresence",),
     "telegraft.impl.client.client": ("Client",),
     "telegraft.impl.client.credentials": ("ResetCode", "Session", "Webhook"),
     "telegraft.impl.client.errors": (

@@ -131,7 +131,7 @@ def load_command(
     from telegraft.harness.bench.load import registry, report, results, runner
     from telegraft.harness.bench.load.cluster import Deployment, deployed, temporary_authority
     from telegraft.harness.bench.load.systems import baseline_system, telegraft_system, temporary_system
-    from telegraft.impl.transport.tls.certificates import CertificateUnusable
+    from telegraft.impl.transport.tls.errors import CertificateUnusable
 
     loads = parse_loads(workload, clients, rate, registry.WORKLOADS)
     if cluster:

@@ -15,7 +15,7 @@ import trio
 from telegraft.harness.chat.cluster import Cluster, Node, format_address
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.network.ports import is_free
-from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
 from telegraft.impl.cli.cluster.dev_cluster import node_command
 from telegraft.impl.cli.connection_hints import connection_instructions
 from telegraft.impl.client.client import Client

@@ -18,7 +18,8 @@ import trio
 from telegraft.harness.chat.workloads.websocket_client import READ_BYTES, Socket, SocketClosed, credential_headers
 from telegraft.harness.http1 import skip_interim
 from telegraft.impl.chat.commands import Event
-from telegraft.impl.chat.subscriptions.subscriber import ChatPresence, Gap
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
+from telegraft.impl.chat.subscriptions.subscriber import Gap
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import RequestRejected
 from telegraft.impl.client.messages import as_logged

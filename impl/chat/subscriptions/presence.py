@@ -20,7 +20,8 @@ import trio
 
 from telegraft.impl.chat.commands import ListMembers, Members, Page
 from telegraft.impl.chat.store.change_log import Change
-from telegraft.impl.chat.subscriptions.subscriber import ChatPresence, Subscriber, Subscriptions
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
+from telegraft.impl.chat.subscriptions.subscriber import Subscriber, Subscriptions
 from telegraft.impl.node.service import NotDone
 from telegraft.impl.runtime.event_loop import next_turn
 from telegraft.impl.runtime.steps import in_steps

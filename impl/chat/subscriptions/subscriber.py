@@ -7,11 +7,10 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from operator import attrgetter
 from typing import NamedTuple, Protocol
 
-import msgspec
-
 from telegraft.impl.chat.commands import CatchUp, Cursor, ListMembers, Message, Missed, Rejected, Reply
 from telegraft.impl.chat.snowflake import ID_MAX
 from telegraft.impl.chat.store.files import listed_bytes
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
 from telegraft.impl.runtime.byte_limit import take_bytes
 from telegraft.impl.runtime.event_loop import current_time, next_turn
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -48,15 +47,6 @@ class SharedMessage:
         """Free the message's text and encodings. A subscriber that still needs it rereads it from the state machine."""
         self.message = None
         self._encodings = {}
-
-
-class ChatPresence(msgspec.Struct, frozen=True):
-    """A chat's online and typing members, as ascending user ids. ``here`` includes the subscriber's own user; it is
-    empty if the chat was deleted or the user is no longer a member."""
-
-    chat_id: int
-    here: tuple[int, ...]
-    typing: tuple[int, ...]
 
 
 class Gap(NamedTuple):

@@ -53,7 +53,8 @@ from telegraft.impl.storage.errors import DiskFull, SnapshotMissing, StorageErro
 from telegraft.impl.transport.peer_tls import PeerSecurity, peer_security
 from telegraft.impl.transport.plaintext import check_encryption, option_source
 from telegraft.impl.transport.tcp import AddressUnusable, TcpNetwork
-from telegraft.impl.transport.tls.certificates import CertificateFiles, CertificateUnusable
+from telegraft.impl.transport.tls.certificates import CertificateFiles
+from telegraft.impl.transport.tls.errors import CertificateUnusable
 from telegraft.impl.ui.web import static_files
 
 log = structlog.get_logger()

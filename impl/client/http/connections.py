@@ -21,11 +21,11 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 import httpx2
 import msgspec
-from httpcore2 import AsyncNetworkStream
+lazy from httpcore2 import AsyncNetworkStream
 
 from telegraft.impl.node.service import NodeStatus
 from telegraft.impl.runtime.sockets.socket_progress import Socket
-from telegraft.impl.transport.tls.certificates import describe_ssl_error
+from telegraft.impl.transport.tls.errors import describe_ssl_error
 
 MAX_CALLS = 100
 """The calls of one kind that a caller has in progress. A distant node needs many to stay busy."""

@@ -13,7 +13,8 @@ import httpx2
 import outcome
 import trio
 
-from telegraft.impl.client.http.exchange import AsyncHttp, HttpRequest, HttpResponse, StreamedBody
+from telegraft.impl.client.http.async_exchange import AsyncHttp
+from telegraft.impl.client.http.exchange import HttpRequest, HttpResponse, StreamedBody
 
 T = TypeVar("T")
 

@@ -346,7 +346,7 @@ def test_bytes_that_leave_the_kernel_are_progress_on_new_and_reused_connections(
     chunk = PutChunk(7, 1, 1, 0, bytes(CHUNK_BYTES))
     monkeypatch.setattr(CallTimer, "record_reply", lambda *_: None)  # or it would learn that this link is fast
     monkeypatch.setattr(AttemptTimer, "record_socket", recording)
-    monkeypatch.setattr("telegraft.impl.client.http.exchange.SOCKET_POLL_S", 0.01)
+    monkeypatch.setattr("telegraft.impl.client.http.async_exchange.SOCKET_POLL_S", 0.01)
     monkeypatch.setattr("telegraft.impl.client.http.blocking_sockets.SOCKET_POLL_S", 0.01)
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8192)

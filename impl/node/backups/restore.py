@@ -39,7 +39,7 @@ from telegraft.impl.storage.repair.quarantine import move_aside
 from telegraft.impl.storage.snapshot_file import BLOCK_BYTES, Header, read_header, verify_snapshot
 from telegraft.impl.storage.wal import Wal
 from telegraft.impl.transport.peer_tls import check_cluster_name, peer_security
-from telegraft.impl.transport.tls.certificates import CertificateUnusable
+from telegraft.impl.transport.tls.errors import CertificateUnusable
 
 STAGING_FOLDER = "restoring"
 """The staging directory inside the data directory."""

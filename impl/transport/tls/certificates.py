@@ -21,6 +21,7 @@ import structlog
 import trio
 
 from telegraft.impl.transport.tls.chain import read_chain
+from telegraft.impl.transport.tls.errors import CertificateUnusable, describe_ssl_error
 from telegraft.impl.transport.tls.expiry import Expiry
 
 POLL_INTERVAL_S = 2.0
@@ -29,10 +30,6 @@ POLL_INTERVAL_S = 2.0
 log = structlog.get_logger()
 
 Loaded = TypeVar("Loaded")
-
-
-class CertificateUnusable(Exception):
-    """A certificate, its key or a CA cannot be used; the message names the file and says why."""
 
 
 class CertificateFiles(NamedTuple):
@@ -140,12 +137,6 @@ def names_in(certificate: Mapping[str, Any] | None) -> set[str]:
     """Return the DNS names in a result of ``getpeercert``."""
     names = (certificate or {}).get("subjectAltName", ())
     return {str(name).lower() for kind, name in names if kind == "DNS"}
-
-
-def describe_ssl_error(error: ssl.SSLError) -> str:
-    """Return a readable reason for a TLS error, without OpenSSL's identifiers."""
-    reason = (error.reason or str(error)).rpartition("ALERT_")[2]  # strips the protocol version
-    return str(getattr(error, "verify_message", "") or reason.replace("_", " ").lower()).rstrip(".")
 
 
 class Certificates(Generic[Loaded]):

@@ -11,7 +11,7 @@ import trio
 
 from telegraft.impl.chat.commands import DESCRIBE, MESSAGE_KINDS, Message, OwnChat, Quote, Timeline, TimelineItem
 from telegraft.impl.chat.commands.traits import Text
-from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from telegraft.impl.client.subscriptions import CLUSTER_RESTORED, Link

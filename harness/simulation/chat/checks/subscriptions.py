@@ -38,8 +38,9 @@ from telegraft.impl.api.error_mapping import REJECTIONS
 from telegraft.impl.api.quotas import quota_key
 from telegraft.impl.chat.commands import Message
 from telegraft.impl.chat.subscriptions import presence
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
 from telegraft.impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
-from telegraft.impl.chat.subscriptions.subscriber import ChatPresence, Gap
+from telegraft.impl.chat.subscriptions.subscriber import Gap
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.credentials import session_of
 from telegraft.impl.raft import Core

@@ -6,8 +6,8 @@ import trio
 
 from telegraft.impl.chat.commands import CreateUser, Join, Leave, Send
 from telegraft.impl.chat.subscriptions import presence
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
 from telegraft.impl.chat.subscriptions.presence import PresenceReport
-from telegraft.impl.chat.subscriptions.subscriber import ChatPresence
 from telegraft.impl.http.header_formats import ID_MAX
 from telegraft.impl.node.tests.chatting import chatting
 from telegraft.impl.node.tests.scripted_cluster import ask

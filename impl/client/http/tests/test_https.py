@@ -17,7 +17,7 @@ from telegraft.impl.client.operator import NodeApi, OperatorError
 from telegraft.impl.client.tests.addresses import refusing_address
 from telegraft.impl.client.tests.tls import serving
 from telegraft.impl.http.https import Https
-from telegraft.impl.transport.tls.certificates import CertificateUnusable
+from telegraft.impl.transport.tls.errors import CertificateUnusable
 from telegraft.impl.transport.tls.tests.authority import files
 
 pytestmark = pytest.mark.long

@@ -4,13 +4,9 @@ import datetime
 
 import pytest
 
-from telegraft.impl.transport.tls.certificates import (
-    CertificateFiles,
-    CertificateUnusable,
-    for_clients,
-    for_peers,
-)
+from telegraft.impl.transport.tls.certificates import CertificateFiles, for_clients, for_peers
 from telegraft.impl.transport.tls.chain import read_chain
+from telegraft.impl.transport.tls.errors import CertificateUnusable
 from telegraft.impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
 
 NAME = f"node-1.{CLUSTER}.telegraft"

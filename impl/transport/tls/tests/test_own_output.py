@@ -9,7 +9,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from trio.testing import memory_stream_pair
 
 from telegraft.impl.transport.stream import DirectStream
-from telegraft.impl.transport.tls.certificates import describe_ssl_error, for_clients
+from telegraft.impl.transport.tls.certificates import for_clients
+from telegraft.impl.transport.tls.errors import describe_ssl_error
 from telegraft.impl.transport.tls.session import RECORD_BYTES, Session
 from telegraft.impl.transport.tls.tests.authority import files
 

@@ -14,7 +14,8 @@ import trio
 from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
 from telegraft.impl.transport.stream import SEND_PIECE_BYTES, DirectStream
-from telegraft.impl.transport.tls.certificates import describe_ssl_error, for_clients, for_peers
+from telegraft.impl.transport.tls.certificates import for_clients, for_peers
+from telegraft.impl.transport.tls.errors import describe_ssl_error
 from telegraft.impl.transport.tls.session import RECORD_BYTES, Session
 from telegraft.impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
 

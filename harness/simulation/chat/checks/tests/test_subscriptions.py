@@ -10,9 +10,10 @@ from telegraft.harness.workloads.subscriber_behavior import Behavior
 from telegraft.impl.api import schemas
 from telegraft.impl.chat.commands import ReadMessages, in_session
 from telegraft.impl.chat.node.node import ChatNode
+from telegraft.impl.chat.subscriptions.chat_presence import ChatPresence
 from telegraft.impl.chat.subscriptions.dispatcher import Dispatcher
 from telegraft.impl.chat.subscriptions.presence import Presence
-from telegraft.impl.chat.subscriptions.subscriber import ChatPresence, Ended, Subscriber
+from telegraft.impl.chat.subscriptions.subscriber import Ended, Subscriber
 from telegraft.impl.node.service import NotDone
 from telegraft.model_checks.mutants import Bug, injected, wrap
 from telegraft.model_checks.mutants.node import SUBSCRIPTION_BUGS
