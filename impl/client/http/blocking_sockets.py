@@ -1,6 +1,6 @@
-"""Provides the sockets of ``SyncClient``, as network streams for httpcore2.
+"""Provides the sockets of ``SyncClient``.
 
-Unlike that library's own, they keep a deadline across reads and name resolution, wake a blocked reader when another
+Unlike those of httpcore2, they keep a deadline across reads and name resolution, wake a blocked reader when another
 thread closes them, and are never used by a forked child.
 """
 
@@ -18,7 +18,6 @@ from contextlib import suppress
 from typing import Any, TypeVar
 from weakref import WeakSet
 
-import httpcore2
 import httpx2
 
 from telegraft.impl.client.forks import after_fork, current_process
@@ -38,7 +37,7 @@ def _close_inherited_sockets() -> None:
         stream.close()
 
 
-class SocketStream(httpcore2.NetworkStream):
+class SocketStream:
     """A connected socket. Reads and writes must end by ``deadline``, or by that of ``timer`` if it is later."""
 
     def __init__(self, connected: socket.socket) -> None:
@@ -50,16 +49,15 @@ class SocketStream(httpcore2.NetworkStream):
         self._is_in_use = False
         _streams.add(self)
 
-    def read(self, max_bytes: int, timeout: float | None = None) -> bytes:
+    def read(self, max_bytes: int) -> bytes:
         data = self._call(self._socket.recv, max_bytes, httpx2.ReadError)
         if self.timer is not None:
             self.timer.record_read(len(data))
         return data
 
-    def write(self, buffer: bytes, timeout: float | None = None) -> None:
+    def write(self, buffer: bytes) -> None:
         while buffer:
-            # After its own ``WriteError``, httpcore2 still looks for a response.
-            sent_bytes = self._call(self._socket.send, buffer, httpcore2.WriteError)
+            sent_bytes = self._call(self._socket.send, buffer, httpx2.WriteError)
             buffer = buffer[sent_bytes:]
 
     def _call(self, operation: Callable[[Any], T], argument: object, failure: type[Exception]) -> T:
@@ -96,10 +94,8 @@ class SocketStream(httpcore2.NetworkStream):
             if self._is_closed:
                 self._socket.close()
 
-    def get_extra_info(self, info: str) -> bool | None:
-        """Answer ``is_readable``, with which httpcore2 asks if the peer has given up an idle connection."""
-        if info != "is_readable":
-            return None
+    def is_readable(self) -> bool:
+        """Return whether data, the end of the stream or an error has arrived. If so, the stream is no longer usable."""
         try:
             self._socket.setblocking(False)
             self._socket.recv(1)

@@ -44,8 +44,6 @@ MAX_IDLE_CONNECTIONS = MAX_REQUESTS
 MAX_IDLE_S = 10.0
 """Less than the server's 30 s, because a request sent just as the server closes a connection has an unknown outcome."""
 
-LIMITS = httpx2.Limits(max_keepalive_connections=MAX_IDLE_CONNECTIONS, keepalive_expiry=MAX_IDLE_S)
-
 SOCKET_EXTENSION = "telegraft.on_socket"
 """Names a function among a request's extensions, which a transport calls with each socket that it may use."""
 
