@@ -8,10 +8,13 @@ from __future__ import annotations
 
 import importlib.metadata
 import sys
+from copy import copy
 from pathlib import Path
 from typing import Annotated, ClassVar
 
 import typer
+from typer.main import get_command_name
+from typer.models import CommandInfo
 
 from telegraft.impl.cli import operator_commands as commands
 from telegraft.impl.cli.help import Application, PlainGroup
@@ -206,6 +209,24 @@ def build(command: str | None = None) -> typer.Typer:
     return app
 
 
+def _with_only(application: typer.Typer, name: str) -> typer.Typer:
+    """Return an application without the other commands, whose signatures Typer would analyze before it runs one."""
+    narrowed = copy(application)
+    narrowed.registered_commands = [info for info in application.registered_commands if _name_of(info) == name]
+    narrowed.registered_groups = []
+    for group in application.registered_groups:
+        if group.name == name:
+            narrowed.registered_groups.append(group)
+        elif not group.name and group.typer_instance is not None:  # its commands belong to the application itself
+            narrowed.add_typer(_with_only(group.typer_instance, name))
+    return narrowed
+
+
+def _name_of(command: CommandInfo) -> str:
+    assert command.callback is not None
+    return command.name or get_command_name(command.callback.__name__)
+
+
 def main() -> None:
     """Run the command line. A command that fails lets the programs finish that write its inputs."""
     inputs: list[str] = []  # the command adds their paths
@@ -225,7 +246,8 @@ def _run(inputs: list[str]) -> None:
     try:
         if command not in OWN_COMMANDS and words[:1] != ["--version"]:
             build(command)
-        app(obj=inputs)
+        chosen = _with_only(app, command) if command in OWN_COMMANDS and words[0] == command else app
+        chosen(obj=inputs)
     except (KeyboardInterrupt, BaseExceptionGroup) as raised:  # trio wraps an interrupt that meets a nursery
         if not all(isinstance(error, KeyboardInterrupt) for error in leaf_exceptions(raised)):
             raise

@@ -13,6 +13,7 @@ import typer
 from telegraft.impl.cli import auth
 from telegraft.impl.cli.help import Application, TextCommand
 from telegraft.impl.cli.messaging import files
+from telegraft.impl.cli.node.startup import without_garbage_collection
 from telegraft.impl.cli.options import (
     DEFAULT_CLUSTER,
     URL_VARIABLE,
@@ -328,7 +329,8 @@ def send(
         telegraft send 1234567 --user ann < notes.txt
         telegraft send 1234567 'It failed' --file build.log --file screen.png
     """
-    from telegraft.impl.cli.messaging import send as command
+    with without_garbage_collection():
+        from telegraft.impl.cli.messaging import send as command
 
     link = parse_chat_link(chat_id, "CHAT")
     urls = node_urls(cluster, link.url)
@@ -367,7 +369,8 @@ def download(
         telegraft download 1234567
         telegraft download 1234567 42 --dir logs
     """
-    from telegraft.impl.cli.messaging import download as command
+    with without_garbage_collection():
+        from telegraft.impl.cli.messaging import download as command
 
     link = parse_chat_link(chat_id, "CHAT")
     urls = node_urls(cluster, link.url)

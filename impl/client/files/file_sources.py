@@ -12,9 +12,9 @@ from itertools import islice
 from typing import IO, TypeAlias
 
 from telegraft.impl.chat.commands import CHUNK_BYTES, MAX_FILES
-from telegraft.impl.chat.text import clean_file_name
 from telegraft.impl.client.errors import Unsendable
 from telegraft.impl.client.forks import ProcessLocal
+lazy from telegraft.impl.chat.text import clean_file_name
 
 FileSource: TypeAlias = str | os.PathLike[str] | IO[bytes] | tuple[str, bytes | bytearray | memoryview | IO[bytes]]
 """A file to send: a path, an open binary file, or a name with bytes or an open binary file."""

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from telegraft.impl.chat.text import MAX_EXTENSION_CHARACTERS, MAX_FILE_NAME_BYTES, UNNAMED_FILE, clean_file_name
+lazy from telegraft.impl.chat.text import MAX_EXTENSION_CHARACTERS, MAX_FILE_NAME_BYTES, UNNAMED_FILE, clean_file_name
 
 MAX_NUMBERED_COPIES = 100
 """Further files of one name get a random mark, so that finding a free name takes bounded time."""
