@@ -16,6 +16,7 @@ from telegraft.impl.chat.out_of_process import server
 from telegraft.impl.cli import app as cli
 from telegraft.impl.cli.app import app
 from telegraft.impl.cli.cluster import members
+from telegraft.impl.client.tests.threaded import threaded_nodes
 from telegraft.impl.runtime.processes import shutdown
 
 
@@ -118,6 +119,50 @@ def test_help_imports_no_heavy_module():
     assert "typer" in modules
     heavy = {"rich", "trio", "pydantic", "msgspec", "structlog", "sqlite3", "linearizability"}
     assert modules & {*heavy, "telegraft.harness", "telegraft.spec"} == set()
+
+
+NOT_FOR_BLOCKING_CLIENTS = {
+    *("trio", "anyio", "asyncio", "httpcore2", "structlog", "rich", "sqlite3", "linearizability"),
+    *("telegraft.impl.raft.core", "telegraft.impl.runtime.event_loop", "telegraft.impl.chat.markdown"),
+    *("telegraft.harness", "telegraft.spec"),
+}
+
+
+@pytest.mark.long
+def test_send_and_download_import_no_event_loop_and_no_part_of_a_node(tmp_path):
+    (tmp_path / "a").write_text("tea")
+    with threaded_nodes() as nodes:
+        where = [str(nodes.chat), "--cluster", *nodes.urls, "--user", "ann"]
+        assert imported("send", *where, "hi") & {*NOT_FOR_BLOCKING_CLIENTS, "telegraft.impl.chat.text"} == set()
+        assert nodes.texts() == ["hi"]
+
+        assert imported("send", *where, "--file", tmp_path / "a") & NOT_FOR_BLOCKING_CLIENTS == set()
+        (tmp_path / "a").unlink()
+        assert imported("download", *where, "--dir", tmp_path) & NOT_FOR_BLOCKING_CLIENTS == set()
+        assert (tmp_path / "a").read_text() == "tea"
+
+
+@pytest.mark.long
+def test_async_client_imports_its_libraries_before_its_first_call():
+    program = "import sys, telegraft; telegraft.Client(['http://127.0.0.1:8101']); print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-P", "-c", program], text=True).split()
+    assert {"anyio", "httpcore2"} <= set(modules)
+
+
+@pytest.mark.parametrize("name", sorted(cli.OWN_COMMANDS))
+def test_own_command_is_built_without_the_others(monkeypatch, capsys, name):
+    built = []
+
+    def get_command(application, usual=typer.main.get_command):
+        built.append(usual(application))
+        return built[-1]
+
+    monkeypatch.setattr(typer.main, "get_command", get_command)
+    monkeypatch.setattr(sys, "argv", ["telegraft", name, "--help"])
+    with pytest.raises(SystemExit) as ended:
+        cli.main()
+    assert (ended.value.code, [list(root.commands) for root in built]) == (0, [[name]])
+    assert f" {name} [OPTIONS]" in capsys.readouterr().out
 
 
 def test_the_list_of_commands_shows_the_first_sentence_about_each_in_full():
