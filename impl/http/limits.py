@@ -27,7 +27,7 @@ CHUNK_TIMEOUT_S = 60.0
 """The same for each 64 KiB of a file, and how long a transfer waits for its quota. Uploads may share a slow link."""
 
 UPLOAD_BYTES_PER_S = 2 * 1024 * 1024
-"""The upload rate per user, at the default ``user_writes_per_s``. Every byte passes through the log."""
+"""The upload rate per user, at the default ``user_writes_per_s`` and beside other users. It all enters the log."""
 
 DOWNLOAD_BYTES_PER_S = 8 * 1024 * 1024
 """The download rate per user, likewise."""

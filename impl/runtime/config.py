@@ -209,8 +209,8 @@ class NodeConfig(BaseModel):
     Never put a proxy or a tunnel in front of such a node."""
     user_writes_per_s: Annotated[int, Field(ge=0)] = DEFAULT_WRITES_PER_S
     """The [rate limit](docs/chat/http_protocol.md#rate-limits) per user and node, in short messages; each message of a
-    batch counts. Above the default, the limits on reads and on work in progress grow in proportion. 0 disables all of
-    them."""
+    batch counts. Above the default, the other limits grow in proportion. 0 disables all. Once set, even to the default,
+    it also paces a lone user."""
     max_file_mib: Annotated[int, Field(ge=1, le=1024)] = DEFAULT_MAX_FILE_MIB
     """The size of the largest [file](docs/chat/files.md) that this node accepts, in MiB."""
     file_quota_mib: Annotated[int, Field(ge=0, le=1024 * 1024)] = DEFAULT_FILE_QUOTA_MIB
