@@ -16,6 +16,7 @@ from typing import Final
 
 import msgspec
 
+from telegraft.impl.api.rate_limiter import Key
 from telegraft.impl.runtime.event_loop import current_time
 
 ACTIVE_S: Final = 1.5
@@ -30,7 +31,10 @@ _decode_user = msgspec.msgpack.Decoder(int).decode
 
 
 class ActiveUsers:
-    """One node's view of the active users, who are named by their ``quota_key``."""
+    """One node's view of the active users, who are named by their ``quota_key``.
+
+    Any other client, such as an address, is neither active nor ever alone. So monitoring slows nobody down.
+    """
 
     def __init__(self) -> None:
         self.broadcast: Callable[[bytes], None] = lambda _report: None
@@ -43,8 +47,10 @@ class ActiveUsers:
         self._reported: set[int] = set()  # in this period
         self._period_end_s = -math.inf
 
-    def note(self, user: int) -> None:
+    def note(self, user: Key) -> None:
         """Record a request at this node, and report its user if that is due."""
+        if not isinstance(user, int):
+            return
         now_s = current_time()
         self._record(user, now_s)
 
@@ -69,7 +75,9 @@ class ActiveUsers:
             self._others_until_s = self._latest_until_s
         self._latest_until_s = now_s + ACTIVE_S
 
-    def alone_in_s(self, user: int) -> float:
+    def alone_in_s(self, user: Key) -> float:
         """Return how long another user stays active without a further request, or 0 if none is active."""
+        if not isinstance(user, int):
+            return math.inf
         until_s = self._others_until_s if user == self._latest_user else self._latest_until_s
         return max(until_s - current_time(), 0.0)

@@ -65,10 +65,6 @@ def quota_key(user_id: int, *, has_token: bool) -> int:
     return user_id if has_token else -user_id
 
 
-def _always(_client: Key) -> float:
-    return math.inf
-
-
 class QuotaStatistics(NamedTuple):
     """The current use of a ``Quota``."""
 
@@ -81,18 +77,18 @@ class Quota:
     """Limits the rate and the work in flight of each client, for one kind of request."""
 
     def __init__(
-        self, rate: RateLimiter, max_in_flight: float, *, is_paced: bool, binds_for_s: Callable[[Key], float] = _always
+        self, rate: RateLimiter, max_in_flight: float, *, is_paced: bool, yields_to: ActiveUsers | None = None
     ) -> None:
         """Limit each client to ``rate``, and admit its requests only while their total weight is below
         ``max_in_flight``.
 
-        With ``is_paced``, a request over the rate limit waits instead of being rejected at once. ``binds_for_s``
-        returns how much longer the rate binds a client, or 0 if it does not.
+        With ``is_paced``, a request over the rate limit waits instead of being rejected at once. With ``yields_to``,
+        the rate does not bind a user who is the only active one.
         """
         self.rate = rate
         self.max_in_flight = max_in_flight
         self._is_paced = is_paced
-        self._binds_for_s = binds_for_s
+        self._yields_to = yields_to
         self._in_flight: dict[Key, int] = {}
         self._waiting: dict[Key, deque[Waiter[bool]]] = {}
         self.paced: Counter[Key] = Counter()
@@ -121,9 +117,14 @@ class Quota:
 
     def take(self, client: Key, units: int, *, on_credit: bool = False) -> float:
         """Charge a client as ``RateLimiter.take`` does. While the rate does not bind, that succeeds without debt."""
-        if self._binds_for_s(client):
-            return self.rate.take(client, units, on_credit=on_credit)
-        self.rate.take(client, units, on_credit=True)
+        wait_s = self.rate.take(client, units, on_credit=on_credit)
+        if not wait_s and not on_credit:
+            return 0.0
+        if self._yields_to is None or self._yields_to.alone_in_s(client):
+            return wait_s
+
+        if wait_s:
+            self.rate.take(client, units, on_credit=True)
         self.rate.forgive_debt(client)
         return 0.0
 
@@ -184,7 +185,8 @@ class Quota:
                 if not can_wait:
                     await trio.sleep(REJECTION_PAUSE_S)  # slows down a client that ignores rejections
                     raise self.rate.problem(wait_s)
-                wait_s = min(wait_s, self._binds_for_s(client))
+                if self._yields_to is not None:
+                    wait_s = min(wait_s, self._yields_to.alone_in_s(client))
                 await trio.sleep(max(wait_s, MIN_PAUSE_S))
         finally:
             self.paced[client] -= 1
@@ -240,10 +242,10 @@ class Quotas:
         If that rate is above its default, the other rates and the limits on work in flight grow in proportion.
         """
         self.active_users = ActiveUsers()
-        binds_for_s: Callable[[Key], float] = _always
+        yields_to = None
         if writes_per_s is None:
             writes_per_s = DEFAULT_WRITES_PER_S
-            binds_for_s = self._until_alone
+            yields_to = self.active_users
 
         if writes_per_s:
             scale = max(writes_per_s / DEFAULT_WRITES_PER_S, 1)
@@ -257,18 +259,10 @@ class Quotas:
         self.wait_s = min(limits.max_wait_s, limits.request_timeout_s / 2)
         """How long a request may wait to be admitted."""
         self.writes = Quota(_limiter(writes_per_s, WRITE_BURST_S, TOO_MANY_WRITES), max_in_flight, is_paced=False)
-        paced_quota = partial(Quota, max_in_flight=max_in_flight, is_paced=True, binds_for_s=binds_for_s)
+        paced_quota = partial(Quota, max_in_flight=max_in_flight, is_paced=True, yields_to=yields_to)
         self.reads = paced_quota(_limiter(reads_per_s, READ_BURST_S, TOO_MANY_REQUESTS))
         self.uploads = paced_quota(_transfer_limiter(UPLOAD_BYTES_PER_S * scale, TOO_MANY_WRITES))
         self.downloads = paced_quota(_transfer_limiter(DOWNLOAD_BYTES_PER_S * scale, TOO_MANY_REQUESTS))
-
-    def _until_alone(self, client: Key) -> float:
-        return self.active_users.alone_in_s(client) if isinstance(client, int) else math.inf
-
-    def note_active(self, client: Key) -> None:
-        """Record that a client waits for work. Only users count, so that monitoring slows nobody down."""
-        if isinstance(client, int):
-            self.active_users.note(client)
 
     def check_invariants(self) -> None:
         for quota in (self.writes, self.reads, self.uploads, self.downloads):
@@ -281,7 +275,7 @@ class Quotas:
         replaces the default limit on waiting. ``has_ended`` returns whether the client has closed the connection.
         """
         if cost.units and not cost.may_be_idle:
-            self.note_active(client)
+            self.active_users.note(client)
 
         weight = units if units > cost.weight else cost.weight
         if not cost.units:

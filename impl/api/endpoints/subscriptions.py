@@ -176,7 +176,7 @@ class SubscriptionEndpoints(EndpointGroup):
                     if reply.is_all:  # a refund: the last step costs only as much as a plain read
                         turn.charge(costs.READ.units - cost.units)
                     else:
-                        self._context.quotas.note_active(turn.client)
+                        self._context.quotas.active_users.note(turn.client)
                 return reply
         except Problem:  # a stream cannot respond with 429
             raise NotDone(reasons.OVERLOADED, "the caller has exceeded the rate limit for reads") from None

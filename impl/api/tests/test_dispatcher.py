@@ -19,7 +19,6 @@ from telegraft.impl.http.header_formats import TXN_ID_PATTERN
 from telegraft.impl.http.parser import Head
 from telegraft.impl.node.service import Leadership, NotDone
 from telegraft.impl.node.tests.counting import counted_calls
-from telegraft.impl.runtime.config import DEFAULT_WRITES_PER_S
 
 SEND = "PUT /v1/chats/9/messages/{key}"
 TEXT = b'{"text":"a"}'
@@ -59,7 +58,7 @@ def ask(app, line, headers, body=b"", key="k"):
 async def test_a_frequent_request_takes_few_calls_and_no_checkpoint(line, headers, body, most_calls):
     service = FakeService(lambda command: default_reply(in_session(command)[1]))
     service.leadership = lambda: LEADERSHIP
-    app = create_app(service, quotas=Quotas(DEFAULT_WRITES_PER_S))
+    app = create_app(service, quotas=Quotas(None))
     await ask(app, line, headers, body.replace(b"}", b" }"), key="first")
 
     with trio.testing.assert_no_checkpoints(), counted_calls() as calls:
