@@ -72,7 +72,7 @@ def test_two_leaders_in_a_term_violate_election_safety():
 def test_leader_without_a_committed_entry_violates_completeness():
     bugs = [wrap(RaftLog, "is_up_to_date", lambda *_: True)]
     faults = Fault("isolate", 0.0, 0.8, 1), Fault("kill", 0.8, 1.0)
-    assert failure(*faults, bugs=bugs, seeds=seeds_from(19), rate_per_client=10) == "leader-completeness"
+    assert failure(*faults, bugs=bugs, seeds=seeds_from(22), rate_per_client=10) == "leader-completeness"
 
 
 def test_different_final_states_fail_the_run():
