@@ -21,11 +21,11 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 import httpx2
 import msgspec
-from httpcore2 import AsyncNetworkStream
+lazy from httpcore2 import AsyncNetworkStream
 
 from telegraft.impl.node.service import NodeStatus
 from telegraft.impl.runtime.sockets.socket_progress import Socket
-from telegraft.impl.transport.tls.certificates import describe_ssl_error
+from telegraft.impl.transport.tls.errors import describe_ssl_error
 
 MAX_CALLS = 100
 """The calls of one kind that a caller has in progress. A distant node needs many to stay busy."""
@@ -43,8 +43,6 @@ MAX_IDLE_CONNECTIONS = MAX_REQUESTS
 
 MAX_IDLE_S = 10.0
 """Less than the server's 30 s, because a request sent just as the server closes a connection has an unknown outcome."""
-
-LIMITS = httpx2.Limits(max_keepalive_connections=MAX_IDLE_CONNECTIONS, keepalive_expiry=MAX_IDLE_S)
 
 SOCKET_EXTENSION = "telegraft.on_socket"
 """Names a function among a request's extensions, which a transport calls with each socket that it may use."""
