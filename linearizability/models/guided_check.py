@@ -20,8 +20,8 @@ from linearizability.fast_check import Contradiction, FastResult
 from linearizability.history import Operation, by_call, by_end, history_prefix
 from linearizability.limits import Exhausted, gc_paused, limits_of
 from linearizability.model import Model
-from linearizability.models.intervals import is_long
-from linearizability.models.monitoring import first_contradiction
+from linearizability.models.intervals import has_many_lost, is_long
+from linearizability.models.monitoring import first_contradiction, is_explained_by_search
 from linearizability.search.greedy import Guide, Sweep
 from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
 from linearizability.search.witness import replay_error
@@ -31,16 +31,13 @@ from linearizability.verdict import Verdict
 
 METHOD = "greedy-sweep"
 
-MAX_OPERATIONS_FOR_SEARCH = 5_000
-"""Up to this length, a search explains what the monitor has found, or looks for an earlier violation."""
-
 FIRST_PATIENCE = 500
 OPERATIONS_PER_FIRST_ATTEMPT = 20
 """The attempts without progress after which a violation is looked for. That takes longer in a long history."""
 
 PATIENCE = 30_000
-PATIENCE_PER_OPERATION = 20
-"""Those after which a sweep gives up. They are fewer in a short history, where the general search is a better bet."""
+PATIENCE_PER_OPERATION = 3
+"""Those after which a sweep gives up. Other partitions wait meanwhile, so a short one gets fewer."""
 
 PREFIX_PATIENCE = 3_000
 """The same for the history before a violation, which cannot change the verdict."""
@@ -48,8 +45,8 @@ PREFIX_PATIENCE = 3_000
 MAX_SWEEPS = 3
 """How many of a model's guides get a second try."""
 
-ATTEMPTS_PER_OPERATION = 10
-"""What a whole sweep may use beside ``PATIENCE``. Most need less than one."""
+ATTEMPTS_PER_OPERATION = 8
+"""What a whole sweep may use beside its patience. Most need less than one."""
 
 PROJECTION_CONFIGURATIONS = 20_000
 PROJECTION_CONFIGURATIONS_PER_OPERATION = 5
@@ -130,7 +127,6 @@ class GuidedCheck(NamedTuple):
 
     def _earliest(self, refutations: Iterable[_Refutation], sweep: Sweep[ModelGuide]) -> FastResult | None:
         """Return the verdict invalid with the first of the ``refutations`` before which the history is valid."""
-        count = len(sweep.operations)
         if not is_long(sweep.operations):
             return None
 
@@ -138,11 +134,11 @@ class GuidedCheck(NamedTuple):
         for found, is_from_monitor in refutations:
             if not self._is_valid_before(found, sweep):
                 later.append(replace(found, offending=None))
-            elif is_from_monitor and found.offending is not None and count <= MAX_OPERATIONS_FOR_SEARCH:
+            elif is_from_monitor and found.offending is not None and is_explained_by_search(sweep.operations):
                 return FastResult(Verdict.INVALID, METHOD, offending=found.offending)
             else:
                 return FastResult(Verdict.INVALID, METHOD, contradiction=found)
-        if count <= MAX_OPERATIONS_FOR_SEARCH:
+        if not has_many_lost(sweep.operations):  # the search may then find the earlier violation
             return None
         return FastResult(Verdict.INVALID, METHOD, contradiction=later[0])
 
@@ -165,8 +161,10 @@ class GuidedCheck(NamedTuple):
 
         core = irreducible_core(projection.model, projection.operations, offending, limits).operations
         named = "; ".join(name_operation(op, projection.describe) for op in core[-MAX_NAMED_OPERATIONS:])
-        claim = f"these replies about {projection.subject} cannot all be true, whether or not other calls took effect"
-        words = f"{claim}: {named}"
+        claim = f"these replies about {projection.subject} cannot all be true"
+        if len(core) == 1:
+            claim = f"no call explains this reply about {projection.subject}"
+        words = f"{claim}, whether or not the others took effect: {named}"
         recorded = {op.index: op for op in operations}
         as_recorded = tuple(recorded[op.index] for op in core)
         return Contradiction(as_recorded, words, offending=recorded[offending.index], is_minimal=False)
@@ -181,7 +179,7 @@ class GuidedCheck(NamedTuple):
             instant = by_end(last)[0]
             tied = [op for op in operations if op.ret == instant and by_call(op) >= by_call(last)]
             order, stuck = self._first_try(history_prefix(operations, instant, tied))
-            order = _second_try(stuck, PREFIX_PATIENCE) if order is None else order
+            order = _second_try(stuck, min(PREFIX_PATIENCE, len(operations))) if order is None else order
         return order is not None and replay_error(self.model, order, order, self.tick) is None
 
 
@@ -191,4 +189,4 @@ def _second_try(stuck: list[Sweep[ModelGuide]], patience: int) -> list[Operation
 
 
 def _run(sweep: Sweep[Any], patience: int) -> list[Operation] | None:
-    return sweep.run(patience, PATIENCE + ATTEMPTS_PER_OPERATION * len(sweep.operations))
+    return sweep.run(patience, patience + ATTEMPTS_PER_OPERATION * len(sweep.operations))

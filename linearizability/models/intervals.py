@@ -54,13 +54,22 @@ def is_long(history: Sequence[Operation]) -> bool:
     return len(history) >= MIN_SWEPT_HISTORY
 
 
+def count_lost(history: Sequence[Operation]) -> int:
+    """Return the number of calls that may take effect at any later time."""
+    return len([op for op in history if op.ret is None])
+
+
+def has_many_lost(history: Sequence[Operation]) -> bool:
+    return count_lost(history) >= MANY_LOST
+
+
 def is_hard_to_search(history: Sequence[Operation]) -> bool:
     """Return whether the history is long, and has many lost replies or many concurrent calls."""
     if not is_long(history):
         return False
-    calls = [op.call for op in history if op.ret is not None]
-    if len(history) - len(calls) >= MANY_LOST:
+    if has_many_lost(history):
         return True
+    calls = [op.call for op in history if op.ret is not None]
     returns = sorted([op.ret for op in history if op.ret is not None])
     return any(map(le, calls[MANY_CONCURRENT - 1 :], returns))
 

@@ -15,6 +15,14 @@ from linearizability.subclass_overrides import monitor_of
 
 METHOD = "monitor"
 
+MAX_EXPLAINED_BY_SEARCH = 5_000
+
+
+def is_explained_by_search(operations: Sequence[Operation]) -> bool:
+    """Return whether a partition is so short that the state before a violation is worth finding. That says more than
+    the reason that a monitor gives."""
+    return len(operations) <= MAX_EXPLAINED_BY_SEARCH
+
 
 def run_monitor(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> Contradiction | None:
     """Run the model's monitor over a complete partition, and return the violation that it finds, if any."""

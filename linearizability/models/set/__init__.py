@@ -28,7 +28,7 @@ from linearizability.model import (
     project_by_partition,
 )
 from linearizability.models.initial_value_matching import match_values, require_initial
-from linearizability.models.intervals import is_long, is_read
+from linearizability.models.intervals import count_lost, is_hard_to_search, is_long, is_read
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.models.set import element_fast_path, grow_only_fast_path
 from linearizability.models.set.grow_only_fast_path import Repeated
@@ -106,9 +106,12 @@ class Set(Model[Elements]):
         if len(operations) == 1 and operations[0].input[0] == "add":
             return FastResult(Verdict.VALID, grow_only_fast_path.METHOD, operations, True)
         found = element_fast_path.check(operations, tick) or grow_only_fast_path.check(operations, tick)
-        if found is None and is_long(operations) and any(map(is_read, operations)):
+        if found is not None or not is_long(operations) or not any(map(is_read, operations)):
+            return found
+        # Even a few lost updates of different elements multiply the states that a refutation must search.
+        if count_lost(operations) or is_hard_to_search(operations):
             return GuidedCheck(self, tick, lambda some: [SetGuide(self, some, tick)]).decide(operations)
-        return found
+        return None
 
     def leads_to(self, state: Elements, read: Operation) -> bool:
         if read.output is UNKNOWN:

@@ -21,8 +21,10 @@ from linearizability.models.guided_check import Projection
 from linearizability.models.intervals import end
 from linearizability.models.reply_modes import CHANGED, Reply, WithReplies
 from linearizability.models.set import NO_OP_UPDATES
+from linearizability.models.set.grow_only_fast_path import Repeated
 from linearizability.search.greedy import NEVER, Plan, Sweep, deadlines_of
-from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
+from linearizability.search.guided_search import GuidedSearch
+from linearizability.search.just_in_time import UNLIMITED_MOVES
 from linearizability.values import literal, sorted_for_display
 from linearizability.verdict import Verdict
 
@@ -33,6 +35,9 @@ IN_READ = "in read"
 
 CONFIGURATIONS_PER_OPERATION = 50
 """The limit of the search for the order of one element's updates."""
+
+MAX_NEAR_READS = 64
+"""The reads before an update's return that are tested for an overlap with it."""
 
 MAX_DETOURS = 64
 """The operations that one plan may consider on the way to a goal."""
@@ -98,12 +103,14 @@ class SetGuide:
             if op.input[0] in UPDATES:
                 first = bisect_left(self._latest_read_ends, op.call)
                 last = bisect_right(self._read_calls, op.call if op.ret is None else op.ret)
-                near.update(self._reads[first : last + 1])
+                earlier = self._reads[max(first, last - MAX_NEAR_READS) : last]
+                near.update(read for read in earlier if self.deadlines[read] >= op.call)
+                near.update(self._reads[last : last + 1])
 
         projected = self._project(element, near)
         limits = limits_of(tick).for_subtask(CONFIGURATIONS_PER_OPERATION * len(projected))
         with suppress(Exhausted):  # the sweep ticks too
-            search = Search(self._model, list(projected.values()), limits)
+            search = GuidedSearch(self._model, list(projected.values()), limits)
             search.run(UNLIMITED_MOVES)
             if search.verdict is Verdict.VALID:
                 place_of = {op.index: place for place, op in projected.items()}
@@ -259,7 +266,10 @@ class SetGuide:
 
         for suspect in islice(dict.fromkeys([*self._refuted[:1], *suspects]), MAX_SUSPECTS):
             projected = list(self._project(suspect, self._reads).values())
-            yield Projection(f"the element {literal(suspect)}", self._model, projected, self._describe)
+            subject = f"the element {literal(suspect)}"
+            if isinstance(suspect, Repeated):
+                subject = f"a second copy of the element {literal(suspect.element)}"
+            yield Projection(subject, self._model, projected, self._describe)
 
     def _can_change(self, sweep: Sweep[Any], element: Hashable, instant: float) -> bool:
         """Return whether a required update that is not placed can change an element by then."""

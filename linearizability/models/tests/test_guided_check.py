@@ -9,7 +9,7 @@ import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from linearizability.history import READ, by_call, history_prefix
-from linearizability.models import find, guided_check, intervals
+from linearizability.models import find, guided_check, intervals, monitoring
 from linearizability.models.register import CasRegister
 from linearizability.models.register.guide import RegisterGuide
 from linearizability.models.reply_modes import WithReplies
@@ -73,7 +73,7 @@ SMALL = {
 def sweeps_everything(monkeypatch):
     monkeypatch.setattr(intervals, "MIN_SWEPT_HISTORY", 0)
     monkeypatch.setattr(intervals, "MANY_LOST", 0)
-    monkeypatch.setattr(guided_check, "MAX_OPERATIONS_FOR_SEARCH", 0)
+    monkeypatch.setattr(monitoring, "MAX_EXPLAINED_BY_SEARCH", 0)
 
 
 def assert_agrees_with_brute_force(name, seeds):
@@ -139,7 +139,7 @@ def test_a_valid_history_with_lost_replies_needs_no_search(attempts, name, shape
     result = checked(name, shape)
     assert result.verdict is Verdict.VALID
     assert {part.method for part in result.partitions} == {guided_check.METHOD}
-    assert attempts["all"] < (0.5 if name == "cas-register" else 2) * shape.operations
+    assert attempts["all"] < (0.4 if name == "cas-register" else 2) * shape.operations
 
 
 @pytest.mark.long

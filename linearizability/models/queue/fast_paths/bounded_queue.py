@@ -11,7 +11,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from itertools import accumulate, takewhile
+from itertools import accumulate, islice
 from typing import Any
 
 from linearizability.history import OK, UNKNOWN, Operation
@@ -21,6 +21,9 @@ from linearizability.search.greedy import NEVER, Plan, Sweep, deadlines_of
 
 MAX_CAPACITIES = 32
 """The guides after the first. The capacity is uncertain by about the number of concurrent calls."""
+
+MAX_LOOKAHEAD = 128
+"""The later calls that are searched for a value that must be enqueued first."""
 
 
 def guides(operations: Sequence[Operation]) -> Iterator[BoundedQueueGuide]:
@@ -38,7 +41,7 @@ class BoundedQueueGuide:
         self._operations = operations[:]
         self._capacity = capacity
         self._queue: deque[int] = deque()
-        self._taken: list[int] = []
+        self._moved: list[int | None] = []  # for each applied update, the value that it has added or removed
         self.deadlines = deadlines_of(operations)
         self.is_read = [op.input[0] not in ("enqueue", "dequeue") for op in operations]
 
@@ -61,7 +64,7 @@ class BoundedQueueGuide:
         op = self._operations[place]
         f = op.input[0]
         if f == "enqueue":
-            return len(self._queue) < self._capacity
+            return len(self._queue) < self._capacity or op.output is UNKNOWN
         if f == "full":
             return len(self._queue) == self._capacity
         if f == "empty":
@@ -69,20 +72,25 @@ class BoundedQueueGuide:
         if f == "capacity":
             return op.output in (UNKNOWN, self._capacity)
         if op.output is UNKNOWN:
-            return f == "peek" or bool(self._queue)
+            return True
         return bool(self._queue) and self._queue[0] == self._put_of.get(op.output)
 
     def apply(self, place: int) -> None:
-        if self._is_put(place):
+        """Without a reply, an enqueue may find the queue full, and a dequeue may find it empty."""
+        if not self._is_put(place):
+            self._moved.append(self._queue.popleft() if self._queue else None)
+        elif len(self._queue) < self._capacity:
             self._queue.append(place)
+            self._moved.append(place)
         else:
-            self._taken.append(self._queue.popleft())
+            self._moved.append(None)
 
     def undo(self, place: int) -> None:
-        if self._is_put(place):
+        moved = self._moved.pop()
+        if moved is not None and self._is_put(place):
             self._queue.pop()
-        else:
-            self._queue.appendleft(self._taken.pop())
+        elif moved is not None:
+            self._queue.appendleft(moved)
 
     def fingerprint(self) -> Hashable:
         return hash(tuple(self._queue))
@@ -99,6 +107,9 @@ class BoundedQueueGuide:
         has_room = len(self._queue) < self._capacity
         moves = (puts + takes if self._prefers_put(sweep, puts) else takes + puts) if has_room else takes
         yield from ([place] for place in moves)
+        if not has_room or not self._queue:
+            idle = (place for place in sweep.updates if self._is_put(place) != has_room and place not in self._take_of)
+            yield from ([place] for place in idle if self._operations[place].output is UNKNOWN)
 
         spare = sweep.spare(self._spare_puts) if has_room else None
         if spare is not None and any(self._operations[place].input[0] == "full" for place in sweep.reads):
@@ -110,9 +121,12 @@ class BoundedQueueGuide:
         puts = [place for place in sweep.updates if self._is_put(place)]
         if not puts:
             return []
+        first_exit = min(map(self._exit, puts))
         last_end = max(map(self.deadlines.__getitem__, puts))
-        later = filter(self._is_put, takewhile(lambda place: sweep.calls[place] <= last_end, sweep.upcoming()))
-        first_exit = min(map(self._exit, (*puts, *later)))
+        for place in islice(sweep.upcoming(), MAX_LOOKAHEAD):
+            if sweep.calls[place] > min(first_exit, last_end):
+                break
+            first_exit = min(first_exit, self._exit(place))
         free = [put for put in puts if put not in self._take_of or sweep.calls[self._take_of[put]] <= first_exit]
         return sorted(free, key=lambda put: (self._exit(put), self.deadlines[put]))
 
@@ -126,7 +140,9 @@ class BoundedQueueGuide:
             return None
         take = self._take_of.get(self._queue[0])
         if take is None:
-            return sweep.spare(self._blind_takes)
+            required = (place for place in sweep.by_deadline(sweep.updates) if not self._is_put(place))
+            blind = next((place for place in required if self._operations[place].output is UNKNOWN), None)
+            return sweep.spare(self._blind_takes) if blind is None else blind
         return take if sweep.is_open(take) else None
 
     def _prefers_put(self, sweep: Sweep[Any], puts: list[int]) -> bool:
