@@ -20,7 +20,7 @@ from linearizability.fast_check import Contradiction, FastResult
 from linearizability.history import Operation, by_call, by_end, history_prefix
 from linearizability.limits import Exhausted, gc_paused, limits_of
 from linearizability.model import Model
-from linearizability.models.intervals import has_many_lost, is_long
+from linearizability.models.intervals import has_many_lost, is_hard_to_search, is_long
 from linearizability.models.monitoring import first_contradiction, is_explained_by_search
 from linearizability.search.greedy import Guide, Sweep
 from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
@@ -35,9 +35,9 @@ FIRST_PATIENCE = 500
 OPERATIONS_PER_FIRST_ATTEMPT = 20
 """The attempts without progress after which a violation is looked for. That takes longer in a long history."""
 
-PATIENCE = 30_000
-PATIENCE_PER_OPERATION = 3
-"""Those after which a sweep gives up. Other partitions wait meanwhile, so a short one gets fewer."""
+MIN_PATIENCE = 4_000
+MAX_PATIENCE = 30_000
+"""Those after which a sweep gives up. Each operation adds one to the minimum."""
 
 PREFIX_PATIENCE = 3_000
 """The same for the history before a violation, which cannot change the verdict."""
@@ -101,7 +101,7 @@ class GuidedCheck(NamedTuple):
             refutations = self._refutations(operations, stuck[0])
             if first := next(refutations, None):
                 return self._earliest(chain([first], refutations), stuck[0])
-            order = _second_try(stuck, min(PATIENCE, PATIENCE_PER_OPERATION * len(operations)))
+            order = _second_try(stuck, min(MAX_PATIENCE, MIN_PATIENCE + len(operations)))
         if order is None or replay_error(self.model, operations, order, self.tick):
             return None
         return FastResult(Verdict.VALID, METHOD, order, is_replayed=True)
@@ -127,7 +127,7 @@ class GuidedCheck(NamedTuple):
 
     def _earliest(self, refutations: Iterable[_Refutation], sweep: Sweep[ModelGuide]) -> FastResult | None:
         """Return the verdict invalid with the first of the ``refutations`` before which the history is valid."""
-        if not is_long(sweep.operations):
+        if not is_long(sweep.operations) and not is_hard_to_search(sweep.operations):
             return None
 
         later = []

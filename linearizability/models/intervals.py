@@ -30,12 +30,11 @@ NEVER = math.inf
 MAX_SHORT_HISTORY = 30
 """Maximum length of a history left to the general explanation, which may list all its operations."""
 
-MIN_SWEPT_HISTORY = 200
-"""On a shorter history, the general search is as fast as a greedy sweep, and explains a violation in more detail."""
-
-MANY_CONCURRENT = 8
+MIN_LONG_HISTORY = 200
 MANY_LOST = 16
-"""With fewer concurrent calls and fewer lost replies than these, the general search is faster at any length."""
+MANY_CONCURRENT = 8
+MANY_CONCURRENT_IF_SHORT = 16
+"""Below these, the general search is faster than a greedy sweep, and explains a violation in more detail."""
 
 GUESS_DISTANCES = (0, 1, 2, 4, 8, 16)
 """The prefixes to try before bisecting, by the number of returns before ``Refutation.likely_offending``."""
@@ -50,8 +49,7 @@ def is_short(history: Sequence[Operation]) -> bool:
 
 
 def is_long(history: Sequence[Operation]) -> bool:
-    """Return whether the history is long enough for ``guided_check``."""
-    return len(history) >= MIN_SWEPT_HISTORY
+    return len(history) >= MIN_LONG_HISTORY
 
 
 def count_lost(history: Sequence[Operation]) -> int:
@@ -64,14 +62,13 @@ def has_many_lost(history: Sequence[Operation]) -> bool:
 
 
 def is_hard_to_search(history: Sequence[Operation]) -> bool:
-    """Return whether the history is long, and has many lost replies or many concurrent calls."""
-    if not is_long(history):
-        return False
-    if has_many_lost(history):
+    """Return whether the history has many concurrent calls, or is long and has many lost replies."""
+    if is_long(history) and has_many_lost(history):
         return True
+    many = MANY_CONCURRENT if is_long(history) else MANY_CONCURRENT_IF_SHORT
     calls = [op.call for op in history if op.ret is not None]
     returns = sorted([op.ret for op in history if op.ret is not None])
-    return any(map(le, calls[MANY_CONCURRENT - 1 :], returns))
+    return any(map(le, calls[many - 1 :], returns))
 
 
 def end(op: Operation) -> float:

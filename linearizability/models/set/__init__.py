@@ -106,10 +106,10 @@ class Set(Model[Elements]):
         if len(operations) == 1 and operations[0].input[0] == "add":
             return FastResult(Verdict.VALID, grow_only_fast_path.METHOD, operations, True)
         found = element_fast_path.check(operations, tick) or grow_only_fast_path.check(operations, tick)
-        if found is not None or not is_long(operations) or not any(map(is_read, operations)):
+        if found is not None or not any(map(is_read, operations)):
             return found
         # Even a few lost updates of different elements multiply the states that a refutation must search.
-        if count_lost(operations) or is_hard_to_search(operations):
+        if is_hard_to_search(operations) or (is_long(operations) and count_lost(operations)):
             return GuidedCheck(self, tick, lambda some: [SetGuide(self, some, tick)]).decide(operations)
         return None
 

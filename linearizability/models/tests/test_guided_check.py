@@ -71,7 +71,7 @@ SMALL = {
 
 @pytest.fixture
 def sweeps_everything(monkeypatch):
-    monkeypatch.setattr(intervals, "MIN_SWEPT_HISTORY", 0)
+    monkeypatch.setattr(intervals, "MIN_LONG_HISTORY", 0)
     monkeypatch.setattr(intervals, "MANY_LOST", 0)
     monkeypatch.setattr(monitoring, "MAX_EXPLAINED_BY_SEARCH", 0)
 
@@ -233,8 +233,8 @@ def test_only_many_concurrent_calls_or_lost_replies_make_a_history_hard_to_searc
         made = [Operation(n, n, 2 * n, 2 * (n + concurrent) - 1, ("write", n), None) for n in range(count)]
         return [replace(op, ret=None, outcome=Outcome.UNKNOWN) if op.index < lost else op for op in made]
 
-    shapes = [(200, 7, 15), (200, 8, 0), (200, 1, 16), (199, 8, 16)]
-    assert [intervals.is_hard_to_search(calls(*shape)) for shape in shapes] == [False, True, True, False]
+    shapes = [(200, 7, 15), (200, 8, 0), (200, 1, 16), (199, 15, 16), (20, 16, 0)]
+    assert [intervals.is_hard_to_search(calls(*shape)) for shape in shapes] == [False, True, True, False, True]
 
 
 @pytest.mark.long
