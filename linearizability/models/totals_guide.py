@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from itertools import accumulate, islice, takewhile
+from itertools import accumulate, filterfalse, islice, takewhile
 from operator import le, sub
 from typing import Any, NamedTuple
 
@@ -141,16 +141,21 @@ class TotalsGuide:
 
     def plans(self, sweep: Sweep[Any]) -> Iterator[Plan]:
         reads, updates = self._candidates(sweep)
-        if reads and len(updates) <= MAX_UPDATES:
-            yield from self._toward_reads(sweep, reads, updates)
-            if self._only_grows:
-                return
-            yield []
+        tiers = self._tiers(sweep, reads, updates) if reads and len(updates) <= MAX_UPDATES else None
+        yield from next(tiers) if tiers else ()
+        if tiers is None or self._lacks_funds(sweep):
+            yield from ([place] for place in sweep.by_deadline(sweep.updates) if self.is_legal(place))
 
-        # Between two reads, the order decides which transfers have the funds.
-        yield from ([place] for place in sweep.by_deadline(sweep.updates) if self.is_legal(place))
-        yield []
-        yield from ([place] for place in sweep.spares(self._spares, sweep.horizon) if self.is_legal(place))
+        for tier in tiers or ():
+            yield []
+            yield from tier
+        if not (tiers and self._only_grows):
+            yield []
+            yield from ([place] for place in sweep.spares(self._spares, sweep.horizon) if self.is_legal(place))
+
+    def _lacks_funds(self, sweep: Sweep[Any]) -> bool:
+        """Return whether an open operation is refused or may be. The order between two reads then matters."""
+        return any(place not in self._readings for place in sweep.reads) or not all(map(self.is_legal, sweep.updates))
 
     def _candidates(self, sweep: Sweep[Any]) -> tuple[list[int], list[int]]:
         """Return the reads and the updates that were called before any read returns; none while no read is open."""
@@ -169,20 +174,17 @@ class TotalsGuide:
                 updates.append(place)
         return reads, updates
 
-    def _toward_reads(self, sweep: Sweep[Any], reads: list[int], updates: list[int]) -> Iterator[Plan]:
-        """Yield the subsets that reach one of the nearest reads, with ever more lost calls to choose from."""
+    def _tiers(self, sweep: Sweep[Any], reads: list[int], updates: list[int]) -> Iterator[Iterator[Plan]]:
+        """Yield groups of the subsets that reach one of the nearest reads. Each group uses further lost calls."""
         nearest = sorted(reads, key=self._distance)[: 1 if self._only_grows else MAX_READS]
         updates = sweep.by_deadline(updates)
         tried: list[int] | None = None
         for spares in self._spare_choices(sweep, reads, updates, self._level(sweep, nearest[0]).room):
-            if spares == tried:
-                continue
-            if tried is not None:
-                yield []
-            searches = [self._subsets(sweep, read, updates, spares) for read in nearest]
-            for subset in _interleaved(searches):
-                if tried is None or not set(subset).isdisjoint(spares[len(tried) :]):
-                    yield subset
+            subsets = _interleaved([self._subsets(sweep, read, updates, spares) for read in nearest])
+            if tried is None:
+                yield subsets
+            elif spares != tried:
+                yield filterfalse(set(spares[len(tried) :]).isdisjoint, subsets)
             tried = spares
 
     def _spare_choices(

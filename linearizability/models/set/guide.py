@@ -2,7 +2,8 @@
 
 Each element alone is an easy problem, if a read counts as a lookup of it. Where an addition and a removal overlap, the
 guide solves that problem first, and then keeps to the order of the updates that it has found. What remains is to give
-each read one instant for all elements. So no update goes before an open read that needs the element as it is.
+each read one instant for all elements. So no update goes before an open read that needs the element as it is, and
+the read that is nearest to the present state goes first.
 """
 
 from __future__ import annotations
@@ -202,9 +203,26 @@ class SetGuide:
         if reads := self._reads_needing(sweep, goal):
             update = self._toward(sweep, reads[0], tried)
             return goal if update is None and self._has_spare_reversal(goal) else update
-        predecessor = self._predecessors.get(goal)
-        update = None if predecessor is None else self._toward(sweep, predecessor, tried)
-        return goal if update is None else update
+        for first in (self._nearest_read(sweep, goal, tried), self._predecessors.get(goal)):
+            if first is not None and (update := self._toward(sweep, first, tried)) is not None:
+                return update
+        return goal
+
+    def _nearest_read(self, sweep: Sweep[Any], update: int, tried: set[int]) -> int | None:
+        """Return the open read that needs the fewest changes, if all can be made now and ``update`` is against it."""
+        f, element = self._operations[update].input
+        if (f == "add") == (element in self._present):
+            return None
+        reads = self._open_reads(sweep)
+        reads.sort(key=lambda read: len(self._difference(read)))
+        requests = (self._operations[place].input for place in sweep.updates)
+        changeable = {each for f, each in requests if (f == "add") != (each in self._present)} if reads else set()
+        for read in reads:
+            if read in tried:
+                return None
+            if element not in self._difference(read) and self._difference(read) <= changeable:
+                return read
+        return None
 
     def _change_of(self, sweep: Sweep[Any], element: Hashable) -> int | None:
         """Return the most urgent update that may go next and changes whether ``element`` is present, if any."""

@@ -19,6 +19,7 @@ from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import SUBJECTS, Subject, draw
 from linearizability.tests.support import no_tick
+from telegraft.harness.bench.histories import concurrent_clients
 from telegraft.harness.bench.histories.concurrent_clients import Shape
 from telegraft.harness.bench.histories.workloads import WORKLOADS, workload_history
 
@@ -153,6 +154,33 @@ def test_a_wrong_reply_among_lost_replies_is_found_without_a_search(name, shape)
     assert sum(part.configurations for part in result.partitions) == 0
 
 
+def busy_set(clients, calls, seed):
+    """Return a valid history in which a third of the calls read a set of a few dozen elements."""
+
+    class BusySet(concurrent_clients.Subject):
+        def __init__(self):
+            self.elements = set()
+
+        def next_request(self, client, rng):
+            return rng.choice([("read", None), ("add", rng.randrange(40)), ("remove", rng.randrange(40))])
+
+        def apply(self, client, request):
+            f, element = request
+            if f == "read":
+                return sorted(self.elements)
+            return (self.elements.add if f == "add" else self.elements.discard)(element)
+
+    return concurrent_clients.history(BusySet(), Shape(calls, clients, unknown=0.0, seed=seed))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("clients", "calls"), [(20, 1_000), (30, 100)])
+def test_a_set_with_many_concurrent_reads_needs_no_search(attempts, clients, calls):
+    [part] = check(find("set"), busy_set(clients, calls, seed=1), max_configurations=1_000).partitions
+    assert (part.verdict, part.method) == (Verdict.VALID, guided_check.METHOD)
+    assert attempts["all"] < calls
+
+
 def followed_by(operations, *calls):
     """Append calls that are given by their start, their end, the request and the reply."""
     now = max(op.ret or op.call for op in operations) + 1
@@ -250,3 +278,13 @@ def test_no_reply_is_called_the_first_wrong_one_on_the_strength_of_a_guess(sweep
     operations = sequential(("append", ("k", "b"), None), missed, ("get", "k", "a"))
     [part] = find("kv").partition(operations).values()
     assert find("kv").fast_check(part, no_tick).contradiction.offending is None
+
+
+@pytest.mark.long
+def test_a_later_violation_does_not_hide_one_that_only_the_search_can_prove(monkeypatch):
+    monkeypatch.setattr(monitoring, "MAX_EXPLAINED_BY_SEARCH", 0)
+    valid = workload_history("counter", Shape(300, clients=10, unknown=0.0))
+    total = sum(op.input[1] for op in valid if op.input[0] == "add")
+    no_such_sum = [(0, 5, ("add", 2), None), (1, 2, READ, total + 1)]
+    result = check(find("counter"), followed_by(valid, *no_such_sum, (8, 9, READ, 0)))
+    assert result.partitions[0].offending.index == len(valid) + 1

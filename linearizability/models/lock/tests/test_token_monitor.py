@@ -63,6 +63,7 @@ def test_a_token_that_goes_back_costs_no_more_than_the_valid_history(monkeypatch
 
     result = check(find(name), workload_history(name, shape, 0.7))
     assert (result.verdict, result.partitions[0].method) == (Verdict.INVALID, "monitor")
+    assert result.partitions[0].offending == result.core[-1]
     assert sum(moves) - floor <= floor + 2 * checker.STALL_MOVES
 
 
