@@ -143,7 +143,7 @@ class TotalsGuide:
         reads, updates = self._candidates(sweep)
         tiers = self._tiers(sweep, reads, updates) if reads and len(updates) <= MAX_UPDATES else None
         yield from next(tiers) if tiers else ()
-        if tiers is None or self._lacks_funds(sweep):
+        if tiers is None or self._may_lack_funds(sweep, updates):
             yield from ([place] for place in sweep.by_deadline(sweep.updates) if self.is_legal(place))
 
         for tier in tiers or ():
@@ -153,9 +153,16 @@ class TotalsGuide:
             yield []
             yield from ([place] for place in sweep.spares(self._spares, sweep.horizon) if self.is_legal(place))
 
-    def _lacks_funds(self, sweep: Sweep[Any]) -> bool:
-        """Return whether an open operation is refused or may be. The order between two reads then matters."""
-        return any(place not in self._readings for place in sweep.reads) or not all(map(self.is_legal, sweep.updates))
+    def _may_lack_funds(self, sweep: Sweep[Any], updates: list[int]) -> bool:
+        """Return whether a transfer is refused, or could be. The order between two reads then matters."""
+        lowest = self._totals[:]
+        for place in updates:
+            for total, amount in self._amounts[place]:
+                lowest[total] += min(amount, 0)
+        needs_funds = (self._bounds[place] for place in updates)
+        if any(lowest[total] < least for total, least, _ in needs_funds):
+            return True
+        return any(place not in self._readings for place in sweep.reads)
 
     def _candidates(self, sweep: Sweep[Any]) -> tuple[list[int], list[int]]:
         """Return the reads and the updates that were called before any read returns; none while no read is open."""

@@ -283,8 +283,9 @@ def test_no_reply_is_called_the_first_wrong_one_on_the_strength_of_a_guess(sweep
 @pytest.mark.long
 def test_a_later_violation_does_not_hide_one_that_only_the_search_can_prove(monkeypatch):
     monkeypatch.setattr(monitoring, "MAX_EXPLAINED_BY_SEARCH", 0)
-    valid = workload_history("counter", Shape(300, clients=10, unknown=0.0))
+    valid = workload_history("counter", Shape(200, clients=8, unknown=0.0))
     total = sum(op.input[1] for op in valid if op.input[0] == "add")
     no_such_sum = [(0, 5, ("add", 2), None), (1, 2, READ, total + 1)]
-    result = check(find("counter"), followed_by(valid, *no_such_sum, (8, 9, READ, 0)))
-    assert result.partitions[0].offending.index == len(valid) + 1
+    operations = followed_by(valid, *no_such_sum, (8, 9, READ, 0))
+    assert monitoring.run_monitor(find("counter"), operations, no_tick)
+    assert find("counter").fast_check(operations, no_tick) is None

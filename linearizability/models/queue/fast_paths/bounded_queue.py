@@ -56,6 +56,8 @@ class BoundedQueueGuide:
                     self._take_of.setdefault(put, place)
                 if op.outcome is OK:
                     self.deadlines[put] = min(self.deadlines[put], end(operations[put]), end(op))
+        for take in self._take_of.values():  # one of unknown outcome has most likely happened, if it has a return
+            self.deadlines[take] = end(operations[take])
         self._spare_puts = [put for put in self._put_of.values() if self.deadlines[put] == NEVER]
 
     # --- the state -------------------------------------------------------------------------------------------------
