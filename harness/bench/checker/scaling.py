@@ -171,7 +171,9 @@ def measure_in_process(case: Case) -> tuple[float, int, int]:
     ``BenchmarkError`` unless the checker finds the history valid, using ``case.method``."""
     operations = generate(case.model, Shape(case.operations, case.clients, case.unknown))
     is_fast = case.method == "fast"
-    run_check = partial(check, find(case.model), operations, explain=False, fast=is_fast, max_bytes=None)
+    has_unread_keys = case.model == "set"  # the only lookup of some elements loses its reply
+    options: dict[str, Any] = {"explain": False, "fast": is_fast, "max_bytes": None, "allow_vacuous": has_unread_keys}
+    run_check = partial(check, find(case.model), operations, **options)
     samples: list[float] = []
     before = process_bytes() or 0
     for _ in range(REPEATS if case.operations <= SHORT_HISTORY and is_fast else 1):

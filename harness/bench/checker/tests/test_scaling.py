@@ -231,3 +231,9 @@ def test_invalid_options_are_usage_errors(options: list[str], words: str) -> Non
     done = CliRunner().invoke(bench_app, ["check", *options], env={"COLUMNS": "300"})
     assert done.exit_code == 2
     assert words in done.stderr
+
+
+@pytest.mark.long
+def test_a_set_whose_lookups_lose_their_replies_can_be_measured():
+    seconds, _, _ = measure_in_process(Case("set", 1_000, clients=5, unknown=0.03))
+    assert seconds > 0
