@@ -158,9 +158,9 @@ def find_gaps(
 
     progress = {label: probe.progress(part) for label, part in ticking(list(parts.items()), tick)}
 
-    def unread(calls: Sequence[Operation]) -> list[Hashable]:
+    def unread(counts: Callable[[Operation], bool]) -> list[Hashable]:
         updated = [parts[label] for label, reached in progress.items() if reached is _Progress.UPDATED]
-        return _unread_partitions(model, probe, calls, updated, tick) if updated else []
+        return _unread_partitions(model, probe, recorded, counts, updated, tick) if updated else []
 
     furthest = max(progress.values(), default=_Progress.UNCHANGED)
     if furthest is _Progress.UNCHANGED and (updates := _count_lost_updates(model, recorded, tick)) >= MANY_CALLS:
@@ -173,12 +173,12 @@ def find_gaps(
         advice = sentences(f"{calls} failed or had no recorded reply", "Find out why")
         if lost and not any(map(probe.is_read, answered())):
             return Gaps(prefixed(f"{NOTHING}no read was answered; ", advice))
-        if lost and furthest is _Progress.UPDATED and (lost >= MANY_CALLS or unread(recorded)):
+        if lost and furthest is _Progress.UPDATED and (lost >= MANY_CALLS or unread(lambda op: True)):
             return Gaps(prefixed(f"{NOTHING}no read was answered after an update had taken effect; ", advice))
         return Gaps()
 
     # Recorders also write ``fail`` for a mismatch, a held lock or an empty queue, which are no lost reads.
-    if labels := unread([op for op in recorded if op.outcome is not FAIL or not is_update(model, op)]):
+    if labels := unread(lambda op: op.outcome is not FAIL or not is_update(model, op)):
         fault = (
             f"no read was answered after an update in {len(labels):,} of {len(parts):,} partitions, such as "
             f"{model.describe_partition(labels[0])}, although some were tried"
@@ -195,17 +195,20 @@ def _unread_partitions(
     model: Model[Any],
     probe: _Probe,
     recorded: Sequence[Operation],
+    counts: Callable[[Operation], bool],
     updated: Sequence[Sequence[Operation]],
     tick: Callable[[], None],
 ) -> list[Hashable]:
     """Return the labels of the ``updated`` partitions in which a read was tried after an update, without an answer.
 
-    A partition lacks the reads that failed, so its operations are split again together with those.
+    A partition lacks the reads that failed, so its operations are split again together with those. An unanswered call
+    is ignored unless it ``counts``.
     """
     certain = {op.index for part in updated for op in part if op.outcome is OK}
     first_ret = min(op.ret or 0 for part in updated for op in part if op.outcome is OK)
     late = [op for op in recorded if op.call > first_ret and (op.outcome is not OK or op.output is UNKNOWN)]
-    tried = {op.index: _unanswered(op) for op in ticking(late, tick) if any(map(probe.is_read, _requests(model, op)))}
+    counted = filter(counts, ticking(late, tick))
+    tried = {op.index: _unanswered(op) for op in counted if any(map(probe.is_read, _requests(model, op)))}
     if not tried:
         return []
 
