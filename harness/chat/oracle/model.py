@@ -38,8 +38,8 @@ class ChatModel(Model[State]):
 
     name = "chat"
 
-    replay_allowance_s = 0.0005
-    """The least default deadline of ``telegraft check``, per call. It is about three times what the replay takes."""
+    replay_allowance_s = 0.002
+    """The least default deadline of ``telegraft check``, per call. It is about three times what a run takes."""
 
     def init(self) -> State:
         return State()

@@ -104,7 +104,7 @@ def test_the_clock_is_read_while_a_history_is_split() -> None:
 def test_only_the_default_deadline_of_a_long_chat_history_grows() -> None:
     default = Arguments(Path())
     assert one_history._deadline_s(default, chat_model(), 1_000) == 60
-    assert one_history._deadline_s(default, chat_model(), 1_000_000) == 500
+    assert one_history._deadline_s(default, chat_model(), 1_000_000) == 2_000
     assert one_history._deadline_s(default, models.find("register"), 1_000_000) == 60
     assert one_history._deadline_s(Arguments(Path(), deadline_s=5), chat_model(), 1_000_000) == 5
     assert one_history._deadline_s(Arguments(Path(), deadline_s=60.0), chat_model(), 1_000_000) == 60
