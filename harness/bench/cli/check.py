@@ -65,7 +65,7 @@ def check_command(
         command    Whole processes: 100,000 operations, the etcd logs, a small file, and the memory for a set.
         recorded   Only the search, on Porcupine's test data. The verdicts must agree.
         growth     Time and memory against the length of generated histories.
-        models     Every built-in model with lost replies and a wrong reply: the worst slowdowns, and the worst growth.
+        models     Each built-in model with lost replies and a wrong reply, against its floor: a history with neither.
         lost       The share of histories with lost replies that are decided in 2 s, for two models of one's own.
         isolation  Time and memory for transactions on registers, against the same ones on lists.
         reasons    The time that explaining a violation adds to the check.
