@@ -133,14 +133,16 @@ class GuidedCheck(NamedTuple):
         later = []
         for found, is_from_monitor in refutations:
             if not self._is_valid_before(found, sweep):
-                later.append(replace(found, offending=None))
+                later.append(_Refutation(replace(found, offending=None), is_from_monitor))
             elif is_from_monitor and found.offending is not None and is_explained_by_search(sweep.operations):
                 return FastResult(Verdict.INVALID, METHOD, offending=found.offending)
             else:
                 return FastResult(Verdict.INVALID, METHOD, contradiction=found)
-        if not has_many_lost(sweep.operations):  # the search may then find the earlier violation
+
+        # The search may find an earlier violation. If it takes long, the checker runs the monitor again.
+        if later[0].is_from_monitor and not has_many_lost(sweep.operations):
             return None
-        return FastResult(Verdict.INVALID, METHOD, contradiction=later[0])
+        return FastResult(Verdict.INVALID, METHOD, contradiction=later[0].contradiction)
 
     def _refute(self, projection: Projection, operations: Sequence[Operation]) -> Contradiction | None:
         """Search a projection, and return a few of its operations as recorded if they contradict each other."""

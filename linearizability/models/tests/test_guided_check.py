@@ -289,3 +289,10 @@ def test_a_later_violation_does_not_hide_one_that_only_the_search_can_prove(monk
     operations = followed_by(valid, *no_such_sum, (8, 9, READ, 0))
     assert monitoring.run_monitor(find("counter"), operations, no_tick)
     assert find("counter").fast_check(operations, no_tick) is None
+
+
+@pytest.mark.long
+def test_a_violation_that_only_a_projection_shows_is_never_left_to_the_search(monkeypatch):
+    monkeypatch.setattr(guided_check.GuidedCheck, "_is_valid_before", lambda *_: False)
+    result = checked("set", Shape(1_500, clients=10, unknown=0.0), 0.7)
+    assert (result.verdict, result.partitions[0].method) == (Verdict.INVALID, guided_check.METHOD)
