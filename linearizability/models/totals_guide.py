@@ -20,7 +20,7 @@ from linearizability.models.guided_check import Projection
 from linearizability.search.greedy import NEVER, Plan, Sweep, deadlines_of
 
 RECENT_WINDOWS = 4
-"""A lost call is *recent* if at most so many times as many calls as are now in progress came between."""
+"""A lost call is *recent* unless more calls came after it than this multiple of those now in progress."""
 
 OLDER_SPARES = (4, 256)
 """How many lost calls before the recent ones the further attempts to reach a read may use."""
@@ -33,7 +33,7 @@ MAX_BRANCHES = 2_000
 """The reads that the guide tries to reach from one point, the subsets for each, and the work of finding those."""
 
 BRANCHES_PER_ATTEMPT = 32
-"""So many branches take about as long as following a plan."""
+"""The number of branches that takes about as long as following a plan."""
 
 MAX_UPDATES = 200
 """With more updates than this before a read has returned, the most urgent one is placed by itself."""

@@ -343,7 +343,7 @@ class Sweep[G: Guide]:
 
 
 def _cost(tried: int, point: _Point) -> float:
-    """Return the cost of following a plan after so many others. It grows slowly, since their order is only a guess."""
+    """Return the cost of following a plan after ``tried`` others. It grows slowly, since their order is a guess."""
     if not tried:
         return 0.0
     crowd = len(point.updates) + len(point.reads)

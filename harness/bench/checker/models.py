@@ -34,7 +34,7 @@ TARGET_GROWTH = 1.5
 """Maximum CPU time per call at the largest size, relative to the smallest."""
 
 MIN_SHOWN = 5
-"""So many of the worst ratios are shown even if they meet the target, and as many of the worst growths."""
+"""The number of worst ratios, and of worst growths, that are shown even if they meet the target."""
 
 WARM_UP_SHAPE = Shape(300, clients=3, unknown=0.02)
 WARM_UP_WRONG_AT = 0.7

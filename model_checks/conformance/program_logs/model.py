@@ -42,7 +42,7 @@ SURVEYED_STATES = 2_000
 """How many states are searched for the actions and classes that a model has."""
 
 CHARACTERS_PER_STEP = 200
-"""A recorded step keeps its state in memory, so it counts once more for each so many characters of that."""
+"""A recorded step keeps its state in memory, so it counts once more for each multiple of this length of its text."""
 
 
 class Calls:

@@ -102,7 +102,7 @@ class PartRuns:
         return search
 
     def start_key(self, earlier: int) -> object:
-        """Return a key for the states after so many shared lines. It also has what their ``==`` ignores."""
+        """Return a key for the states after these shared lines. It also has what their ``==`` ignores."""
         candidates, _ = self._starts[earlier]
         texts = [snapshot(each.state, uncompared=True) for each in candidates]
         return earlier if TOO_LARGE in texts else (texts, [(exact(each.state), each.violated) for each in candidates])
@@ -118,7 +118,7 @@ class PartRuns:
         return self._taken_shared.issuperset(self._parts.shared_lines[span.start : span.stop])
 
     def is_safe_end(self, earlier: int, states: Hashable) -> bool:
-        """Return whether ``continued`` has nothing to do for a part that ends after so many shared lines."""
+        """Return whether ``continued`` has nothing to do for a part that ends after these shared lines."""
         lines = self._parts.shared_lines
         return earlier == len(lines) or (lines[earlier], states) in self._safe_ends
 
