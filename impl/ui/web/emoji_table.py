@@ -1,39 +1,40 @@
-"""Generates the emoji picker's table from Python's Unicode database."""
+"""Generates the emoji picker's table from the package ``emoji``."""
 
 from __future__ import annotations
 
 import json
-import unicodedata
+import re
 from typing import Final
 
+lazy import emoji  # reads its data, which a node's start should not wait for
+
 GROUPS: Final = {
-    "Smileys": "1F600-1F644 1F910-1F917 1F920-1F92F 1F970-1F97A 1F9D0 1FAE0-1FAEF 2639-263A",
-    "People": (
-        "1F440-1F450 1F645-1F64F 1F918-1F91F 1F930-1F93E 1FAF0-1FAF8 261D 270A-270D 1F4AA 1F466-1F487 1F9D1-1F9DF"
-    ),
-    "Animals and nature": (
-        "1F400-1F43F 1F980-1F9AE 1F330-1F344 1FAB0-1FABF 1F300-1F32C 2600-2604 2614 26A1 26C4-26C5 2744"
-    ),
-    "Food and drink": "1F345-1F37F 1F32D-1F32F 1F950-1F96F 1FAD0-1FADF 2615",
-    "Activities": "1F380-1F3D3 1F93F-1F94F 26BD-26BE 26F3 26F7-26F9",
-    "Travel and places": "1F680-1F6FF 1F3D4-1F3F0 26EA 26F0-26F5 26FA 26FD 2708",
-    "Objects and symbols": (
-        "2764 1F493-1F49F 2705 2714 274C 2753-2757 2795-2797 2728 2B50 26A0 26D4 267B 2699 231A-231B "
-        "23F0-23F3 260E 2702 2709 270F 27A1 2B05-2B07 1F191-1F19A 1F3F3-1F3FA 1F451-1F5FF 1F7E0-1F7F0 "
-        "1F90C-1F9FF 1FA70-1FAFF"
-    ),
+    "Smileys": "[😀-🙄🤐-🤗🤠-🤯🥰-🥺🧐🫠-🫯☹☺]",
+    "Hearts": "[❣❤💓-💟🖤🤍🤎🧡🩵-🩷]",
+    "People": "[👀-👐🙅-🙏🤘-🤟🤰-🤾🫰-\U0001faff☝✊-✍💪👦-💇🧑-🧟]",
+    "Animals and nature": "[🐀-🐿🦀-🦮🌰-🍄🪰-🪿🌀-🌬☀-☄☔⚡⛄⛅❄]",
+    "Food and drink": "[🍅-🍿🌭-🌯🥐-🥯🫐-🫟☕]",
+    "Activities": "[🎀-🏓🤿-🥏⚽⚾⛳⛷-⛹]",
+    "Travel and places": "[🚀-\U0001f6ff🏔-🏰⛪⛰-⛵⛺⛽✈]",
+    "Objects and symbols": "[^🇦-🇿🏳🏴]",
+    "Flags": ".",
 }
-"""Ranges of code points. A character belongs to the first group that has it. Python does not know which characters are
-emoji, so the browser filters them."""
+"""The package has no groups. An emoji belongs to the first group whose pattern matches its first character."""
 
 
 def emoji_module() -> bytes:
-    """Return a JavaScript module that exports ``EMOJI``: group -> character -> name."""
-    seen: set[str] = set()
-    table = {}
-    for group, ranges in GROUPS.items():
-        bounds = ([int(bound, 16) for bound in one.split("-")] for one in ranges.split())
-        characters = [chr(code) for ends in bounds for code in range(ends[0], ends[-1] + 1) if chr(code) not in seen]
-        seen.update(characters)
-        table[group] = {one: name.lower() for one in characters if (name := unicodedata.name(one, ""))}
+    """Return a JavaScript module that exports ``EMOJI``: group -> emoji -> its name, then its other names."""
+    table: dict[str, dict[str, list[str]]] = {group: {} for group in GROUPS}
+    for text in sorted(emoji.EMOJI_DATA, key=_pictures_first):
+        facts = emoji.EMOJI_DATA[text]
+        if facts["status"] != emoji.STATUS["fully_qualified"] or "skin_tone" in facts["en"]:  # the picker adds tones
+            continue
+        group = next(group for group, pattern in GROUPS.items() if re.match(pattern, text))
+        codes = [facts["en"], *facts.get("alias", ())]
+        table[group][text] = [code.strip(":").replace("_", " ") for code in codes]
     return f"export const EMOJI = {json.dumps(table, ensure_ascii=False, separators=(',', ':'))};\n".encode()
+
+
+def _pictures_first(text: str) -> tuple[bool, str]:
+    """Sort by code point, which keeps related emoji together, but put the older typographic symbols last."""
+    return text < "🌀", text

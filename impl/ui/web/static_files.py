@@ -79,7 +79,7 @@ class Served(NamedTuple):
 @cache
 def assets() -> dict[str, Asset]:
     """Return the source files by name. Their URLs have no folders, because a node of release 0.6 serves none."""
-    found = {"emoji_table.js": Asset(emoji_module(), MEDIA_TYPES[".js"])}
+    found = {}
     for file in _files_in(files("telegraft.impl.ui.web").joinpath("assets")):
         media_type = MEDIA_TYPES.get(file.name[file.name.rfind(".") :])
         if media_type:
@@ -95,6 +95,7 @@ def _files_in(folder: Traversable) -> list[Traversable]:
 def modules() -> Mapping[str, str]:
     """Return the source of each module by name. The generated ``versions.js`` tells the script what belongs to it."""
     sources = {name: asset.content.decode() for name, asset in assets().items() if name.endswith(".js")}
+    sources["emoji_table.js"] = emoji_module().decode()
     styles = {name: served(name).version for name in sorted(assets()) if name.endswith(".css")}
     sources["versions.js"] = (
         f'export const SCRIPT_VERSION = "{_OWN_VERSION}";\nexport const STYLE_VERSIONS = {json.dumps(styles)};\n'

@@ -7,23 +7,38 @@ const EMOJI_STYLE = "\ufe0f"; // selects the colored form of a character that is
 const SKIN_TONES = { Default: "", Light: "🏻", "Medium-light": "🏼", Medium: "🏽", "Medium-dark": "🏾", Dark: "🏿" };
 const TONE_KEY = "telegraft.skinTone";
 
+let oneEmoji; // a large pattern, so it is compiled once, and not before the picker opens
+
 /** Return the standard spelling of an emoji, so that equal reactions are counted together; null for any other text. */
 function asEmoji(text) {
-  const emoji = new RegExp("^\\p{RGI_Emoji}$", "v");
-  return [text, text + EMOJI_STYLE, text.replaceAll(EMOJI_STYLE, "")].find((one) => emoji.test(one)) ?? null;
+  oneEmoji ??= new RegExp("^\\p{RGI_Emoji}$", "v");
+  return [text, text + EMOJI_STYLE, text.replaceAll(EMOJI_STYLE, "")].find((one) => oneEmoji.test(one)) ?? null;
 }
 
-function flags() {
-  const regions = new Intl.DisplayNames("en", { type: "region" });
-  const letters = [..."ABCDEFGHIJKLMNOPQRSTUVWXYZ"].map((letter, at) => [letter, String.fromCodePoint(0x1f1e6 + at)]);
-  return letters.flatMap(([a, first]) => letters.map(([b, second]) => [first + second, `flag of ${regions.of(a + b)}`]));
+/** Return an emoji with a skin tone for each of its people, if it has that form. Their joined hands take none. */
+function withTone(text, tone) {
+  return tone && asEmoji(text.replace(/(?!🤝\u200d)(\p{Emoji_Modifier_Base})\ufe0f?/gu, `$1${tone}`));
 }
 
-/** Return [group, [[emoji, name], ...]] for each group. */
-function groups(tone) {
-  const all = [...Object.entries(EMOJI).map(([group, names]) => [group, Object.entries(names)]), ["Flags", flags()]];
-  const toned = ([text, name]) => [asEmoji(text + tone) ?? asEmoji(text), name];
-  return all.map(([group, entries]) => [group, entries.map(toned).filter(([emoji]) => emoji)]);
+/** Return [group, [[emoji, names], ...]] for each group, without the emoji that this browser does not know. */
+export function groups(tone) {
+  const toned = ([text, names]) => [withTone(text, tone) || asEmoji(text), names];
+  return Object.entries(EMOJI).map(([group, table]) => [group, Object.entries(table).map(toned).filter(([emoji]) => emoji)]);
+}
+
+/** Return the groups with only the emoji that a query finds. One that has the query as a name comes before them. */
+export function matching(known, query) {
+  const words = wordsOf(query);
+  const hasWords = ([, names]) => words.every((word) => names.flatMap(wordsOf).some((own) => own.startsWith(word)));
+  const isNamed = ([, names]) => names.some((name) => wordsOf(name).join() === words.join());
+  const found = known.map(([group, entries]) => [group, entries.filter(hasWords)]);
+  const named = found.flatMap(([, entries]) => entries.filter(isNamed));
+  return [["Best match", named], ...found.map(([group, entries]) => [group, entries.filter((entry) => !named.includes(entry))])];
+}
+
+/** Split a name or a query into words. The hyphen of "-1" is no separator. */
+function wordsOf(text) {
+  return text.toLowerCase().split(/[\s:_()]+|\b-/).filter(Boolean);
 }
 
 /** Open the picker, which calls ``picked`` with an emoji unless it is canceled. */
@@ -42,10 +57,8 @@ export function pickEmoji(picked) {
 
   function draw() {
     const typed = asEmoji(search.value.trim());
-    const words = search.value.toLowerCase().split(/[\s:_]+/);
-    const matches = ([, name]) => words.every((word) => ` ${name.toLowerCase()}`.includes(` ${word}`));
-    const found = typed ? [["Your emoji", [[typed, typed]]]] : known.map(([group, entries]) => [group, entries.filter(matches)]);
-    const button = ([emoji, name], at) => h("button", { type: "button", title: name, "aria-label": name, tabIndex: at ? -1 : 0, onclick: () => (dialog.close(), picked(emoji)) }, emoji);
+    const found = typed ? [["Your emoji", [[typed, [typed]]]]] : matching(known, search.value);
+    const button = ([emoji, [name]], at) => h("button", { type: "button", title: name, "aria-label": name, tabIndex: at ? -1 : 0, onclick: () => (dialog.close(), picked(emoji)) }, emoji);
     const sections = found.filter(([, entries]) => entries.length).map(([group, entries]) => h("section", null, h("h3", null, group), entries.map(button)));
     results.replaceChildren(...(sections.length ? sections : [h("p", { className: "empty", role: "status" }, "No emoji has this name.")]));
     results.scrollTop = 0;
