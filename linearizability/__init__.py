@@ -29,23 +29,21 @@ Is the model or the recording wrong?
 tools. The ``layers`` contract in Telegraft's pyproject.toml states which part may import which.
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from linearizability.checker import check
-    from linearizability.history import (
-        UNKNOWN,
-        CheckError,
-        History,
-        HistoryError,
-        Operation,
-        Order,
-        Outcome,
-        Record,
-    )
-    from linearizability.model import Model, ModelError
-    from linearizability.verdict import PartitionResult, Result, Verdict
+# ``python -m linearizability`` runs this file before it can catch a crash, and an uncaught crash exits with 1, which
+# means invalid. So nothing is loaded before it is used.
+lazy from linearizability.checker import check
+lazy from linearizability.history import (
+    UNKNOWN,
+    CheckError,
+    History,
+    HistoryError,
+    Operation,
+    Order,
+    Outcome,
+    Record,
+)
+lazy from linearizability.model import Model, ModelError
+lazy from linearizability.verdict import PartitionResult, Result, Verdict
 
 __all__ = [
     "check",
@@ -63,17 +61,3 @@ __all__ = [
     "UNKNOWN",
     "Verdict",
 ]
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Import on first use. ``python -m linearizability`` runs this file before it can catch a crash, and an
-        uncaught crash exits with 1, which means invalid."""
-        for module in ("history", "model", "verdict", "checker") if name in __all__ else ():
-            found = vars(import_module(f"{__name__}.{module}"))
-            if name in found:
-                return globals().setdefault(name, found[name])
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-    def __dir__() -> list[str]:
-        return sorted({*globals(), *__all__})
