@@ -119,7 +119,7 @@ def install(*, is_only_run: bool = False) -> bool:
 
         structlog.get_logger().error(
             "inner event loop disabled: it does not support the installed trio. Heartbeats no longer have priority "
-            "over clients, so heavy load can cause elections, and throughput may be 15-30% lower",
+            "over clients, and throughput under load may be up to 40% lower",
             trio=trio.__version__,
             supported=[f"{release}*" for release in TRIO_RELEASES],
             do=f"pip install 'trio=={TRIO_RELEASES[-1]}*'",
