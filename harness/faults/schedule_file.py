@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import codecs
+import json
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -94,8 +94,7 @@ def _read_entries(path: Path) -> list[dict[str, Any]]:
     if len(data) > MAX_FILE_BYTES:
         raise InvalidSchedule(f"{path} is larger than the limit of {MAX_FILE_BYTES // 2**20} MiB for a schedule")
     try:
-        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        content = msgspec.json.decode(data.decode("utf-16" if is_utf16 else "utf-8-sig"))
+        content = msgspec.json.decode(data.decode(json.detect_encoding(data)))
         entries = content.get("faults", content) if isinstance(content, dict) else content
         return msgspec.convert(entries, list[dict[str, Any]])
     except (ValueError, RecursionError) as error:

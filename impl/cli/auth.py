@@ -19,6 +19,7 @@ from telegraft.impl.http.header_formats import JOIN_FRAGMENT, USER_HEADER
 from telegraft.impl.http.limits import JOIN_LINK_DEFAULT_S
 from telegraft.impl.runtime.output import EXIT_FAILED, print_error
 from telegraft.impl.runtime.processes.shutdown import sigterm_as_interrupt
+lazy from telegraft.impl.runtime.config import decode_text
 
 if TYPE_CHECKING:
     from telegraft.impl.client.operator import NodeApi
@@ -453,7 +454,7 @@ def claim(
         telegraft auth claim node-1/data/first-administrator
     """
     try:
-        secret = file.read_text(encoding="utf-8-sig").strip()
+        secret = decode_text(file.read_bytes()).strip()
     except (OSError, UnicodeDecodeError) as error:
         raise typer.BadParameter(f"{file} cannot be read: {error}") from error
     operate(cluster, lambda api: api.request("POST", "/v1/administrators", {"claim": secret}))

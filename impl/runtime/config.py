@@ -7,13 +7,13 @@ remedy.
 
 from __future__ import annotations
 
-import codecs
 import difflib
 import json
 import os
 import re
 import tomllib
 from collections.abc import Mapping
+from io import BytesIO, TextIOWrapper
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -426,9 +426,8 @@ def _read_file(path: Path) -> dict[str, Any]:
 
 
 def decode_text(content: bytes) -> str:
-    """Decode UTF-8, or UTF-16 as Windows writes it, with any line endings. Raises ``UnicodeDecodeError``."""
-    is_utf_16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return re.sub(r"\r\n?", "\n", content.decode("utf-16" if is_utf_16 else "utf-8-sig"))
+    """Decode UTF-8, UTF-16 or UTF-32, with any line endings. Raises ``UnicodeDecodeError``."""
+    return TextIOWrapper(BytesIO(content), json.detect_encoding(content)).read()
 
 
 def read_toml(path: Path, flag: str) -> dict[str, Any]:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import codecs
+import json
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from io import BytesIO
+from io import BytesIO, TextIOWrapper
 from pathlib import Path
 from typing import IO, cast
 
@@ -16,32 +16,33 @@ HEAD_BYTES = 64 * 1024
 """Bytes used to detect the format. A log may start with many lines that are not operations."""
 
 GZIP_MAGIC = b"\x1f\x8b"
-UTF_8_BOM = codecs.BOM_UTF8
-UTF_16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+
+KEEP_DAMAGE = "surrogateescape"
+"""Passes invalid UTF-8 on to the reader, which knows its line, and whether it matters."""
 
 
 @contextmanager
 def open_history(path: Path) -> Iterator[IO[bytes]]:
-    """Open a file or pipe as seekable UTF-8, handling gzip, byte-order marks, UTF-16 and CR line endings.
+    """Open a file or pipe as seekable UTF-8, whatever its compression, Unicode encoding and line endings.
 
-    Raise ``HistoryError`` for corrupt gzip or UTF-16, and ``OSError`` if the file cannot be read.
+    Raise ``HistoryError`` for corrupt gzip, UTF-16 or UTF-32, and ``OSError`` if the file cannot be read.
     """
     try:
         with path.open("rb") as raw, ExitStack() as stack:
             file: IO[bytes] = raw if raw.seekable() else BytesIO(raw.read())
-            if _magic_bytes(file) == GZIP_MAGIC:
+            if _head(file).startswith(GZIP_MAGIC):
                 file = stack.enter_context(_decompressed(file, path))
-            if _magic_bytes(file) in UTF_16_BOMS:
-                file = BytesIO(file.read().decode("utf-16").encode())
-            start = len(UTF_8_BOM) if file.read(len(UTF_8_BOM)) == UTF_8_BOM else 0
-            file.seek(start)
-            head = file.read(HEAD_BYTES)
-            file.seek(start)
-            if b"\r" in head and b"\n" not in head:  # CR line endings
-                file = BytesIO(file.read().replace(b"\r", b"\n"))
+            head = _head(file)
+            encoding = json.detect_encoding(head)
+            has_cr_endings = b"\r" in head and b"\n" not in head
+            if encoding != "utf-8" or has_cr_endings:  # otherwise, the readers are faster on the file's own bytes
+                lines = stack.enter_context(TextIOWrapper(file, encoding, KEEP_DAMAGE))
+                file = BytesIO()
+                file.writelines(line.encode("utf-8", KEEP_DAMAGE) for line in lines)
+                file.seek(0)
             yield file
     except UnicodeError as error:
-        fault = f"the file has a UTF-16 byte-order mark but is not valid UTF-16: {error}"
+        fault = f"the file begins like {encoding.upper()}, but is damaged or binary: {error}"
         raise HistoryError(fault, source=str(path), advice="Write it as UTF-8") from None
 
 
@@ -91,8 +92,8 @@ def encoding_error(source: str, line: int, position: int) -> HistoryError:
     )
 
 
-def _magic_bytes(file: IO[bytes]) -> bytes:
-    """Return the first two bytes of a file, and rewind it."""
-    first = file.read(2)
+def _head(file: IO[bytes]) -> bytes:
+    """Return the first bytes of a file, and rewind it."""
+    first = file.read(HEAD_BYTES)
     file.seek(0)
     return first

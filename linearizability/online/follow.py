@@ -7,7 +7,9 @@ interrupt; then a check of the complete history gives the verdict.
 
 from __future__ import annotations
 
+import codecs
 import enum
+import json
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
@@ -20,7 +22,7 @@ from linearizability import formats
 from linearizability.checker import DECIDING_METHODS, check, check_part, confirm_verdict, run_trial
 from linearizability.formats import FORMATS, FormatName, recognised, unknown_format
 from linearizability.formats.fields import key_as_detail
-from linearizability.formats.files import GZIP_MAGIC, HEAD_BYTES, UTF_8_BOM, UTF_16_BOMS
+from linearizability.formats.files import GZIP_MAGIC, HEAD_BYTES
 from linearizability.formats.reader import RecordReader
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.limits import MAX_CONFIGURATIONS, Limits
@@ -320,13 +322,13 @@ class Tail:
         Raise ``HistoryError`` for a malformed line, or if the format is still unknown after ``HEAD_BYTES``.
         """
         if self._line == 0:
-            if self._buffer.startswith((GZIP_MAGIC, *UTF_16_BOMS)):
+            if self._buffer.startswith(GZIP_MAGIC) or not json.detect_encoding(self._buffer).startswith("utf-8"):
                 raise HistoryError(
-                    "the file is compressed, or in UTF-16, so it cannot be followed",
+                    "the file is compressed, or in UTF-16 or UTF-32, so it cannot be followed",
                     source=self.source,
                     advice="Check it without --follow once it is complete",
                 )
-            self._buffer = self._buffer.removeprefix(UTF_8_BOM)
+            self._buffer = self._buffer.removeprefix(codecs.BOM_UTF8)
         if self._reader is None:
             head = self._buffer[: self._buffer.rfind(b"\n") + 1].decode("utf-8", errors="replace")
             name = recognised(head[:HEAD_BYTES])

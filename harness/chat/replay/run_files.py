@@ -10,7 +10,6 @@ digests.
 
 from __future__ import annotations
 
-import codecs
 import hashlib
 import zlib
 from base64 import b64decode, b64encode
@@ -19,6 +18,8 @@ from typing import Generic, NamedTuple, TypeVar
 
 import msgspec
 
+from linearizability.formats.files import open_history
+from linearizability.history import HistoryError
 from telegraft.impl.chat.secrets import digest_of
 
 REQUESTS_FILE = "requests.jsonl"
@@ -123,13 +124,14 @@ def read_records(path: Path, run_id: object, kind: type[R]) -> Contents[R]:
     Raises ``UnusableFile`` if the file is unreadable, malformed or truncated, or belongs to another run.
     """
     try:
-        content = path.read_bytes()
+        with open_history(path) as file:
+            content = file.read()
     except OSError as error:
         raise UnusableFile(f"{path} cannot be read: {error.strerror}") from None
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        raise UnusableFile(f"{path} is encoded in UTF-16; expected UTF-8")
+    except HistoryError as error:
+        raise UnusableFile(str(error)) from None
 
-    numbered = enumerate(content.removeprefix(codecs.BOM_UTF8).splitlines(), 1)
+    numbered = enumerate(content.splitlines(), 1)
     lines = [(number, line.strip()) for number, line in numbered if line.strip()]
     if not lines:
         raise UnusableFile(f"{path} is empty")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import json
 import os
 import re
@@ -24,13 +23,6 @@ from telegraft.impl.runtime.output import EXIT_CRASHED, EXIT_INTERRUPTED, print_
 from telegraft.impl.ui.files import copy_for_upload, explain_full_quota
 
 EXIT_UNKNOWN = EXIT_CRASHED
-
-BYTE_ORDER_MARKS = {
-    codecs.BOM_UTF32_LE: "UTF-32",  # first, because it begins like the mark of UTF-16
-    codecs.BOM_UTF32_BE: "UTF-32",
-    codecs.BOM_UTF16_LE: "UTF-16",
-    codecs.BOM_UTF16_BE: "UTF-16",
-}
 
 AS_FILE = "attach it with `--file PATH`, or from standard input with `--file - --name NAME`"
 TOO_LONG = f"the text is longer than {TEXT_MAX_CHARACTERS:,} characters: {AS_FILE}"
@@ -144,18 +136,17 @@ def decode_text(data: bytes) -> str:
     """Return a file's text with plain line feeds, and without a byte order mark or final line breaks."""
     if len(data) > BODY_MAX_BYTES:
         raise Unsendable(TOO_LONG)
-    encoding = next((name for mark, name in BYTE_ORDER_MARKS.items() if data.startswith(mark)), "UTF-8")
     try:
-        text = data.decode(encoding)
+        text = data.decode(json.detect_encoding(data))
     except UnicodeDecodeError as error:
         raise Unsendable(
-            f"the text is not valid {encoding} at byte {error.start + 1} ({error.reason}): "
+            f"the text is not valid {error.encoding.upper()} at byte {error.start + 1} ({error.reason}): "
             f"it is truncated, or must be converted to UTF-8. If it is not text, {AS_FILE}"
         ) from None
     if "\0" in text:
-        raise Unsendable(f"the text has NUL bytes, so it is binary, or UTF-16 without a byte order mark: {AS_FILE}")
+        raise Unsendable(f"the text has NUL bytes, so it is binary: {AS_FILE}")
 
-    text = re.sub(r"\r*\n|\r", "\n", text.lstrip("\ufeff")).rstrip("\n")
+    text = re.sub(r"\r*\n|\r", "\n", text).rstrip("\n")
     if not text.strip():
         raise Unsendable("the text is empty")
     if len(text) > TEXT_MAX_CHARACTERS:

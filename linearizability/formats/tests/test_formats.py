@@ -110,10 +110,12 @@ TWO = json.dumps(GOOD) + "\n" + json.dumps(record(1, 1, "ok", value="é")) + "\n
         ("\n" + TWO + " \n\n").encode(),
         TWO.encode("utf-8-sig"),
         TWO.encode("utf-16"),
+        TWO.encode("utf-16-be"),
+        TWO.encode("utf-32"),
         gzip.compress(TWO.encode()),
         gzip.compress(TWO.encode("utf-16")),
     ],
-    ids=["no last newline", "crlf", "cr", "empty lines", "byte-order mark", "utf-16", "gzip", "both"],
+    ids=["no last newline", "crlf", "cr", "empty lines", "mark", "utf-16", "no mark", "utf-32", "gzip", "both"],
 )
 def test_every_encoding_gives_the_same_history(kept: bytes, tmp_path: Path) -> None:
     path = tmp_path / "history"
@@ -136,7 +138,7 @@ def test_a_pipe_is_read_once(tmp_path: Path) -> None:
     [
         (gzip.compress(TWO.encode())[:-12], "the compressed file is corrupt"),
         (b"\x1f\x8b" + bytes(20), "the compressed file is corrupt"),
-        (TWO.encode("utf-16")[:-1], "the file has a UTF-16 byte-order mark but is not valid UTF-16"),
+        (TWO.encode("utf-16")[:-1], "the file begins like UTF-16, but is damaged or binary"),
     ],
     ids=["cut", "empty", "odd"],  # gzip writes the time into the bytes: they cannot name a test
 )

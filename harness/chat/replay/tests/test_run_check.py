@@ -131,6 +131,13 @@ def appended(kind, **values):
 
 
 @pytest.mark.long
+def test_files_that_an_editor_has_saved_again_give_the_same_verdict(folder):
+    for name, encoding in ((LOG_FILE, "utf-16"), (REQUESTS_FILE, "utf-8-sig")):
+        (folder / name).write_text((folder / name).read_text(), encoding, newline="\r\n")
+    assert checked(folder).verdict == "valid"
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(
     "change",
     [
@@ -191,7 +198,7 @@ DAMAGE = {
     "belongs to another run": lambda data: data.replace(b'"run":"', b'"run":"0'),
     "format version 5": lambda data: data.replace(b'"version":4', b'"version":5'),
     "line 2": lambda data: data.replace(b"\n", b"\n\xff", 1),
-    "UTF-16": lambda data: data.decode().encode("utf-16"),
+    "UTF-16": lambda data: data.decode().encode("utf-16")[:-1],
     "was changed after the run": lambda data: data.replace(b'"term":1', b'"term":2').replace(b'"node":1', b'"node":2'),
 }
 
