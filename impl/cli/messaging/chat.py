@@ -1,8 +1,11 @@
-"""``telegraft chat``: discovers the cluster's nodes and starts the terminal client."""
+"""``telegraft chat``: discovers the cluster's nodes, logs in and starts the terminal client."""
 
 from __future__ import annotations
 
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from getpass import getpass
+from importlib import import_module
 from typing import Final
 
 import trio
@@ -12,14 +15,16 @@ from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from telegraft.impl.http.origins import is_among
 from telegraft.impl.runtime.output import print_error, print_warning, report_errors
-from telegraft.impl.ui.terminal.login import ChatStartError
-from telegraft.impl.ui.terminal.tty import chat
+from telegraft.impl.ui.terminal.login import ChatStartError, log_in
+lazy from telegraft.impl.ui.terminal.tty import run_ui
 
 DISCOVERY_TIMEOUT_S: Final = 120.0
 """How long to retry discovery, since nodes may be starting or partitioned."""
 
 PAUSE_S: Final = 1.0
 """The delay between retries."""
+
+LOGOUT_TIMEOUT_S: Final = 2.0
 
 
 def main(urls: list[str], username: str, chat_id: int | None) -> int:
@@ -40,6 +45,30 @@ def main(urls: list[str], username: str, chat_id: int | None) -> int:
             error, (ChatStartError, RequestInvalid, RequestRejected), (NotDone, OutcomeUnknown, OSError)
         )
     return 0
+
+
+async def chat(urls: list[str], username: str, chat_id: int | None) -> None:
+    """Log in and run the UI until the user quits. Raises ``ChatStartError`` and client errors."""
+    if not (sys.stdin.isatty() and sys.stdout.isatty()):
+        raise ChatStartError("the chat client requires a terminal; from a program, use telegraft.Client")
+    async with Client(urls) as client:
+        session = await log_in(client, username, _ask_password)
+        try:
+            controller = await run_ui(session, username, chat_id)
+            for text in controller.unsent():
+                print(f"Possibly not sent: {text}")
+            for download in controller.transfers.downloads:
+                print(f"Not saved: {download.file.name!r}")
+        finally:
+            with trio.move_on_after(LOGOUT_TIMEOUT_S, shield=True):
+                await session.log_out()
+
+
+def _ask_password(prompt: str) -> str:
+    """Read a password, and import the UI while the user types. The import ends before this thread runs other code."""
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(import_module, "telegraft.impl.ui.terminal.tty")
+        return getpass(prompt)
 
 
 async def all_nodes(urls: list[str], timeout_s: float) -> list[str]:

@@ -149,7 +149,8 @@ class Controller:
     """The controller of the terminal UI. ``changed`` is called when the screen needs a redraw."""
 
     def __init__(self, client: Client, username: str, changed: Callable[[], None]) -> None:
-        self.line = LineEditor()
+        self._has_typed = Wakeup()
+        self.line = LineEditor(self._has_typed.notify, self.notify)
         self.has_ended = trio.Event()
         self.chats = ChatList(client, username, changed, self.notify)
         self.transfers = Transfers(client, self.chats, changed, self.notify)
@@ -162,7 +163,6 @@ class Controller:
         self._notices: deque[Row] = deque(maxlen=NOTICES_KEPT)
         self._entered: deque[EnteredLine] = deque()  # the first is being processed
         self._has_entered = Wakeup()
-        self._has_typed = Wakeup()
         self._pending: deque[PendingMessage] = deque()
         self._last_search = "", ID_MAX  # the last search terms and the id of the last result
         self._has_pending = Wakeup()
@@ -239,11 +239,8 @@ class Controller:
         name, text = parse_line(trim(self.line.text))
         return name is None and len(text) > TEXT_MAX_CHARACTERS
 
-    def on_typing(self) -> None:
-        """Note a change of the input line; unless it is a command, others see a typing indicator."""
-        self._has_typed.notify()
-
     async def _report_typing(self) -> None:
+        """Background task: show others a typing indicator when the input line changes, unless it is a command."""
         while True:
             await self._has_typed.wait()
             if not self.line.text or self.line.text.startswith("/"):
@@ -556,8 +553,7 @@ class Controller:
             self._connection_status(),
             self._rows(chat),
             tabs,
-            self.line.text,
-            self.line.at,
+            *self.line.shown(),
             hint=self._input_hint() or self.transfers.progress,
             has_newer=self._window.has_newer,
             note=self._note(chat) if chat else "",

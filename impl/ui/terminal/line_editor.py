@@ -1,98 +1,60 @@
-"""Decodes terminal input into keys, and edits the input line with them."""
+"""Edits the input line with prompt_toolkit's input parser, buffer and readline commands.
+
+The library's ``Application`` is never run, because that takes an asyncio loop. ``LineEditor.feed`` calls its key
+processor directly, so a key handler runs in the caller's trio task and may use the controller.
+
+The keys are listed here, because the library's default set includes commands that need asyncio, that send the line,
+and that insert the escape sequence of an unbound key.
+"""
 
 from __future__ import annotations
 
 import codecs
 import re
+import unicodedata
+from collections import deque
+from collections.abc import Callable
+from functools import partial
 
-from rich.cells import split_graphemes
+import prompt_toolkit.document
+from prompt_toolkit.application import Application
+from prompt_toolkit.application.current import set_app
+from prompt_toolkit.buffer import Buffer
+from prompt_toolkit.filters import Condition
+from prompt_toolkit.history import DummyHistory
+from prompt_toolkit.input import DummyInput
+from prompt_toolkit.input.vt100_parser import Vt100Parser
+from prompt_toolkit.key_binding import KeyBindings, KeyPressEvent, merge_key_bindings
+from prompt_toolkit.key_binding.bindings.emacs import load_emacs_search_bindings
+from prompt_toolkit.key_binding.bindings.named_commands import get_by_name
+from prompt_toolkit.key_binding.key_processor import KeyProcessor
+from prompt_toolkit.keys import Keys
+from prompt_toolkit.layout import BufferControl, HSplit, Layout, SearchBufferControl, Window
+from prompt_toolkit.output import DummyOutput
+from prompt_toolkit.search import SearchState
 
 from telegraft.impl.ui.terminal.text_layout import CODE_POINTS_PER_CELL
 
-CONTROLS = {
-    "\r": "enter",
-    "\n": "enter",
-    "\t": "tab",
-    "\x7f": "backspace",
-    "\x08": "backspace",
-    "\x01": "home",
-    "\x05": "end",
-    "\x03": "ctrl-c",
-    "\x04": "ctrl-d",
-    "\x06": "send-as-file",
-    "\x0b": "delete-after",
-    "\x0c": "redraw",
-    "\x15": "delete-before",
-    "\x17": "delete-word",
-}
-
-CURSOR_KEYS = {"A": "up", "B": "down", "C": "right", "D": "left", "H": "home", "F": "end"}
-"""Key names by the last letter of their escape sequence, which starts with ``[`` or ``O`` depending on the mode."""
-
-SEQUENCES = {
-    **{prefix + letter: name for letter, name in CURSOR_KEYS.items() for prefix in "[O"},
-    "[1~": "home",
-    "[3~": "delete",
-    "[4~": "end",
-    "[5~": "page-up",
-    "[6~": "page-down",
-    "[Z": "back-tab",
-    "\r": " \n",  # Alt+Enter types a line break
-}
-"""Key names by escape sequence, without the leading ESC."""
-
-PASTE_START = "\x1b[200~"
-PASTE_END = "\x1b[201~"
-
-MAX_PASTE_CHARACTERS = 100_000
-"""A longer paste is discarded, and reported as the key ``paste-too-long``."""
-
-_SEQUENCE = re.compile(r"\x1b(\[[0-?]*[ -/]*[@-~]|O[@-~]|[^\x1b\x03]?)")
-_SEQUENCE_START = re.compile(r"\x1b(\[[0-?]*[ -/]*|O)?")
-_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
-
-
-class KeyDecoder:
-    """An incremental decoder of terminal input."""
-
-    def __init__(self) -> None:
-        self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
-        self._incomplete = ""
-
-    def feed(self, data: bytes) -> list[str]:
-        """Return the key names and the typed or pasted text in ``data``. Text is marked by a leading space."""
-        text = self._incomplete + self._decoder.decode(data)
-        keys: list[str] = []
-        self._incomplete = ""
-
-        while text:
-            if text.startswith(PASTE_START):
-                pasted, found, rest = text.removeprefix(PASTE_START).partition(PASTE_END)
-                if not found:
-                    kept = MAX_PASTE_CHARACTERS + len(PASTE_END)  # enough to be too long, and to find the end
-                    self._incomplete = PASTE_START + pasted[-kept:]
-                    break
-                is_too_long = len(pasted) > MAX_PASTE_CHARACTERS
-                keys.append("paste-too-long" if is_too_long else " " + re.sub(r"\r\n?", "\n", pasted))
-                text = rest
-            elif sequence := _SEQUENCE.match(text):
-                if _SEQUENCE_START.fullmatch(text):
-                    self._incomplete = text
-                    break
-                if sequence[1] in SEQUENCES:
-                    keys.append(SEQUENCES[sequence[1]])
-                text = text[sequence.end() :]
-            else:
-                if text[0] in CONTROLS:
-                    keys.append(CONTROLS[text[0]])
-                elif not _CONTROL.match(text):
-                    keys.append(" " + text[0])
-                text = text[1:]
-        return keys
-
-
 HISTORY_LINES = 50
-"""The number of lines in the history."""
+MAX_PASTE_CHARACTERS = 100_000
+
+READLINE_COMMANDS = {
+    "beginning-of-buffer": ("home", "c-a"),
+    "end-of-buffer": ("end", "c-e"),
+    "backward-word": ("c-left", "escape left", "escape b"),
+    "forward-word": ("c-right", "escape right", "escape f"),
+    "kill-word": ("c-delete", "escape d"),
+    "backward-kill-word": ("escape backspace",),
+    "unix-word-rubout": ("c-w",),
+    "yank": ("c-y",),
+    "yank-pop": ("escape y",),
+    "undo": ("c-_", "c-x c-u"),
+    "previous-history": ("up", "c-p"),
+}
+"""The keys of the library's commands. Alt arrives as ``escape``."""
+
+# The library's words consist of ASCII letters, so Alt+Backspace would take only the last letter or accent of "café".
+prompt_toolkit.document._FIND_WORD_RE = re.compile(r"([^\s!-/:-@\[-`{-~]+)")
 
 
 def trim(text: str) -> str:
@@ -102,68 +64,152 @@ def trim(text: str) -> str:
     return indent + stripped if "\n" in stripped else stripped
 
 
+class _Parser(Vt100Parser):
+    """Bounds the library's buffer for an unfinished paste, which it copies and searches after every read."""
+
+    def feed(self, data: str) -> None:
+        super().feed(data)
+        if self._in_bracketed_paste:  # keeps enough to be too long, and to find the end
+            self._paste_buffer = self._paste_buffer[-(MAX_PASTE_CHARACTERS + len("\x1b[201~")) :]
+
+
 class LineEditor:
-    """An editor with history for one line of input, which may contain line breaks."""
+    """An editor with history for one line of input, which may contain line breaks. Add other keys to ``bindings``."""
 
-    def __init__(self) -> None:
-        self.text = ""
-        self.at = 0  # cursor position
-        self._history: list[str] = []
-        self._history_position = 0  # history position; 0 is the line being edited
+    def __init__(self, on_change: Callable[[], None], notify: Callable[[str], None]) -> None:
+        self.bindings = _editing_bindings(notify)
+        self._history: deque[str] = deque(maxlen=HISTORY_LINES)
+        self._buffer = Buffer(on_text_changed=lambda _: on_change())
+        self._search = SearchBufferControl(Buffer(history=DummyHistory()))
+        line = BufferControl(self._buffer, search_buffer_control=self._search)
+        layout = Layout(HSplit([Window(line), Window(self._search)]))
+        self._app: Application[None] = Application(layout, input=DummyInput(), output=DummyOutput())
+        self._app.timeoutlen = None  # type: ignore[assignment]  # Esc waits for the next key, as in readline
+        self._keys = KeyProcessor(merge_key_bindings([self.bindings, load_emacs_search_bindings()]))
+        self._parser = _Parser(self._keys.feed)
+        self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
 
-    def key(self, key: str) -> str | None:
-        """Apply a key from ``KeyDecoder.feed``. Return the line on Enter, otherwise None."""
-        before = self.text[: self.at]
-        after = self.text[self.at :]
+    @property
+    def text(self) -> str:
+        return self._buffer.text
 
-        # The cursor moves by whole graphemes, which may have several code points.
-        previous = split_graphemes(before[-CODE_POINTS_PER_CELL:])[0][-1:]
-        following = split_graphemes(after[:CODE_POINTS_PER_CELL])[0][:1]
-        back = sum(end - begin for begin, end, _ in previous)
-        forward = sum(end - begin for begin, end, _ in following)
+    def feed(self, data: bytes) -> None:
+        """Apply the keys in a piece of the terminal's input."""
+        self._parser.feed(self._decoder.decode(data))
+        if data == b"\x1b" and self._app.layout.is_searching:  # Esc ends a search at once
+            self._parser.flush()
+        with set_app(self._app):
+            self._keys.process_keys()
 
-        match key:
-            case _ if key.startswith(" "):
-                self._set(before + key[1:], after)
-            case "enter":
-                return self.submit()
-            case "up":
-                self._recall(self._history_position + 1)
-            case "down":
-                self._recall(self._history_position - 1)
-            case "left":
-                self.at -= back
-            case "right":
-                self.at += forward
-            case "home":
-                self.at = 0
-            case "end":
-                self.at = len(self.text)
-            case "backspace":
-                self._set(before[: self.at - back], after)
-            case "delete":
-                self._set(before, after[forward:])
-            case "delete-before":
-                self._set("", after)
-            case "delete-after":
-                self._set(before, "")
-            case "delete-word":
-                self._set(before.rstrip().removesuffix("".join(before.split()[-1:])), after)
-        return None
-
-    def _set(self, before: str, after: str) -> None:
-        self.text = before + after
-        self.at = len(before)
+    def shown(self) -> tuple[str, int, str | None]:
+        """Return the text to display, the cursor's position in it, and the query if the history is being searched."""
+        if not self._app.layout.is_searching:
+            return self.text, self._buffer.cursor_position, None
+        query = self._search.buffer.text
+        found = self._buffer.document_for_search(SearchState(query, self._search.searcher_search_state.direction))
+        return found.text, found.cursor_position, query
 
     def submit(self) -> str:
+        """Empty the line, and return its text."""
         text = trim(self.text)
         if text:
-            self._history = [*self._history, text][-HISTORY_LINES:]
-        self._history_position = 0
-        self._set("", "")
+            self._history.append(text)
+        self._buffer.reset()
+        self._buffer._working_lines.extendleft(reversed(self._history))  # the library loads these in an asyncio task
+        self._buffer.working_index = len(self._history)
         return text
 
-    def _recall(self, back: int) -> None:
-        if 0 <= back <= len(self._history):
-            self._history_position = back
-            self._set(self._history[-back] if back else "", "")
+
+def _editing_bindings(notify: Callable[[str], None]) -> KeyBindings:
+    bindings = KeyBindings()
+    for name, sequences in READLINE_COMMANDS.items():
+        for keys in sequences:
+            bindings.add(*keys.split())(get_by_name(name))
+
+    # The library's versions of these split graphemes, or stop at a line break.
+    add_edit = partial(bindings.add, save_before=lambda event: not event.is_repeat)  # one step to undo
+    add_edit("backspace")(lambda event: event.current_buffer.delete_before_cursor(_behind(event.current_buffer)))
+    for key in ("delete", "c-d"):
+        add_edit(key)(lambda event: event.current_buffer.delete(_ahead(event.current_buffer)))
+    for key in ("left", "c-b"):
+        bindings.add(key)(lambda event: _move(event.current_buffer, -_behind(event.current_buffer)))
+    for key in ("right", "c-f"):
+        bindings.add(key)(lambda event: _move(event.current_buffer, _ahead(event.current_buffer)))
+    for key in ("down", "c-n"):
+        bindings.add(key)(lambda event: event.current_buffer.go_to_history(event.current_buffer.working_index + 1))
+    bindings.add("c-t")(lambda event: _transpose(event.current_buffer))
+    bindings.add("c-u")(lambda event: _kill(event, backward=True))
+    bindings.add("c-k")(lambda event: _kill(event, backward=False))
+    bindings.add("escape", "enter")(lambda event: event.current_buffer.insert_text("\n"))
+
+    @add_edit(Keys.Any)
+    def insert(event: KeyPressEvent) -> None:
+        if unicodedata.category(event.data[:1] or "\0") != "Cc":
+            event.current_buffer.insert_text(event.data)
+
+    @bindings.add(Keys.BracketedPaste)
+    def paste(event: KeyPressEvent) -> None:
+        if len(event.data) > MAX_PASTE_CHARACTERS:
+            too_long = f"the text has more than {MAX_PASTE_CHARACTERS:,} characters"
+            notify(f"Nothing was pasted: {too_long}. Save it as a file, and /attach that.")
+        else:
+            event.current_buffer.insert_text(re.sub(r"\r\n?", "\n", event.data))
+
+    _ignore_unknown_sequences(bindings)
+    return bindings
+
+
+def _ignore_unknown_sequences(bindings: KeyBindings) -> None:
+    """The parser reports an escape sequence that it does not know as Esc and typed characters. Drop those."""
+    is_in_sequence = False
+
+    @bindings.add("escape", Keys.Any)
+    def begin(event: KeyPressEvent) -> None:
+        nonlocal is_in_sequence
+        is_in_sequence = event.data in ("[", "O")
+        if isinstance(event.key_sequence[-1].key, Keys):  # such as Ctrl-C after a stray Esc
+            event.key_processor.feed(event.key_sequence[-1], first=True)
+
+    @bindings.add(Keys.Any, filter=Condition(lambda: is_in_sequence), eager=True)
+    def skip(event: KeyPressEvent) -> None:
+        nonlocal is_in_sequence
+        is_in_sequence = " " <= event.data <= "?"  # a parameter
+        if isinstance(event.key_sequence[-1].key, Keys):
+            event.key_processor.feed(event.key_sequence[-1], first=True)
+
+
+def _behind(buffer: Buffer) -> int:
+    """Return the number of code points in the grapheme before the cursor."""
+    at = buffer.cursor_position
+    graphemes = unicodedata.iter_graphemes(buffer.text[max(at - CODE_POINTS_PER_CELL, 0) : at])
+    return len(str(["", *graphemes][-1]))
+
+
+def _ahead(buffer: Buffer) -> int:
+    """Return the number of code points in the grapheme after the cursor."""
+    at = buffer.cursor_position
+    return len(str(next(unicodedata.iter_graphemes(buffer.text[at : at + CODE_POINTS_PER_CELL]), "")))
+
+
+def _move(buffer: Buffer, distance: int) -> None:
+    buffer.cursor_position += distance
+
+
+def _kill(event: KeyPressEvent, *, backward: bool) -> None:
+    """Delete all text on one side of the cursor, and keep it for Ctrl-Y."""
+    buffer = event.current_buffer
+    if backward:
+        killed = buffer.delete_before_cursor(buffer.cursor_position)
+    else:
+        killed = buffer.delete(len(buffer.text) - buffer.cursor_position)
+    if killed:
+        event.app.clipboard.set_text(killed)
+
+
+def _transpose(buffer: Buffer) -> None:
+    """Swap the graphemes around the cursor, or the last two."""
+    if buffer.cursor_position:
+        _move(buffer, _ahead(buffer))
+        second = buffer.delete_before_cursor(_behind(buffer))
+        first = buffer.delete_before_cursor(_behind(buffer))
+        buffer.insert_text(second + first)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from getpass import getpass
 
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.errors import RequestInvalid, RequestRejected
@@ -18,7 +17,7 @@ class ChatStartError(Exception):
 
 
 async def log_in(
-    client: Client, username: str, ask: Callable[[str], str] = getpass, notify: Callable[[str], object] = print
+    client: Client, username: str, ask: Callable[[str], str], notify: Callable[[str], object] = print
 ) -> Client:
     """Log in or register, and return a client in the new session. ``ask`` reads a password without echo. Raises
     ``ChatStartError`` and client errors."""

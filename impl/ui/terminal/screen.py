@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from io import StringIO
 from typing import NamedTuple
 
 from rich.cells import cell_len, set_cell_size, split_graphemes
-from rich.console import Console
-from rich.text import Text
 
 from telegraft.impl.ui.terminal.scroll_position import Row, ScrollPosition
 from telegraft.impl.ui.terminal.text_layout import CODE_POINTS_PER_CELL, sanitize, shorten, wrap
@@ -18,11 +15,14 @@ NAME_CELLS = 10
 
 TAB_NAME_CELLS = 20
 MAX_BADGE = 99
-NAME_COLORS = ("cyan", "green", "magenta", "yellow", "blue", "bright_red")
+NAME_COLORS = ("ansicyan", "ansigreen", "ansimagenta", "ansiyellow", "ansiblue", "ansibrightred")
 PROMPT = "> "
 
 MAX_MESSAGE_LINES = 150
 """With the spare rows for scrolling, this many messages fit into the largest page of a timeline."""
+
+Line = list[tuple[str, str]]
+"""Pieces of sanitized text, each after its prompt_toolkit style."""
 
 
 class Tab(NamedTuple):
@@ -44,6 +44,7 @@ class View(NamedTuple):
     tabs: Sequence[Tab]
     text: str  # the input line
     at: int  # cursor position in the input line
+    query: str | None = None  # while the history of the input line is searched
     hint: str = ""  # about the input line
     has_newer: bool = False  # whether the chat continues after the rows
     note: str = ""  # about the rows
@@ -51,33 +52,25 @@ class View(NamedTuple):
 
 
 class Screen:
-    """Renders the chat view as lines for a terminal of fixed size. Without ``colors``, the lines are plain text."""
+    """Renders the chat view as lines for a terminal of fixed size."""
 
-    def __init__(self, width: int, height: int, *, colors: bool = True) -> None:
+    def __init__(self, width: int, height: int) -> None:
         self.width = max(width, 20)
         self.height = max(height, 5)
-        self._console = Console(
-            file=StringIO(),
-            width=self.width,
-            color_system="standard" if colors else None,
-            force_terminal=colors,
-            highlight=False,
-            legacy_windows=False,
-        )
 
     @property
     def page(self) -> int:
         """The height of the message area, in lines."""
         return min(self.height - 3, MAX_MESSAGE_LINES)
 
-    def draw(self, view: View, scroll: ScrollPosition | None = None) -> tuple[list[str], int]:
-        """Return one string per terminal line, and the cursor's column in the last.
+    def draw(self, view: View, scroll: ScrollPosition | None = None) -> tuple[list[Line], int]:
+        """Return the terminal's lines, and the cursor's column in the last.
 
         ``scroll`` is adjusted to the view's rows; by default the newest rows are shown.
         """
         scroll = scroll or ScrollPosition()
         scroll.adjust(view.rows, self._wrap, self.page, has_newer=view.has_newer)
-        shown: list[Text] = []
+        shown: list[Line] = []
         for row, numbers, _ in scroll.visible:
             parts = self._wrap(row)
             shown += [self._line(row, number, parts[number]) for number in numbers]
@@ -85,64 +78,68 @@ class Screen:
         input_line, column = self._input_line(view)
         lines = [
             self._title_bar(view.title, view.state),
-            *[Text()] * (self.height - 3 - len(shown)),
+            *([] for _ in range(self.height - 3 - len(shown))),
             *shown,
             self._tabs(view.tabs, _note(view, scroll)),
             input_line,
         ]
-        return [self._to_ansi(line) for line in lines], column
+        return lines, column
 
     def _wrap(self, row: Row) -> Sequence[str]:
         return wrap(row.text, self.width - cell_len(self._prefix(row)))
 
-    def _to_ansi(self, line: Text) -> str:
-        with self._console.capture() as captured:
-            self._console.print(line, end="", soft_wrap=True, crop=False)
-        return captured.get()
-
-    def _title_bar(self, title: str, state: str) -> Text:
+    def _title_bar(self, title: str, state: str) -> Line:
         state = shorten(state, self.width - 3)
         available = self.width - cell_len(state) - 3
-        return Text(f" {set_cell_size(shorten(title, available), available)} {state} ", style="reverse")
+        return [("reverse", f" {set_cell_size(shorten(title, available), available)} {state} ")]
 
-    def _tabs(self, tabs: Sequence[Tab], note: str) -> Text:
+    def _tabs(self, tabs: Sequence[Tab], note: str) -> Line:
         """Return the tab bar, scrolled to keep the open chat visible."""
-        line = Text.assemble((f" {note} " if note else "", "reverse"))
+        note = f" {sanitize(note)} " if note else ""
         labels = [_label(number, tab) for number, tab in enumerate(tabs, 1)]
         first = current = next((index for index, tab in enumerate(tabs) if tab.is_open), 0)
-        while first and line.cell_len + cell_len("".join(labels[first - 1 : current + 1])) + 2 <= self.width:
+        while first and cell_len(note) + cell_len("".join(labels[first - 1 : current + 1])) + 2 <= self.width:
             first -= 1
-        line.append("…" if first else "", style="dim")
+        line = [("reverse", note), ("dim", "…" if first else "")]
         for index, label in enumerate(labels[first : first + self.width], first):
-            line.append(label, style="bold underline" if tabs[index].is_open else "dim")
-        line.truncate(self.width, overflow="ellipsis")
-        return line
+            line.append(("bold underline" if tabs[index].is_open else "dim", label))
+        return _truncate(line, self.width)
 
     def _prefix(self, row: Row) -> str:
         """Return the time and the author, which precede the first line of a row."""
         name = shorten(row.name, max(self.width // 3, NAME_CELLS))
         return f"{row.at:%H:%M} {set_cell_size(name, max(cell_len(name), NAME_CELLS)) if name else '*'} "
 
-    def _line(self, row: Row, number: int, text: str) -> Text:
+    def _line(self, row: Row, number: int, text: str) -> Line:
         """Return one line of a row."""
         time, space, name = self._prefix(row).partition(" ")
         color = NAME_COLORS[sum(row.name.encode()) % len(NAME_COLORS)] if row.name else "dim"
-        prefix = Text.assemble((time + space, "dim"), (name, color))
-        style = "dim" if row.is_pending or not row.name else ""
-        return Text.assemble(" " * prefix.cell_len if number else prefix, (text, style))
+        prefix = [("", " " * cell_len(time + space + name))] if number else [("dim", time + space), (color, name)]
+        return [*prefix, ("dim" if row.is_pending or not row.name else "", text)]
 
-    def _input_line(self, view: View) -> tuple[Text, int]:
+    def _input_line(self, view: View) -> tuple[Line, int]:
         """Return the input line, scrolled to keep the cursor visible, and the cursor's column."""
-        available = self.width - len(PROMPT) - 1
+        prompt = PROMPT if view.query is None else f"search '{shorten(view.query, self.width // 4)}'{PROMPT}"
+        available = self.width - cell_len(prompt) - 1
         before = sanitize(view.text[max(view.at - available * CODE_POINTS_PER_CELL, 0) : view.at])
         spans, cells = split_graphemes(before)
         if cells >= available:
             while cells >= available - 1:
                 cells -= spans.pop(0)[2]
-            before = "…" + before[spans[0][0] :]
+            before = "…" + (before[spans[0][0] :] if spans else "")
             cells += 1
         after = shorten(view.text[view.at :], available - cells)
-        return Text(PROMPT + before + after), len(PROMPT) + cells
+        return [("", prompt + before + after)], cell_len(prompt) + cells
+
+
+def _truncate(line: Line, cells: int) -> Line:
+    """Return the line, ending in an ellipsis if it had to be cut to fit."""
+    rest = shorten("".join(text for _, text in line), cells)
+    pieces = []
+    for style, text in line:
+        pieces.append((style, rest[: len(text)]))
+        rest = rest[len(text) :]
+    return pieces
 
 
 def _note(view: View, scroll: ScrollPosition) -> str:

@@ -1,5 +1,7 @@
 """``telegraft chat`` finds its nodes, and waits for one that is down."""
 
+import subprocess
+import sys
 from types import SimpleNamespace
 
 import pytest
@@ -16,6 +18,12 @@ def test_invalid_address_is_reported_in_one_line(url, capfd):
     assert chat.main([url], "ann", None) == 2
     (line,) = capfd.readouterr().err.splitlines()
     assert line.startswith(f"error: {url!r} is not a node URL")
+
+
+@pytest.mark.long
+def test_the_password_prompt_does_not_wait_for_prompt_toolkit():
+    code = f"import sys, {chat.__name__}; sys.exit('prompt_toolkit' in sys.modules)"
+    subprocess.run([sys.executable, "-c", code], check=True)
 
 
 class Client:

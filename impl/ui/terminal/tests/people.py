@@ -8,25 +8,45 @@ from telegraft.impl.chat import commands
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.tests.nodes import serving
 from telegraft.impl.ui.terminal.controller import Controller
+from telegraft.impl.ui.terminal.key_bindings import bind_keys
 from telegraft.impl.ui.terminal.screen import Screen
-from telegraft.impl.ui.terminal.tty import handle_key
+
+KEYS = {
+    "enter": "\r",
+    "tab": "\t",
+    "backspace": "\x7f",
+    "page-up": "\x1b[5~",
+    "page-down": "\x1b[6~",
+    "ctrl-c": "\x03",
+    "ctrl-d": "\x04",
+    "ctrl-f": "\x06",
+}
+
+
+def plain(lines):
+    return ["".join(text for _, text in line) for line in lines]
 
 
 class Person:
     def __init__(self, client, name):
         self.changed = trio.Event()
         self.controller = Controller(client, name, lambda: self.changed.set())
+        bind_keys(self.controller)
         self.height = 24
 
     def types(self, text):
-        for one in text:
-            handle_key(self.controller, f" {one}")
-        handle_key(self.controller, "enter")
+        self.controller.line.feed(f"{text}\r".encode())
+
+    def pastes(self, text):
+        self.controller.line.feed(f"\x1b[200~{text}\x1b[201~".encode())
+
+    def presses(self, key):
+        self.controller.line.feed(KEYS[key].encode())
 
     def screen(self):
-        lines, _ = Screen(80, self.height, colors=False).draw(self.controller.view(), self.controller.scroll)
+        lines, _ = Screen(80, self.height).draw(self.controller.view(), self.controller.scroll)
         self.controller.chats.on_drawn()
-        return "\n".join(lines)
+        return "\n".join(plain(lines))
 
     async def waits_until(self, condition):
         """Redraw after each change, until the condition holds for the screen."""

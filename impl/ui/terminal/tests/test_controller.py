@@ -11,7 +11,6 @@ from telegraft.impl.client.tests.addresses import refusing_address
 from telegraft.impl.client.tests.nodes import serving
 from telegraft.impl.client.timeouts import CALL_TIMEOUT_S
 from telegraft.impl.ui.terminal.tests.people import Person
-from telegraft.impl.ui.terminal.tty import handle_key
 
 TIME = re.compile(r"\d\d:\d\d")
 
@@ -28,7 +27,7 @@ async def test_two_users_exchange_messages():
             await bob.sees("bob joined")
 
             await bob.sees("tea · bob with ann")
-            handle_key(ann.controller, " h")
+            ann.controller.line.feed(b"h")
             await bob.sees("ann is typing")
             ann.types("ello, bob")
             await bob.sees("hello, bob")
@@ -53,13 +52,13 @@ async def test_two_users_exchange_messages():
 
             await ann.controller._client.open_direct(service.bob)
             await ann.sees("bob")
-            handle_key(ann.controller, "tab")
+            ann.presses("tab")
             third.types("is anybody here?")
             await ann.sees("plans (1)")
             third.types("/nothing")
             await third.sees("Unknown command /nothing")
             for person in (ann, bob, third):
-                handle_key(person.controller, "ctrl-d")
+                person.presses("ctrl-d")
 
 
 @pytest.mark.long
@@ -73,7 +72,7 @@ async def test_a_message_that_is_typed_before_the_chats_are_read_waits_for_them(
         while "here I am" not in [message.text for message in await service.log()]:
             await ann.changed.wait()
             ann.changed = trio.Event()
-        handle_key(ann.controller, "ctrl-d")
+        ann.presses("ctrl-d")
 
 
 @pytest.mark.long
@@ -90,7 +89,7 @@ async def test_pending_messages_are_sent_before_exit(end):
             if end == "/quit":
                 ann.types(end)
             else:
-                handle_key(ann.controller, end)
+                ann.presses(end)
             ann.types("too late")
         assert [message.text for message in await service.log()][-2:] == ["see you", "tomorrow"]
         assert ann.controller.unsent() == []
@@ -101,7 +100,7 @@ async def test_unacknowledged_messages_are_reported_and_do_not_block_exit(autoju
         async with Client([f"http://{address}"]) as client:
             ann = Person(client.as_user(1), "ann")
             ann.types("is anybody there?")
-            handle_key(ann.controller, "ctrl-d")
+            ann.presses("ctrl-d")
             await ann.controller.run(None)
             assert ann.controller.unsent() == ["is anybody there?"]
 
@@ -114,10 +113,10 @@ async def test_page_down_leaves_the_top_at_once_however_often_page_up_was_presse
             for number in range(10, 40):
                 ann.controller.notify(f"line {number}")
             for _ in range(9):
-                handle_key(ann.controller, "page-up")
+                ann.presses("page-up")
                 ann.screen()
             assert "line 10" in ann.screen()
-            handle_key(ann.controller, "page-down")
+            ann.presses("page-down")
             assert "line 10" not in ann.screen()
             assert "line 39" in ann.screen()
 
@@ -147,7 +146,7 @@ async def test_the_title_bar_reports_a_lost_subscription_until_it_resumes():
         service.subscriptions.close_reason = ""
         await ann.sees("are you there?")
         assert "reconnecting" not in ann.screen()
-        handle_key(ann.controller, "ctrl-d")
+        ann.presses("ctrl-d")
 
 
 @pytest.mark.long
@@ -187,7 +186,7 @@ async def test_the_client_keeps_running_during_an_outage():
             ann.types("/edit two")
             ann.types("three")
             for key in ("tab", "page-up", "tab"):
-                handle_key(ann.controller, key)
+                ann.presses(key)
             bob.types("/people")
             await bob.sees("/people failed")
             assert "one" in ann.screen()
@@ -199,7 +198,7 @@ async def test_the_client_keeps_running_during_an_outage():
             await ann.sees("four")
             assert ann.screen().count("three") == bob.screen().count("three") == 1
             for person in (ann, bob):
-                handle_key(person.controller, "ctrl-c")
+                person.presses("ctrl-c")
 
 
 @pytest.mark.long
@@ -223,7 +222,7 @@ async def test_a_chat_that_was_deleted_is_gone_from_the_list():
             bob.types("/leave")
             await bob.sees("You are no longer a member of")
             for person in (ann, bob):
-                handle_key(person.controller, "ctrl-d")
+                person.presses("ctrl-d")
 
 
 @pytest.mark.long
@@ -251,7 +250,7 @@ async def test_search_results_are_shown_with_context():
         while ">  ann: which tea?" not in TIME.sub("", ann.screen()):
             await ann.changed.wait()
             ann.changed = trio.Event()
-        handle_key(ann.controller, "ctrl-d")
+        ann.presses("ctrl-d")
 
 
 @pytest.mark.long
@@ -271,6 +270,6 @@ async def test_after_a_restore_the_chat_is_reloaded_and_nothing_refers_to_a_lost
         await nodes.service.say("new")  # with the sequence number of "lost"
         await nodes.restart(0)
         await ann.sees("new")
-        handle_key(ann.controller, "ctrl-d")
+        ann.presses("ctrl-d")
     assert [message.text for message in await nodes.service.log()][2:] == ["new", "typed meanwhile"]
     assert ann.controller.chats.open.window.items[2].text == "new"

@@ -10,7 +10,6 @@ from telegraft.impl.api.app import create_app
 from telegraft.impl.client.client import Client
 from telegraft.impl.ui.terminal.tests.people import bob_in_two_chats
 from telegraft.impl.ui.terminal.transfers import parse_path
-from telegraft.impl.ui.terminal.tty import handle_key
 
 pytestmark = pytest.mark.long
 
@@ -77,10 +76,10 @@ async def test_unusable_path_is_reported_and_holds_up_nothing():
 async def test_overlong_text_is_sent_as_a_file_on_request():
     text = "é\n" * 2000 + "end"
     async with bob_in_two_chats() as (ann, bob, tea, _):
-        for key in (f" {text}", "enter"):
-            handle_key(bob.controller, key)
+        bob.pastes(text)
+        bob.presses("enter")
         await bob.sees("Ctrl-F sends it as a file")
-        handle_key(bob.controller, "send-as-file")
+        bob.presses("ctrl-f")
         await bob.sees("[file 3] message.txt")
         (file,) = (await ann.timeline(tea)).items[-1].files
         assert [piece async for piece in ann.download(tea, file)] == [text.encode()]

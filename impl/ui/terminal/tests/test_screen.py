@@ -10,6 +10,7 @@ from rich.cells import cell_len
 from telegraft.impl.node.tests.counting import counted_calls
 from telegraft.impl.ui.terminal.screen import Screen, Tab, View
 from telegraft.impl.ui.terminal.scroll_position import Row, ScrollPosition
+from telegraft.impl.ui.terminal.tests.people import plain
 
 NOON = datetime(2026, 5, 1, 12, 0)
 VIEW = View(
@@ -27,8 +28,13 @@ VIEW = View(
 )
 
 
+def draw(width, height, view, scroll=None):
+    lines, column = Screen(width, height).draw(view, scroll)
+    return plain(lines), column
+
+
 def test_screen_renders_the_view():
-    lines, column = Screen(40, 12, colors=False).draw(VIEW)
+    lines, column = draw(40, 12, VIEW)
     assert (
         "\n".join(line.rstrip() for line in lines)
         == """\
@@ -49,7 +55,7 @@ def test_screen_renders_the_view():
 
 
 def test_scrolling_up_shows_older_lines():
-    lines, _ = Screen(60, 7, colors=False).draw(VIEW, ScrollPosition(2))
+    lines, _ = draw(60, 7, VIEW, ScrollPosition(2))
     assert [line.rstrip() for line in lines[1:6]] == [
         "12:00 * ann created this chat",
         "12:00 ann        a text that is longer than the line of the",
@@ -57,7 +63,7 @@ def test_scrolling_up_shows_older_lines():
         "12:00 a-very-long-name two",
         " 2 lines below, Page Down  1 tea  2 coffee (3)",
     ]
-    farthest, _ = Screen(60, 7, colors=False).draw(VIEW, ScrollPosition(999))
+    farthest, _ = draw(60, 7, VIEW, ScrollPosition(999))
     assert farthest[1:5] == lines[1:5]
 
 
@@ -66,7 +72,7 @@ def test_the_text_stays_while_lines_are_added_below_and_above_it():
     scroll = ScrollPosition()
 
     def shown(rows, width=40):
-        lines, _ = Screen(width, 8, colors=False).draw(VIEW._replace(rows=rows), scroll)
+        lines, _ = draw(width, 8, VIEW._replace(rows=rows), scroll)
         return [line.split()[-1] for line in lines[1:6]]
 
     assert shown(rows[10:30]) == ["25", "26", "27", "28", "29"]
@@ -87,23 +93,24 @@ def test_the_text_stays_while_lines_are_added_below_and_above_it():
     "hostile", ["\x1b[2J\x1b]0;mine\x07", "\x9b2J", "a\rb", "\u202eright to left", "a\u2028b", "a\n\tb", "[red]x[/red]"]
 )
 def test_control_characters_are_never_drawn(hostile):
-    view = View(hostile, "", [Row(NOON, hostile, hostile)], [Tab(hostile, 0, False)], hostile, 0)
-    drawn = "".join(Screen(80, 24, colors=False).draw(view)[0])
+    view = View(hostile, "", [Row(NOON, hostile, hostile)], [Tab(hostile, 0, False)], hostile, 0, hostile, hostile)
+    drawn = "".join(draw(80, 24, view)[0])
     assert not set(drawn) & {"\x1b", "\x9b", "\x07", "\r", "\n", "\t", "\u202e", "\u2028"}
-    assert hostile != "[red]x[/red]" or drawn.count(hostile) == 5
+    assert hostile != "[red]x[/red]" or drawn.count(hostile) == 7
 
 
 @pytest.mark.parametrize("text", ["x" * 100, "漢" * 100])
-def test_the_cursor_stays_in_the_line(text):
+@pytest.mark.parametrize(("width", "query"), [(40, None), (20, "q" * 30)])
+def test_the_cursor_stays_in_the_line(text, width, query):
     for at in range(0, 101, 5):
-        lines, column = Screen(40, 8, colors=False).draw(VIEW._replace(text=text, at=at))
-        assert 2 <= column < 40
-        assert cell_len(lines[-1]) <= 40
+        lines, column = draw(width, 8, VIEW._replace(text=text, at=at, query=query))
+        assert 2 <= column < width
+        assert cell_len(lines[-1]) <= width
 
 
 def message_lines(text, width=40):
     """The lines of one message, without the time and the name."""
-    lines, _ = Screen(width, 200, colors=False).draw(VIEW._replace(rows=[Row(NOON, "ann", text)]))
+    lines, _ = draw(width, 200, VIEW._replace(rows=[Row(NOON, "ann", text)]))
     return [line[17:] for line in lines[1:-2] if line]
 
 
@@ -125,7 +132,7 @@ PIECES = st.lists(st.sampled_from(["a", "word", " ", " " * 9, "\t", "\n", "漢",
 def test_wrapped_text_is_complete_and_fits_the_terminal(pieces, width, at):
     text = "".join(pieces)
     view = View(text, "node 2 leads", [Row(NOON, text, text)], [Tab(text, 1, True)] * 2, text, min(at, len(text)))
-    lines, column = Screen(width, 30, colors=False).draw(view)
+    lines, column = draw(width, 30, view)
     assert len(lines) == 30
     assert max(map(cell_len, lines)) <= width > column
     assert lines[0].endswith(" node 2 leads ")
@@ -136,17 +143,18 @@ def test_wrapped_text_is_complete_and_fits_the_terminal(pieces, width, at):
 
 def test_overlong_text_ends_in_an_ellipsis():
     view = View("t" * 50, "", [], [Tab("n" * 50, 100, True, True)], "x" * 200, 100)
-    lines, _ = Screen(40, 8, colors=False).draw(view)
+    lines, _ = draw(40, 8, view)
     assert lines[0].strip() == "t" * 36 + "…"
     assert lines[-2] == f" 1 {'n' * 19}… (99+) @ "
     assert lines[-1] == f"> …{'x' * 35}…"
+    assert draw(20, 8, view)[0][-2] == f" 1 {'n' * 16}…"
 
 
 @pytest.mark.long
 def test_the_open_chat_is_always_in_the_tab_bar():
     for current in range(30):
         tabs = [Tab(f"chat{number}", 0, number == current) for number in range(30)]
-        assert f" chat{current} " in Screen(40, 8, colors=False).draw(VIEW._replace(tabs=tabs))[0][-2]
+        assert f" chat{current} " in draw(40, 8, VIEW._replace(tabs=tabs))[0][-2]
 
 
 def calls_per_key(rows, text, scrolled=0):

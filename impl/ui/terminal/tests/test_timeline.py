@@ -9,7 +9,6 @@ from telegraft.impl.client.client import Client
 from telegraft.impl.ui.terminal import chat_state, controller
 from telegraft.impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
 from telegraft.impl.ui.terminal.timeline_window import SPARE_ROWS
-from telegraft.impl.ui.terminal.tty import handle_key
 
 pytestmark = pytest.mark.long
 
@@ -41,7 +40,7 @@ async def scroll(person, key):
 
     def has_moved(screen):
         assert numbers_on(screen) == before, "loading a page moved the screen"
-        handle_key(person.controller, key)
+        person.presses(key)
         return numbers_on(person.screen()) != before
 
     await person.waits_until(has_moved)
@@ -55,7 +54,7 @@ async def test_a_chat_that_ends_in_edits_opens_with_its_messages(edits):
         for step in range(1, edits + 1):
             await bob.service.do(commands.SendAbout(ann.user_id, milk, f"e{step}", "edit", seq, f"build: {step}"))
         await shows_tabs(bob, "1 tea 2 milk (1)")
-        handle_key(bob.controller, "tab")
+        bob.presses("tab")
         await bob.sees(f"build: {edits} (edited)")
         await shows_tabs(bob, "1 tea 2 milk")
 
@@ -66,7 +65,7 @@ async def test_a_chat_that_is_opened_during_an_outage_stays_unread_until_it_load
         await shows_tabs(bob, "1 tea 2 milk (1)")
         bob.nodes.stop(0)
         await bob.sees("reconnecting")
-        handle_key(bob.controller, "tab")
+        bob.presses("tab")
         await shows_tabs(bob, "loading messages 1 tea 2 milk (1)")
         await bob.nodes.restart(0)
         await bob.sees("before the outage")
@@ -146,7 +145,7 @@ async def test_scrolling_from_the_first_unread_message_skips_nothing_and_holds_o
         await ann.as_user(bob.service.bob).mark_read(milk, 2)
         await send_lines(ann, milk, 200)
         await bob.controller.chats.update()
-        handle_key(bob.controller, "tab")
+        bob.presses("tab")
         await bob.sees("line 0.")
 
         for key, last in (("page-down", 199), ("page-up", 0)):
@@ -227,7 +226,7 @@ async def test_rows_that_are_drawn_on_the_way_to_a_jumps_target_are_not_seen(cou
         await ann.as_user(bob.service.bob).mark_read(milk, 2)
         await send_lines(ann, milk, count)
         await bob.controller.chats.update()
-        handle_key(bob.controller, "tab")
+        bob.presses("tab")
         await bob.sees(f"milk ({count - 9})")
         chat = bob.controller.chats.open
         end_of_page = chat.window.items[-1].seq

@@ -6,7 +6,6 @@ import trio
 from telegraft.impl.chat import commands
 from telegraft.impl.ui.terminal import chat_state
 from telegraft.impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
-from telegraft.impl.ui.terminal.tty import handle_key
 
 
 @pytest.fixture(autouse=True)
@@ -108,13 +107,13 @@ async def test_pasted_code_is_sent_as_it_is_and_overlong_text_is_kept():
         await ann.send(tea, "which code?")
         await bob.sees("which code?")
         for text in (*texts, "//help", f"/reply {texts[-1]}", "x" * 4002):
-            handle_key(bob.controller, f" {text}")
+            bob.pastes(text)
             assert ("2 lines" in bob.screen()) == ("\n" in text)
-            handle_key(bob.controller, "enter")
+            bob.presses("enter")
         await bob.sees("Not sent: 2 characters too many.")
         assert bob.controller.line.text == "x" * 4002
         for key in ("backspace", "backspace", "enter"):
-            handle_key(bob.controller, key)
+            bob.presses(key)
         while bob.controller.unsent():
             bob.changed = trio.Event()
             await bob.changed.wait()
