@@ -12,6 +12,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+lazy import psutil
+
 from telegraft.harness.cluster.reaper import HOLD, STANDARD_OUTPUT, fork_below_reaper, reset_signals
 from telegraft.impl.runtime.processes.supervisor import Process, children_of
 
@@ -132,7 +134,7 @@ class ProcessTree:
         # A server may leave helpers behind. A launcher uses no network itself.
         is_launcher = not any(map(_uses_tcp, programs))
         others = [pid for pid in self.members() if pid not in pids] if is_launcher else []
-        servers = {pid: _status(pid, "Name") for pid in others if _uses_tcp(pid) or _catches(pid, number)}
+        servers = {pid: _name(pid) for pid in others if _uses_tcp(pid) or _catches(pid, number)}
 
         self.signal_reaper(HOLD)
         outputs = {_pipe(pid, STANDARD_OUTPUT) for pid in programs} - {""}
@@ -184,23 +186,25 @@ def _pipe(pid: int, descriptor: int) -> str:
     return name if name.startswith("pipe:") else ""
 
 
-def _status(pid: int, field: str) -> str:
-    """Return a field of a process's status, or "" if the process is gone."""
-    try:
-        status = Path(f"/proc/{pid}/status").read_text(errors="replace")
-    except OSError:
-        return ""
-    match = re.search(rf"^{field}:\t(.*)", status, re.MULTILINE)
-    return match[1] if match else ""
+def _name(pid: int) -> str:
+    with suppress(psutil.Error, OSError):
+        return psutil.Process(pid).name()
+    return ""
 
 
 def _has_exited(pid: int) -> bool:
-    is_main_thread_gone = _status(pid, "State")[:1] in ("", "Z", "X")
-    return is_main_thread_gone and int(_status(pid, "Threads") or 0) <= 1
+    with suppress(psutil.Error, OSError):
+        process = psutil.Process(pid)
+        is_main_thread_gone = process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD)
+        return is_main_thread_gone and process.num_threads() <= 1
+    return True
 
 
 def _catches(pid: int, number: int) -> bool:
-    return bool(int(_status(pid, "SigCgt") or "0", 16) & 1 << (number - 1))
+    with suppress(OSError):
+        if caught := re.search(rb"^SigCgt:\t(.*)", Path(f"/proc/{pid}/status").read_bytes(), re.MULTILINE):
+            return bool(int(caught[1], 16) & 1 << (number - 1))
+    return False
 
 
 def _uses_tcp(pid: int) -> bool:

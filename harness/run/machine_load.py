@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any
 
 import trio
+lazy import psutil
 
 from telegraft.harness.verdict.result_keys import Machine
 
@@ -59,7 +60,7 @@ class LoadMonitor:
         self._proc = proc
         self._last: dict[int, CpuTimes] = {}  # last reading by PID
         self._sums: deque[tuple[float, CpuTimes]] = deque([(0.0, CpuTimes())])  # (time, cumulative total)
-        self._ticks_at_start = self._ticks()
+        self._steal_at_start = _total_and_stolen_s()
         self._limits: dict[trio.CancelScope, float] = {}  # with the latest deadline of each
         self.late_s = 0.0  # maximum wake-up latency of the harness
         self.sample(0.0)
@@ -109,7 +110,7 @@ class LoadMonitor:
     def record(self) -> dict[str, Any]:
         """Return the load statistics for verdict.json. The key ``busy`` has a warning if the machine was busy."""
         _, total = self._sums[-1]
-        passed, stolen = (now - then for now, then in zip(self._ticks(), self._ticks_at_start, strict=True))
+        passed, stolen = (now - then for now, then in zip(_total_and_stolen_s(), self._steal_at_start, strict=True))
         machine = Machine(
             processors=os.cpu_count() or 1,
             load=round(os.getloadavg()[0], 1),
@@ -127,14 +128,12 @@ class LoadMonitor:
         machine.busy = busy if slowdown(total) >= BUSY_SLOWDOWN else ""
         return machine.record()
 
-    def _ticks(self) -> tuple[int, int]:
-        """Return the clock ticks of all CPUs from /proc/stat: the total, and those stolen by the hypervisor."""
-        try:
-            with (self._proc / "stat").open() as lines:
-                ticks = [int(field) for field in next(lines).split()[1:9]]  # guest fields are already included
-        except OSError, ValueError, StopIteration:
-            return 0, 0
-        return sum(ticks), ticks[7]
+
+def _total_and_stolen_s() -> tuple[float, float]:
+    """Return the time of all CPUs: the total, and the part that the hypervisor has stolen."""
+    times = psutil.cpu_times()._asdict()
+    guests_s = times.get("guest", 0.0) + times.get("guest_nice", 0.0)  # the user time includes them
+    return sum(times.values()) - guests_s, times.get("steal", 0.0)
 
 
 def cpu_times_of(process: int | str, proc: Path = PROC) -> CpuTimes | None:

@@ -17,6 +17,7 @@ import httpx2
 import msgspec
 import tomli_w
 import trio
+lazy import psutil
 
 from telegraft.harness.bench.framework import BenchmarkError, InputError, Refused, TimedOut, python, run
 from telegraft.harness.bench.load.generator import Address
@@ -205,18 +206,10 @@ def parse_counters(text: str) -> Counters:
     return Counters(**found)
 
 
-MOUNTS = Path("/proc/mounts")
-
-
-def tmpfs_warning(directory: Path | None, mounts: Path = MOUNTS) -> str:
+def tmpfs_warning(directory: Path | None) -> str:
     """Return a warning if ``directory`` (by default the temporary folder) is known to be in memory, otherwise ""."""
     folder = (directory or Path(tempfile.gettempdir())).resolve()
-    try:
-        file_systems = {
-            Path(fields[1]): fields[2] for line in mounts.read_text().splitlines() if len(fields := line.split()) > 2
-        }
-    except OSError:
-        return ""
+    file_systems = {Path(mount.mountpoint): mount.fstype for mount in psutil.disk_partitions(all=True)}
     mounted = next((path for path in (folder, *folder.parents) if path in file_systems), folder)
     if file_systems.get(mounted) not in ("tmpfs", "ramfs"):
         return ""

@@ -9,6 +9,7 @@ import tomllib
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 import trio
 import trio.testing
@@ -47,9 +48,8 @@ def node_that(tmp_path: Path) -> Iterator[Callable[[str], Node]]:
 
 
 def process_state(node: Node) -> str:
-    """The kernel's letter for the state of the process: T is stopped."""
     assert node.process is not None
-    return Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()[0]
+    return psutil.Process(node.process.pid).status()
 
 
 async def test_killed_node_can_be_restarted(node_that: Callable[[str], Node]) -> None:
@@ -75,7 +75,7 @@ async def test_a_paused_node_can_be_killed_and_one_that_is_down_cannot_be_paused
     await node.start()
     node.pause()
     with trio.fail_after(PATIENCE_S):
-        while process_state(node) != "T":
+        while process_state(node) != psutil.STATUS_STOPPED:
             await trio.sleep(0.01)
     await node.kill()
     node.pause()

@@ -21,6 +21,8 @@ from ipaddress import IPv6Address
 from pathlib import Path
 from typing import NamedTuple
 
+lazy import psutil
+
 from telegraft.harness.cluster.network.proxy import Address
 
 PROC = Path("/proc")
@@ -263,4 +265,4 @@ def hides_descriptors(pid: int) -> bool:
 
 
 def all_processes() -> set[int]:
-    return {int(name) for name in os.listdir(PROC) if name.isdigit()}
+    return set(psutil.pids())

@@ -6,14 +6,15 @@ import signal
 import subprocess
 import sys
 from contextlib import asynccontextmanager, suppress
-from pathlib import Path
 
+import psutil
 import pytest
 import trio
 
 from telegraft.harness.cluster.fault_interface import NodeFailed
 from telegraft.harness.cluster.network.socket_owners import SYS_PIDFD_OPEN, _system_call
 from telegraft.harness.cluster.node import SupervisedNode
+from telegraft.harness.cluster.process_tree import _has_exited
 
 pytestmark = pytest.mark.long
 
@@ -48,11 +49,7 @@ async def servers_in(log):
 
 
 def is_stopped(pid):
-    return "T (stopped)" in Path(f"/proc/{pid}/status").read_text()
-
-
-def exists(pid):
-    return Path(f"/proc/{pid}").exists()
+    return psutil.Process(pid).status() == psutil.STATUS_STOPPED
 
 
 @asynccontextmanager
@@ -77,7 +74,7 @@ async def test_a_pause_stops_all_that_the_first_command_started_and_a_kill_ends_
         assert not any(map(is_stopped, servers))
 
         await node.kill()
-        assert not any(map(exists, [*servers, sidecar]))
+        assert not any(map(psutil.pid_exists, [*servers, sidecar]))
         assert not node.failures
 
 
@@ -88,7 +85,7 @@ async def test_a_script_that_exits_is_reported_with_its_status_and_leaves_no_ser
         node.processes[0].send_signal(number)
         await until(node.note_crash)
         assert f"exited unexpectedly ({ending})" in node.crashed
-        assert not any(map(exists, servers))
+        assert not any(map(psutil.pid_exists, servers))
 
 
 async def test_an_adapter_can_identify_terminate_and_wait_for_its_own_server(tmp_path):
@@ -98,6 +95,19 @@ async def test_an_adapter_can_identify_terminate_and_wait_for_its_own_server(tmp
         assert server.pid == int(node.log_path.read_text())
         server.terminate()
         assert server.wait(PATIENCE_S) == server.returncode == 3
+
+
+async def test_a_process_has_exited_only_when_its_last_thread_has():
+    program = "import ctypes, os, threading; threading.Thread(target=os.read, args=(0, 1)).start(); "
+    program += "ctypes.CDLL(None).pthread_exit(None)"
+    with subprocess.Popen([sys.executable, "-S", "-c", program], stdin=subprocess.PIPE) as server:  # noqa: ASYNC220
+        try:
+            await until(lambda: psutil.Process(server.pid).status() == psutil.STATUS_ZOMBIE)
+            assert not _has_exited(server.pid)
+        finally:
+            server.kill()
+        await until(lambda: _has_exited(server.pid))
+    assert _has_exited(server.pid)
 
 
 async def test_a_missing_program_fails_the_start(tmp_path):

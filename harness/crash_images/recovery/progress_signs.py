@@ -19,6 +19,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+lazy import psutil
+
 from linearizability.shared_output.formatting import shortened, visible
 from telegraft.harness.cluster.log_entries import ANSI_COLOR, format_line
 from telegraft.harness.cluster.log_errors import MAX_COLUMNS, NUMBER
@@ -53,9 +55,6 @@ MEMORY_STEP_BYTES = 1 << 20
 BUSY_SHARE = 0.2
 BUSY_SPAN_S = 2.0
 """A member computes if it uses ``BUSY_SHARE`` of a CPU for this long. Its time in the run queue is left out."""
-
-CPU_FIELDS = slice(11, 15)
-"""``utime``, ``stime``, ``cutime`` and ``cstime``, among the fields after the name in ``/proc/PID/stat``."""
 
 TIMESTAMP = re.compile(
     r"""
@@ -364,9 +363,9 @@ class Usage:
 
 def _cpu_s(pid: int) -> float:
     """Return the CPU time of a process, with that of the children which it has waited for."""
-    with suppress(OSError, ValueError):
-        after_name = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2]
-        return sum(map(int, after_name.split()[CPU_FIELDS])) / os.sysconf("SC_CLK_TCK")
+    with suppress(psutil.Error, OSError):
+        times = psutil.Process(pid).cpu_times()
+        return times.user + times.system + times.children_user + times.children_system
     return 0.0
 
 
@@ -378,6 +377,6 @@ def _thread_times(pid: int) -> Iterator[tuple[Path, CpuTimes]]:
 
 
 def _resident_bytes(pid: int) -> int:
-    with suppress(OSError, ValueError, IndexError):
-        return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    with suppress(psutil.Error, OSError):
+        return psutil.Process(pid).memory_info().rss
     return 0

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections import namedtuple
 from pathlib import Path
 
+import psutil
 import pytest
 import trio
 import trio.testing
@@ -12,7 +14,7 @@ from telegraft.harness.run.machine_load import LoadMonitor
 
 
 class Kernel:
-    """A fake /proc with the counters of process 7 and of the CPUs."""
+    """A fake /proc with the counters of process 7."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -20,9 +22,8 @@ class Kernel:
         self.ran_s = self.waited_s = 0.0
         self.tell()
 
-    def tell(self, steal: int = 0) -> None:
+    def tell(self) -> None:
         (self.folder / "7" / "schedstat").write_text(f"{self.ran_s * 1e9:.0f} {self.waited_s * 1e9:.0f} 12\n")
-        (self.folder / "stat").write_text(f"cpu  {100 - steal} 0 0 0 0 0 0 {steal} 0 0\ncpu0 1 1\n")
 
     async def work(self, seconds: float, waits: float) -> None:
         """One process works all the time; ``waits``: the share of time for which it waits for a processor."""
@@ -65,12 +66,10 @@ async def test_a_busy_machine_is_reported(tmp_path: Path, autojump_clock: trio.t
     assert found["busy"].startswith("the machine was busy: the run's work took 2.7 times as long as on an idle one")
 
 
-def test_steal_time_is_counted_from_the_start(tmp_path: Path) -> None:
-    kernel = Kernel(tmp_path)
-    machine = LoadMonitor(lambda: [7], tmp_path)
-    (tmp_path / "stat").write_text("cpu  160 0 0 0 0 0 0 40 0 0\n")
-    assert machine.record()["steal"] == 0.4
-    kernel.tell()
+def test_steal_time_is_counted_from_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    times = namedtuple("times", "user steal guest")
+    monkeypatch.setattr(psutil, "cpu_times", iter([times(100, 5, 0), times(160, 45, 30)]).__next__)
+    assert LoadMonitor(tuple).record()["steal"] == 0.4
 
 
 def test_a_system_that_counts_no_waiting_is_measured_by_its_load(

@@ -26,7 +26,7 @@ DISTRIBUTIONS = {
 }
 """The distribution of each module that has a different name."""
 
-IMPORT = re.compile(r"^ *(?:import|from) (\w+)", re.MULTILINE)
+IMPORT = re.compile(r"^ *(?:lazy )?(?:import|from) (\w+)", re.MULTILINE)
 
 
 def names(requirements: Iterable[str]) -> set[str]:

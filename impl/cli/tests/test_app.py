@@ -179,6 +179,7 @@ def test_node_start_imports_no_module_of_other_commands(tmp_path):
         "httpx2",
         "hypercorn",
         "cryptography",
+        "psutil",
         "starlette",
         "anyio",
         "prometheus_client",

@@ -10,17 +10,15 @@ from __future__ import annotations
 
 import errno
 import socket
+from contextlib import suppress
 from pathlib import Path
 
+lazy import psutil
+
 OUTGOING_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
-SOCKET_TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 
 DEFAULT_OUTGOING = range(32768, 65536)
 """The ephemeral range to assume if the system does not report it. Linux's default starts lowest."""
-
-LISTEN = "0A"
-TIME_WAIT = "06"
-"""States in the socket tables, from <net/tcp_states.h>."""
 
 TIME_WAIT_MESSAGE = "in use by an outgoing connection that has ended (TIME-WAIT): wait a minute"
 
@@ -41,12 +39,12 @@ def port_conflict(host: str, port: int) -> str:
 
 def holder(port: int) -> str:
     """Return a message that starts with "in use by", names what is using the port, and says how to free it."""
-    tables = (table.read_text(encoding="ascii") for table in SOCKET_TABLES if table.exists())
-    rows = (line.split() for table in tables for line in table.splitlines())
-    states = {row[3] for row in rows if len(row) > 3 and row[1].endswith(f":{port:04X}")}  # by local address
-    if states == {TIME_WAIT}:
+    states = set()
+    with suppress(psutil.Error, OSError):  # macOS lists sockets only for root
+        states = {end.status for end in psutil.net_connections("tcp") if end.laddr and end.laddr.port == port}
+    if states == {psutil.CONN_TIME_WAIT}:
         return TIME_WAIT_MESSAGE
-    if states and LISTEN not in states:
+    if states and psutil.CONN_LISTEN not in states:
         return f"in use by a connection of another process: end it (`ss -tanp 'sport = :{port}'` shows which it is)"
     return f"in use by another process: stop it (`ss -ltnp 'sport = :{port}'` shows which it is)"
 

@@ -21,7 +21,6 @@ import multiprocessing
 import os
 import pickle
 import sys
-import threading
 import traceback
 from collections.abc import Iterator, Sequence
 from enum import Enum
@@ -29,6 +28,8 @@ from itertools import combinations
 from multiprocessing.connection import Connection
 from types import FunctionType
 from typing import Any, NoReturn
+
+lazy import psutil
 
 from telegraft.impl.runtime.processes.shutdown import end_with_parent
 from telegraft.model_checks.explorer.limits import ignore_progress
@@ -67,10 +68,7 @@ def peak_bytes() -> int:
 
 def can_fork() -> bool:
     """Return whether forking is available and safe. With several threads, a child could inherit a held lock."""
-    try:
-        threads = len(os.listdir("/proc/self/task"))  # includes threads that Python did not start
-    except OSError:
-        threads = threading.active_count()
+    threads = psutil.Process().num_threads()  # includes threads that Python did not start
     return hasattr(os, "fork") and threads == 1
 
 

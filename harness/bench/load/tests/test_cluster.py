@@ -2,7 +2,9 @@
 
 import json
 import socket
+from types import SimpleNamespace
 
+import psutil
 import pytest
 import trio
 from typer.testing import CliRunner
@@ -130,13 +132,13 @@ def test_wrong_usage_is_reported_before_anything_starts(arguments, words):
     assert words in result.output
 
 
-def test_a_folder_that_is_in_memory_is_named(tmp_path):
-    mounts = tmp_path / "mounts"
-    mounts.write_text(f"/dev/sda / ext4 rw 0 0\nx {tmp_path} tmpfs rw 0 0\ny {tmp_path}/disk ext4 rw 0 0\n")
-    assert "is in memory" in tmpfs_warning(tmp_path / "a" / "b", mounts)
-    assert tmpfs_warning(tmp_path / "disk" / "b", mounts) == ""
-    assert tmpfs_warning(tmp_path.parent, mounts) == ""
-    assert tmpfs_warning(tmp_path, tmp_path / "none") == ""
+def test_a_folder_that_is_in_memory_is_named(tmp_path, monkeypatch):
+    file_systems = {"/": "ext4", str(tmp_path): "tmpfs", f"{tmp_path}/disk": "ext4"}
+    mounts = [SimpleNamespace(mountpoint=path, fstype=kind) for path, kind in file_systems.items()]
+    monkeypatch.setattr(psutil, "disk_partitions", lambda all: mounts if all else [])
+    assert "is in memory" in tmpfs_warning(tmp_path / "a" / "b")
+    assert tmpfs_warning(tmp_path / "disk" / "b") == ""
+    assert tmpfs_warning(tmp_path.parent) == ""
 
 
 def test_an_unresponsive_cluster_is_named():

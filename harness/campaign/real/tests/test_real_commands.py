@@ -8,9 +8,10 @@ import signal
 import subprocess
 import sys
 import time
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from pathlib import Path
 
+import psutil
 import pytest
 from typer.testing import CliRunner
 
@@ -103,10 +104,7 @@ def test_wrong_options_are_usage_errors(tmp_path, options, message):
 
 
 def processes_using(folder):
-    commands = []
-    for process in filter(str.isdigit, os.listdir("/proc")):
-        with suppress(OSError):  # it has exited
-            commands.append(os.fsdecode(Path("/proc", process, "cmdline").read_bytes()))
+    commands = [" ".join(process.info["cmdline"] or ()) for process in psutil.process_iter(["cmdline"])]
     return [command for command in commands if str(folder) in command]
 
 

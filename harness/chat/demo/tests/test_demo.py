@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx2
+import psutil
 import pytest
 
 from telegraft.dev.seed_search import first_found, seeds_from
@@ -93,8 +94,8 @@ def chatting(out: Path) -> Iterator[tuple[subprocess.Popen[str], list[int]]]:
 def gone(pid: int) -> bool:
     """Whether no process has this id, or only one that waits to be reaped by its new parent."""
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
-    except OSError:
+        return psutil.Process(pid).status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
         return True
 
 

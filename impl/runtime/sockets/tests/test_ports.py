@@ -2,31 +2,37 @@
 
 import socket
 from contextlib import closing
+from types import SimpleNamespace
+from unittest.mock import Mock
 
+import psutil
 import pytest
 
 from telegraft.impl.runtime.sockets import port_conflicts
 from telegraft.impl.runtime.sockets.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, holder, port_conflict
 
-HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
-
 
 @pytest.mark.parametrize(
     ("states", "words"),
     [
-        (["06"], TIME_WAIT_MESSAGE),
-        (["01", "06"], "in use by a connection of another process: end it"),
-        (["01", "0A"], "in use by another process: stop it"),
+        (["TIME_WAIT"], TIME_WAIT_MESSAGE),
+        (["ESTABLISHED", "TIME_WAIT"], "in use by a connection of another process: end it"),
+        (["ESTABLISHED", "LISTEN"], "in use by another process: stop it"),
         ([], "in use by another process: stop it"),  # it has bound the port, and does not listen yet
     ],
 )
-def test_the_holder_of_a_port_is_named(states, words, tmp_path, monkeypatch):
-    """As /proc/net/tcp shows it. 8101 is 0x1FA5; another socket has it as its remote port."""
-    rows = [f"   {n}: 0100007F:1FA5 0100007F:9C40 {state} 00000000:00000000\n" for n, state in enumerate(states)]
-    table = tmp_path / "tcp"
-    table.write_text(HEAD + "".join(rows) + "   9: 0100007F:9C40 0100007F:1FA5 0A 00000000:00000000\n")
-    monkeypatch.setattr(port_conflicts, "SOCKET_TABLES", (table, tmp_path / "tcp6"))
+def test_the_holder_of_a_port_is_named(states, words, monkeypatch):
+    """Another socket has the port as its remote port, and a third has no address."""
+    ends = [SimpleNamespace(laddr=SimpleNamespace(port=8101), status=state) for state in states]
+    ends.append(SimpleNamespace(laddr=SimpleNamespace(port=40000), raddr=SimpleNamespace(port=8101), status="LISTEN"))
+    ends.append(SimpleNamespace(laddr=(), status="CLOSE"))
+    monkeypatch.setattr(psutil, "net_connections", lambda kind: ends)
     assert holder(8101).startswith(words)
+
+
+def test_a_holder_that_the_system_hides_is_another_process(monkeypatch):
+    monkeypatch.setattr(psutil, "net_connections", Mock(side_effect=psutil.AccessDenied))
+    assert holder(8101).startswith("in use by another process: stop it")
 
 
 def test_a_port_is_in_use_while_a_socket_has_it():
