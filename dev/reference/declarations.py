@@ -1,23 +1,24 @@
-"""Reads signatures, attributes and docstrings from source code.
+"""Describes classes and functions for the reference, from the declarations that griffe reads in their source code.
 
 Introspection would miss the docstrings of attributes, and prints types differently in each version of Python.
 """
 
 from __future__ import annotations
 
-import ast
 import inspect
 import re
 import textwrap
 from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
-from itertools import pairwise
+from pathlib import Path
 from typing import Any, NamedTuple
 
-import telegraft
+import griffe
+from griffe import ParameterKind
 
-FunctionNode = ast.FunctionDef | ast.AsyncFunctionDef
+import telegraft
+from telegraft.dev.reference.attribute_conventions import AttributeConventions
 
 MAX_SIGNATURE_COLUMNS = 100
 
@@ -27,6 +28,8 @@ PACKAGES = ("linearizability", "telegraft")
 
 PUBLIC_ALIASES = (*telegraft.__all__, "ChatChange")
 """Signatures keep these names. Any other type alias is replaced by its meaning."""
+
+STARS = {ParameterKind.var_positional: "*", ParameterKind.var_keyword: "**"}
 
 
 class Attribute(NamedTuple):
@@ -47,179 +50,122 @@ class Function(NamedTuple):
 
 def docstring(value: Any) -> str:
     """Return the docstring that a class declares itself."""
-    return ast.get_docstring(_definition(value)) or ""
+    return _docstring(_definition(value))
 
 
 def function(value: Any) -> Function:
     """Describe a top-level function."""
-    return _function(_definition(value), value.__module__, value.__name__)
+    return _function(_definition(value), value.__name__)
 
 
 def methods(cls: type) -> list[Function]:
     """Describe the constructor and the public methods of a class, including those inherited within this project."""
-    by_name = {}
-    for base in _own_bases(cls):
-        for node in _definition(base).body:
-            if not isinstance(node, FunctionNode) or _is_property(node):
-                continue
-            if node.name in PUBLIC_SPECIAL_METHODS or not node.name.startswith("_"):
-                by_name[node.name] = _function(node, base.__module__, cls.__name__)
-    return list(by_name.values())
+    by_name = {name: method for base in _own_bases(cls) for name, method in base.functions.items()}
+    public = [name for name in by_name if name in PUBLIC_SPECIAL_METHODS or not name.startswith("_")]
+    return [_function(by_name[name], cls.__name__) for name in public]
 
 
 def attributes(cls: type) -> list[Attribute]:
     """Describe the public attributes of a class, including those inherited within this project."""
     by_name = {}
     for base in _own_bases(cls):
-        for attribute in _attributes(_definition(base).body, base.__module__, prefix=""):
-            if attribute.description or attribute.name not in by_name:
-                by_name[attribute.name] = attribute
+        for name, member in base.attributes.items():
+            if member.docstring or name not in by_name:
+                annotation = _type(member.annotation, base.module)
+                by_name[name] = Attribute(name, annotation, _value(member.value, base.module), _docstring(member))
     return [attribute for name, attribute in by_name.items() if not name.startswith("_")]
 
 
-def _own_bases(cls: type) -> list[type]:
-    return [base for base in reversed(cls.__mro__) if base.__module__.partition(".")[0] in PACKAGES]
-
-
 @cache
-def _lines(module: str) -> list[str]:
-    return inspect.getsource(import_module(module)).split("\n")
-
-
-@cache
-def _tree(module: str) -> ast.Module:
-    return ast.parse("\n".join(_lines(module)))
-
-
-@cache
-def _definitions(module: str) -> dict[str, ast.AST]:
-    return {node.name: node for node in _tree(module).body if isinstance(node, ast.ClassDef | FunctionNode)}
+def _module(name: str) -> griffe.Module:
+    """Read one module. ``griffe.load`` would read its whole package, which takes seconds."""
+    path = Path(inspect.getfile(import_module(name)))
+    source = path.read_text(encoding="utf-8")
+    return griffe.visit(name, path, source, extensions=griffe.Extensions(AttributeConventions(source)))
 
 
 def _definition(value: Any) -> Any:
-    return _definitions(value.__module__)[value.__name__]
+    return _module(value.__module__)[value.__name__]
 
 
-def _is_property(node: FunctionNode) -> bool:
-    return any(ast.unparse(decorator).endswith(("property", ".setter")) for decorator in node.decorator_list)
+def _own_bases(cls: type) -> list[griffe.Class]:
+    return [_definition(base) for base in reversed(cls.__mro__) if base.__module__.partition(".")[0] in PACKAGES]
 
 
-def _attributes(body: list[ast.stmt], module: str, prefix: str) -> Iterator[Attribute]:
-    """Yield the attributes that the body of a class declares or, with the prefix ``self.``, that of its constructor."""
-    for node, following in pairwise([*body, ast.Pass()]):
-        match node:
-            case ast.FunctionDef(name="__init__"):
-                parameters = (*node.args.args, *node.args.kwonlyargs)
-                types = {each.arg: _type(each.annotation, module) for each in parameters}
-                for attribute in _attributes(node.body, module, prefix="self."):
-                    # In ``self.x = parameter``, the value is no default, but gives the attribute its type.
-                    yield attribute._replace(type=attribute.type or types.get(attribute.default, ""), default="")
-            case ast.FunctionDef() if _is_property(node):
-                yield Attribute(node.name, _type(node.returns, module), "", ast.get_docstring(node) or "")
-            case ast.AnnAssign(target=target) | ast.Assign(targets=[target]):
-                description = _attribute_description(node, following, module)
-                annotation = _type(getattr(node, "annotation", None), module)
-                for name in map(ast.unparse, getattr(target, "elts", [target])):
-                    if name.startswith(prefix):
-                        yield Attribute(name.removeprefix(prefix), annotation, _value(node.value, module), description)
+def _docstring(member: griffe.Object) -> str:
+    return member.docstring.value if member.docstring else ""
 
 
-def _attribute_description(node: ast.stmt, following: ast.stmt, module: str) -> str:
-    """Return the docstring after an assignment, or else the comment that begins on its line."""
-    match following:
-        case ast.Expr(value=ast.Constant(value=str(text))):
-            return inspect.cleandoc(text)
-
-    _, _, comment = _lines(module)[node.lineno - 1].partition("  # ")
-    if not comment:
-        return ""
-    for line in _lines(module)[node.lineno :]:
-        if not re.match(r" *# [^A-Z]", line):  # a capital letter begins a comment on what follows
-            break
-        comment += line.lstrip().removeprefix("#")
-    return f"{comment[0].upper()}{comment[1:]}."
-
-
-def _type(annotation: ast.expr | None, module: str) -> str:
+def _type(annotation: griffe.Expr | str | None, module: griffe.Module) -> str:
     """Return an annotation without the wrappers, module names and aliases that mean nothing to a caller."""
-    if annotation is None:
-        return ""
-    text = re.sub(r"^(?:ClassVar|Final)\[(.*)\]$", r"\1", ast.unparse(annotation))
+    text = re.sub(r"^Final\[(.*)\]$", r"\1", str(annotation or ""))
     text = re.sub(r"\b(commands|credentials|requests|subscriptions)\.", "", text)
     return re.sub(r"(?<![.'])\b[A-Z]\w+", lambda name: _meaning(name[0], module), text)
 
 
-@cache
-def _meaning(name: str, module: str) -> str:
+def _meaning(name: str, module: griffe.Module) -> str:
     """Return the type for which ``name`` stands in ``module`` if it is an internal alias, and otherwise the name."""
     if name in PUBLIC_ALIASES:
         return name
-    for node in ast.walk(_tree(module)):
-        match node:
-            case ast.AnnAssign(target=ast.Name(id=alias), annotation=ast.Name(id="TypeAlias")) if alias == name:
-                return _type(node.value, module)
-            case ast.ImportFrom(module=str(source), names=names) if source.startswith(PACKAGES):
-                if name in (each.name for each in names):
-                    return _meaning(name, source)
+    match module.members.get(name):
+        case griffe.Attribute(annotation=griffe.ExprName(name="TypeAlias"), value=value):
+            return _type(value, module)
+        case griffe.Alias(target_path=path) if path.startswith(PACKAGES):
+            return _meaning(name, _module(path.rpartition(".")[0]))
     return name
 
 
-def _value(node: ast.expr | None, module: str) -> str:
+def _value(value: griffe.Expr | str | None, module: griffe.Module) -> str:
     """Return a default as source code, with the value of a simple constant in place of its name."""
-    match node:
-        case None:
-            return ""
-        case ast.Name(id=name):
-            value = getattr(import_module(module), name, None)
-            if type(value) in (int, float, str, tuple):
-                return repr(value)
-        case ast.Call(func=ast.Name(id="field") | ast.Attribute(attr="field"), keywords=keywords):
-            options = {keyword.arg: keyword.value for keyword in keywords}
+    match value:
+        case griffe.ExprName(name=name):
+            constant = getattr(import_module(module.name), name, None)
+            if type(constant) in (int, float, str, tuple):
+                return repr(constant)
+        case griffe.ExprCall(canonical_name="field", arguments=arguments):
+            options = {each.name: each.value for each in arguments if isinstance(each, griffe.ExprKeyword)}
             return _value(options.get("default"), module)
-    return ast.unparse(node)
+    return str(value or "")
 
 
-def _function(node: FunctionNode, module: str, owner: str) -> Function:
-    decorators = list(map(ast.unparse, node.decorator_list))
-    parameters = list(_parameters(node.args, module))
-    if node.name == "__init__":
+def _function(member: griffe.Function, owner: str) -> Function:
+    parameters = list(_parameters(member))
+    if member.name == "__init__":
         parameters.remove("self")
         start = f"{owner}("
         end = ")"
     else:
-        keyword = "async def" if isinstance(node, ast.AsyncFunctionDef) else "def"
-        start = f"{keyword} {node.name}("
-        end = f") -> {_type(node.returns, module)}"
+        keyword = "async def" if "async" in member.labels else "def"
+        start = f"{keyword} {member.name}("
+        end = f") -> {_type(member.returns, member.module)}"
 
     signature = start + ", ".join(parameters) + end
     if len(signature) > MAX_SIGNATURE_COLUMNS:
         signature = "\n".join([start, *map(_own_lines, parameters), end])
 
+    decorators = [str(decorator.value) for decorator in member.decorators]
     shown = [f"@{name}" for name in decorators if name.endswith(("contextmanager", "classmethod", "staticmethod"))]
-    description = ast.get_docstring(node) or ""
-    return Function(node.name, "\n".join([*shown, signature]), description, "abstractmethod" in decorators)
+    return Function(member.name, "\n".join([*shown, signature]), _docstring(member), "abstractmethod" in member.labels)
 
 
 def _own_lines(parameter: str) -> str:
     return textwrap.fill(f"    {parameter},", MAX_SIGNATURE_COLUMNS, subsequent_indent=" " * 8, break_on_hyphens=False)
 
 
-def _parameters(arguments: ast.arguments, module: str) -> Iterator[str]:
-    def parameter(argument: ast.arg, default: ast.expr | None = None) -> str:
-        text = f"{argument.arg}: {_type(argument.annotation, module)}" if argument.annotation else argument.arg
-        return text if default is None else f"{text} = {_value(default, module)}"
+def _parameters(member: griffe.Function) -> Iterator[str]:
+    """Yield the parameters and their separators. Griffe prints a signature only on one line, and without ``self``."""
+    kinds = [parameter.kind for parameter in member.parameters]
+    for parameter, before, after in zip(member.parameters, [None, *kinds], [*kinds[1:], None], strict=False):
+        kind = parameter.kind
+        if kind is ParameterKind.keyword_only and before not in (kind, ParameterKind.var_positional):
+            yield "*"
 
-    positional = [*arguments.posonlyargs, *arguments.args]
-    defaults = dict(zip(reversed(positional), reversed(arguments.defaults), strict=False))
-    for argument in positional:
-        yield parameter(argument, defaults.get(argument))
-        if [argument] == arguments.posonlyargs[-1:]:
+        text = STARS.get(kind, "") + parameter.name
+        if parameter.annotation:
+            text += f": {_type(parameter.annotation, member.module)}"
+        if parameter.default and kind not in STARS:
+            text += f" = {_value(parameter.default, member.module)}"
+        yield text
+
+        if kind is ParameterKind.positional_only and after is not kind:
             yield "/"
-
-    if arguments.vararg:
-        yield f"*{parameter(arguments.vararg)}"
-    elif arguments.kwonlyargs:
-        yield "*"
-    yield from map(parameter, arguments.kwonlyargs, arguments.kw_defaults)
-    if arguments.kwarg:
-        yield f"**{parameter(arguments.kwarg)}"

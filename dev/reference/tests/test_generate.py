@@ -9,7 +9,7 @@ from typing import Any, get_args
 import pytest
 from pydantic import BaseModel
 
-from telegraft.dev.reference.declarations import attributes, methods
+from telegraft.dev.reference.declarations import attributes, function, methods
 from telegraft.dev.reference.generate import FOLDER, PAGES, current_text
 from telegraft.dev.reference.python import INTERNAL_MEMBERS
 from telegraft.harness.systems.service import variables
@@ -102,3 +102,28 @@ class Commented:
 
 def test_attribute_description_ends_before_a_comment_on_the_following_fields():
     assert [attribute.description for attribute in attributes(Commented)] == ["A description that continues.", ""]
+
+
+class Constructed:
+    declared: int  # in the class
+
+    def __init__(self, size: int, limit: float = 1.0) -> None:
+        self.declared = size
+        self.limit = limit
+        """In the constructor."""
+
+
+def test_attribute_that_a_constructor_sets_keeps_its_type_and_description_and_has_no_default():
+    assert attributes(Constructed) == [
+        ("declared", "int", "", "In the class."),
+        ("limit", "float", "", "In the constructor."),
+    ]
+
+
+def with_separators(a, b, /, c=1, *, d: bool = False, e=None) -> None: ...
+def with_stars(a, /, *rest: int, b, **options: str) -> None: ...
+
+
+def test_signature_shows_every_kind_of_parameter():
+    assert function(with_separators).signature.endswith("(a, b, /, c = 1, *, d: bool = False, e = None) -> None")
+    assert function(with_stars).signature.endswith("(a, /, *rest: int, b, **options: str) -> None")

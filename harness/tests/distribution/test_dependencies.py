@@ -18,6 +18,7 @@ NOT_LIBRARIES = {*sys.stdlib_module_names, "linearizability", "telegraft", "conf
 DISTRIBUTIONS = {
     "argon2": "argon2-cffi",
     "crosshair": "crosshair-tool",
+    "griffe": "griffelib",
     "markdown_it": "markdown-it-py",
     "nats": "nats-py",
     "quickjs": "quickjs-ng",
