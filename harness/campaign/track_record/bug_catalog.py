@@ -44,7 +44,7 @@ class Software(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     version: str = ""  # the leading components of what ``System.version`` must return; empty for any
     debian: str = ""
     conda: str = ""  # from conda-forge
-    pip: str = ""
+    pip: str = ""  # for this Python, or for the one that ``conda`` names
     npm: str = ""
     programs: str = "bin"  # a glob pattern for the folder of its programs, within its environment
 
@@ -64,16 +64,19 @@ class Software(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def install_commands(self, prefix: Path) -> list[list[str]]:
         """Return the commands that install it in ``prefix``. There are none for Debian's packages, which need root."""
         folder = str(prefix.absolute())
+        commands = []
         if self.conda:
             conda = next(filter(shutil.which, CONDA_PROGRAMS), CONDA_PROGRAMS[0])
             channel = ["--override-channels", "--channel", "conda-forge"]
-            return [[conda, "create", "--yes", "--quiet", "--prefix", folder, *channel, *self.conda.split()]]
+            commands.append([conda, "create", "--yes", "--quiet", "--prefix", folder, *channel, *self.conda.split()])
+        elif self.pip:
+            commands.append([sys.executable, "-P", "-m", "venv", folder])
         if self.pip:
             pip = [f"{folder}/bin/python", "-P", "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-            return [[sys.executable, "-P", "-m", "venv", folder], [*pip, *self.pip.split()]]
+            commands.append([*pip, *self.pip.split()])
         if self.npm:
-            return [["npm", "install", "--no-audit", "--no-fund", "--prefix", folder, *self.npm.split()]]
-        return []
+            commands.append(["npm", "install", "--no-audit", "--no-fund", "--prefix", folder, *self.npm.split()])
+        return commands
 
     def install(self, prefix: Path) -> str:
         """Run the install commands. Return what went wrong, or ""."""

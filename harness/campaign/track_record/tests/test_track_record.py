@@ -289,6 +289,12 @@ def test_adapter_without_a_version_is_told_what_to_add(measure, script, tmp_path
     assert measure("--rounds", "1", catalog=catalog)[0] == 0
 
 
+def test_pip_installs_into_the_python_that_conda_provides(tmp_path):
+    create, pip = Software(conda="python=3.13 pip", pip="store==1").install_commands(tmp_path)
+    assert create[-2:] == ["python=3.13", "pip"]
+    assert (pip[0], pip[-1]) == (f"{tmp_path}/bin/python", "store==1")
+
+
 def test_install_adds_only_the_missing_version(measure, script, tmp_path, monkeypatch):
     script(LOST, "valid")
     (tmp_path / "software/old/bin/small-store").unlink()
