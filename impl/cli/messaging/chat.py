@@ -30,25 +30,24 @@ LOGOUT_TIMEOUT_S: Final = 2.0
 def main(urls: list[str], username: str, chat_id: int | None) -> int:
     """Run ``telegraft chat`` and return the exit status."""
 
-    async def run() -> None:
+    async def run() -> int:
         timeout_s = DISCOVERY_TIMEOUT_S if sys.stdin.isatty() else 0.0  # fail fast when not interactive
-        await chat(await all_nodes(urls, timeout_s), username, chat_id)
+        return await chat(await all_nodes(urls, timeout_s), username, chat_id)
 
     try:
         NodeSelector(urls)
     except ValueError as error:
         return print_error(error)
     try:
-        trio.run(run)
+        return trio.run(run)
     except BaseException as error:
         return report_errors(
             error, (ChatStartError, RequestInvalid, RequestRejected), (NotDone, OutcomeUnknown, OSError)
         )
-    return 0
 
 
-async def chat(urls: list[str], username: str, chat_id: int | None) -> None:
-    """Log in and run the UI until the user quits. Raises ``ChatStartError`` and client errors."""
+async def chat(urls: list[str], username: str, chat_id: int | None) -> int:
+    """Log in, run the UI, and return the exit status. Raises ``ChatStartError`` and client errors."""
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise ChatStartError("the chat client requires a terminal; from a program, use telegraft.Client")
     async with Client(urls) as client:
@@ -59,6 +58,7 @@ async def chat(urls: list[str], username: str, chat_id: int | None) -> None:
                 print(f"Possibly not sent: {text}")
             for download in controller.transfers.downloads:
                 print(f"Not saved: {download.file.name!r}")
+            return controller.exit_status
         finally:
             with trio.move_on_after(LOGOUT_TIMEOUT_S, shield=True):
                 await session.log_out()

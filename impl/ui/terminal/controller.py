@@ -152,6 +152,7 @@ class Controller:
         self._has_typed = Wakeup()
         self.line = LineEditor(self._has_typed.notify, self.notify)
         self.has_ended = trio.Event()
+        self.exit_status = 0
         self.chats = ChatList(client, username, changed, self.notify)
         self.transfers = Transfers(client, self.chats, changed, self.notify)
         self._invitations = Invitations(client, self.notify)

@@ -20,9 +20,10 @@ import prompt_toolkit.document
 from prompt_toolkit.application import Application
 from prompt_toolkit.application.current import set_app
 from prompt_toolkit.buffer import Buffer
-from prompt_toolkit.filters import Condition
+from prompt_toolkit.filters import Condition, is_searching
 from prompt_toolkit.history import DummyHistory
 from prompt_toolkit.input import DummyInput
+from prompt_toolkit.input.ansi_escape_sequences import ANSI_SEQUENCES
 from prompt_toolkit.input.vt100_parser import Vt100Parser
 from prompt_toolkit.key_binding import KeyBindings, KeyPressEvent, merge_key_bindings
 from prompt_toolkit.key_binding.bindings.emacs import load_emacs_search_bindings
@@ -56,6 +57,9 @@ READLINE_COMMANDS = {
 # The library's words consist of ASCII letters, so Alt+Backspace would take only the last letter or accent of "café".
 prompt_toolkit.document._FIND_WORD_RE = re.compile(r"([^\s!-/:-@\[-`{-~]+)")
 
+# The library takes Enter with Shift or Ctrl for Enter, which would send half a message. They add a line, as with Alt.
+ANSI_SEQUENCES.update({f"\x1b[27;{modifiers};13~": (Keys.Escape, Keys.Enter) for modifiers in (2, 5, 6)})
+
 
 def trim(text: str) -> str:
     """Remove the whitespace around a text, but keep the indentation of the first of several lines."""
@@ -84,7 +88,7 @@ class LineEditor:
         line = BufferControl(self._buffer, search_buffer_control=self._search)
         layout = Layout(HSplit([Window(line), Window(self._search)]))
         self._app: Application[None] = Application(layout, input=DummyInput(), output=DummyOutput())
-        self._app.timeoutlen = None  # type: ignore[assignment]  # Esc waits for the next key, as in readline
+        self._app.timeoutlen = None  # type: ignore[assignment]  # its timer needs asyncio; see ``forget_escape``
         self._keys = KeyProcessor(merge_key_bindings([self.bindings, load_emacs_search_bindings()]))
         self._parser = _Parser(self._keys.feed)
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
@@ -100,6 +104,11 @@ class LineEditor:
             self._parser.flush()
         with set_app(self._app):
             self._keys.process_keys()
+
+    def forget_escape(self) -> None:
+        """Drop an Esc that no key has followed, so that the next key is not taken for one with Alt."""
+        self._parser.flush()
+        self._keys.reset()
 
     def shown(self) -> tuple[str, int, str | None]:
         """Return the text to display, the cursor's position in it, and the query if the history is being searched."""
@@ -128,7 +137,7 @@ def _editing_bindings(notify: Callable[[str], None]) -> KeyBindings:
 
     # The library's versions of these split graphemes, or stop at a line break.
     add_edit = partial(bindings.add, save_before=lambda event: not event.is_repeat)  # one step to undo
-    add_edit("backspace")(lambda event: event.current_buffer.delete_before_cursor(_behind(event.current_buffer)))
+    add_edit("backspace")(lambda event: _delete_behind(event.current_buffer))
     for key in ("delete", "c-d"):
         add_edit(key)(lambda event: event.current_buffer.delete(_ahead(event.current_buffer)))
     for key in ("left", "c-b"):
@@ -140,7 +149,10 @@ def _editing_bindings(notify: Callable[[str], None]) -> KeyBindings:
     bindings.add("c-t")(lambda event: _transpose(event.current_buffer))
     bindings.add("c-u")(lambda event: _kill(event, backward=True))
     bindings.add("c-k")(lambda event: _kill(event, backward=False))
-    bindings.add("escape", "enter")(lambda event: event.current_buffer.insert_text("\n"))
+    for key in ("enter", "c-j"):
+        bindings.add("escape", key)(lambda event: event.current_buffer.insert_text("\n"))
+    # A forward search that starts by mistake would swallow what is typed next.
+    bindings.add("c-s", filter=~is_searching, eager=True)(lambda _: None)
 
     @add_edit(Keys.Any)
     def insert(event: KeyPressEvent) -> None:
@@ -189,6 +201,14 @@ def _ahead(buffer: Buffer) -> int:
     """Return the number of code points in the grapheme after the cursor."""
     at = buffer.cursor_position
     return len(str(next(unicodedata.iter_graphemes(buffer.text[at : at + CODE_POINTS_PER_CELL]), "")))
+
+
+def _delete_behind(buffer: Buffer) -> None:
+    """Delete the last grapheme. Of one with several letters, as in Thai or Hindi, delete only the last letter."""
+    at = buffer.cursor_position
+    length = _behind(buffer)
+    lengths = (count for count in range(1, length) if buffer.text[at - count].isalpha())
+    buffer.delete_before_cursor(next(lengths, length))
 
 
 def _move(buffer: Buffer, distance: int) -> None:

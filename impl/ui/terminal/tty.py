@@ -28,6 +28,9 @@ from telegraft.impl.ui.terminal.screen import Screen
 READ_BYTES = 1024
 """As in prompt_toolkit, whose parser recurses for each paste in one read."""
 
+ESCAPE_TIMEOUT_S = 1.0
+"""A key that follows Esc within this time counts as pressed with Alt."""
+
 _attributes = cache(Style([]).get_attrs_for_style_str)
 
 
@@ -48,10 +51,17 @@ async def run_ui(session: Client, username: str, chat_id: int | None) -> Control
             if number == signal.SIGWINCH:
                 changed.notify()
             else:
+                controller.exit_status = 128 + number
                 controller.has_ended.set()
 
     async def read_keys() -> None:
+        data = b""
         while True:
+            if data == b"\x1b":
+                with trio.move_on_after(ESCAPE_TIMEOUT_S) as pause:
+                    await trio.lowlevel.wait_readable(sys.stdin)
+                if pause.cancelled_caught:
+                    controller.line.forget_escape()
             await trio.lowlevel.wait_readable(sys.stdin)
             data = os.read(sys.stdin.fileno(), READ_BYTES)
             if not data:

@@ -56,6 +56,10 @@ def typed(*pieces):
         ("one\x1b\rtwo\x15\x15x\x19", "xone\ntwo"),
         ("one\x1b\rtwo\x01\x0b", ""),
         ("one\x1b\rtwo\x01<\x05>", "<one\ntwo>"),
+        ("a\x1b[27;2;13~b\x1b[27;5;13~c\x1b\nd", "a\nb\nc\nd"),  # Enter with Shift, Ctrl and Alt
+        ("see you\x13 soon", "see you soon"),
+        ("น้ำ\x7f", "น้"),
+        ("नमस्ते\x7f", "नमस्"),
         ("teh\x14", "the"),
         ("hte\x01\x14\x06\x14!", "th!e"),
         ("one two\x17\x1f", "one two"),

@@ -10,6 +10,8 @@ import trio
 
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.tests.nodes import serving
+from telegraft.impl.ui.terminal import tty
+from telegraft.impl.ui.terminal.line_editor import LineEditor
 from telegraft.impl.ui.terminal.tty import run_ui
 
 
@@ -18,6 +20,10 @@ from telegraft.impl.ui.terminal.tty import run_ui
 async def test_the_terminal_is_restored_after_any_exit(end, monkeypatch):
     master, device = os.openpty()
     shown = bytearray()
+    forgotten = trio.Event()
+    forget_escape = LineEditor.forget_escape
+    monkeypatch.setattr(tty, "ESCAPE_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(LineEditor, "forget_escape", lambda self: (forget_escape(self), forgotten.set()))
 
     async def read_until(text):
         with trio.fail_after(20):
@@ -37,6 +43,11 @@ async def test_the_terminal_is_restored_after_any_exit(end, monkeypatch):
             await read_until(b"bob joined")
             keyboard.write(b"draft")
             await read_until(b"> draft")
+            keyboard.write(b"\x1b")
+            with trio.fail_after(20):
+                await forgotten.wait()
+            keyboard.write(b"board")  # not Alt+B
+            await read_until(b"> draftboard")
             if end == "key":
                 keyboard.write(b"\x03")
             elif end == "signal":
