@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import unicodedata
 from typing import Final
 
 lazy import emoji  # reads its data, which a node's start should not wait for
@@ -31,7 +32,9 @@ def emoji_module() -> bytes:
             continue
         group = next(group for group, pattern in GROUPS.items() if re.match(pattern, text))
         codes = [facts["en"], *facts.get("alias", ())]
-        table[group][text] = [code.strip(":").replace("_", " ") for code in codes]
+        if len(text.removesuffix("\ufe0f")) == 1:  # the character's own name may be another word, such as "aubergine"
+            codes.append(unicodedata.name(text[0], facts["en"]).lower())
+        table[group][text] = [*dict.fromkeys(code.strip(":").replace("_", " ") for code in codes)]
     return f"export const EMOJI = {json.dumps(table, ensure_ascii=False, separators=(',', ':'))};\n".encode()
 
 

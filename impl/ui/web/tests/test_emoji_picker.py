@@ -21,6 +21,7 @@ def picker():
         ("red heart", "", "❤️"),
         ("heart", "", "❤️"),
         (":+1:", "🏽", "👍🏽"),
+        ("aubergine", "", "🍆"),
         ("-1", "", "👎"),
         ("Star-Struck", "", "🤩"),
         ("flag germany", "🏽", "🇩🇪"),
