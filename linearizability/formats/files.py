@@ -17,15 +17,18 @@ HEAD_BYTES = 64 * 1024
 
 GZIP_MAGIC = b"\x1f\x8b"
 
+MARK_BYTES = 3
+"""Enough for a byte-order mark. From more, the NUL bytes that begin a truncated log would pass for UTF-32."""
+
 KEEP_DAMAGE = "surrogateescape"
 """Passes invalid UTF-8 on to the reader, which knows its line, and whether it matters."""
 
 
 @contextmanager
 def open_history(path: Path) -> Iterator[IO[bytes]]:
-    """Open a file or pipe as seekable UTF-8, whatever its compression, Unicode encoding and line endings.
+    """Open a file or pipe as seekable UTF-8, handling gzip, byte-order marks, UTF-16 and CR line endings.
 
-    Raise ``HistoryError`` for corrupt gzip, UTF-16 or UTF-32, and ``OSError`` if the file cannot be read.
+    Raise ``HistoryError`` for corrupt gzip or UTF-16, and ``OSError`` if the file cannot be read.
     """
     try:
         with path.open("rb") as raw, ExitStack() as stack:
@@ -33,10 +36,11 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
             if _head(file).startswith(GZIP_MAGIC):
                 file = stack.enter_context(_decompressed(file, path))
             head = _head(file)
-            encoding = json.detect_encoding(head)
+            encoding = json.detect_encoding(head[:MARK_BYTES])
             has_cr_endings = b"\r" in head and b"\n" not in head
             if encoding != "utf-8" or has_cr_endings:  # otherwise, the readers are faster on the file's own bytes
-                lines = stack.enter_context(TextIOWrapper(file, encoding, KEEP_DAMAGE))
+                newline = None if has_cr_endings else "\n"
+                lines = stack.enter_context(TextIOWrapper(file, encoding, KEEP_DAMAGE, newline))
                 file = BytesIO()
                 file.writelines(line.encode("utf-8", KEEP_DAMAGE) for line in lines)
                 file.seek(0)

@@ -22,7 +22,7 @@ from linearizability import formats
 from linearizability.checker import DECIDING_METHODS, check, check_part, confirm_verdict, run_trial
 from linearizability.formats import FORMATS, FormatName, recognised, unknown_format
 from linearizability.formats.fields import key_as_detail
-from linearizability.formats.files import GZIP_MAGIC, HEAD_BYTES
+from linearizability.formats.files import GZIP_MAGIC, HEAD_BYTES, MARK_BYTES
 from linearizability.formats.reader import RecordReader
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.limits import MAX_CONFIGURATIONS, Limits
@@ -322,9 +322,9 @@ class Tail:
         Raise ``HistoryError`` for a malformed line, or if the format is still unknown after ``HEAD_BYTES``.
         """
         if self._line == 0:
-            if self._buffer.startswith(GZIP_MAGIC) or not json.detect_encoding(self._buffer).startswith("utf-8"):
+            if self._buffer.startswith(GZIP_MAGIC) or json.detect_encoding(self._buffer[:MARK_BYTES]) == "utf-16":
                 raise HistoryError(
-                    "the file is compressed, or in UTF-16 or UTF-32, so it cannot be followed",
+                    "the file is compressed, or in UTF-16, so it cannot be followed",
                     source=self.source,
                     advice="Check it without --follow once it is complete",
                 )

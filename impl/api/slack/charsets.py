@@ -26,7 +26,17 @@ def decode(data: bytes, content_type: str) -> str:
         raise
 
 
+def decode_or_guess(data: bytes, content_type: str = "") -> str:
+    """Like ``decode``, but fall back on Latin-1, which loses no byte."""
+    try:
+        return decode(data, content_type)
+    except UnicodeDecodeError:
+        return data.decode("latin-1")
+
+
 def text_of_file(data: bytes) -> str | None:
-    """Return the text in a file, or None if it is binary. A file declares no charset, so it is read as Unicode."""
-    text = data.decode(json.detect_encoding(data), "replace")
-    return None if _BINARY.search(text) else text
+    """Return the text in a file, or None if it is binary."""
+    text = decode_or_guess(data)
+    if _BINARY.search(text):
+        return None
+    return text.encode(errors="replace").decode()  # without halves of surrogate pairs

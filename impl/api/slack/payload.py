@@ -98,7 +98,7 @@ def _urlencoded_fields(body: bytes, content_type: str) -> Iterator[Pair]:
     for field in (*first, last):
         name, equals, value = map(unquote_to_bytes, field.partition(b"="))
         if equals:
-            fields.append((_form_text(name, content_type), [value]))
+            fields.append((charsets.decode_or_guess(name, content_type), [value]))
         elif name and fields:  # the text after an ampersand that the sender did not encode
             label, pieces = fields[-1]
             if label not in _JSON_FIELDS:
@@ -119,7 +119,7 @@ def _multipart_fields(body: bytes, content_type: str) -> Iterator[Pair]:
         blank_line = _BLANK_LINE.search(part)
         if blank_line is None:
             raise Problem(MALFORMED_JSON, "A part of the form lacks the blank line after its headers.")
-        headers = _form_text(part[: blank_line.start()], content_type)
+        headers = charsets.decode_or_guess(part[: blank_line.start()], content_type)
         content = part[blank_line.end() :].removesuffix(b"\r")
         names = {key.lower(): quoted or bare for key, quoted, bare in _PART_NAME.findall(headers)}
 
@@ -132,18 +132,10 @@ def _multipart_fields(body: bytes, content_type: str) -> Iterator[Pair]:
         yield "files", files
 
 
-def _form_text(data: bytes, content_type: str) -> str:
-    try:
-        return charsets.decode(data, content_type)
-    except UnicodeDecodeError:
-        remedy = "send it in UTF-8, or name its charset in Content-Type"
-        raise Problem(MALFORMED_JSON, f"The form is not UTF-8: {remedy}.") from None
-
-
 def _form_field(name: str, value: bytes, content_type: str) -> list[Pair]:
     """Return a field of a form, or the fields of the JSON in it."""
     if name not in _JSON_FIELDS:
-        return [(name, _form_text(value, content_type))]
+        return [(name, charsets.decode_or_guess(value, content_type))]
     try:
         payload = _json(value, content_type)
     except (ValueError, RecursionError) as error:

@@ -85,7 +85,6 @@ async def test_bodies_as_tools_encode_them_are_posted(team):
             "a.log\n```\n*a*\n```\n\nb.png (5 bytes, not posted: webhooks take only text)"
         ),
         b"<?xml version='1.0'?><a b='c'><Subject>d</Subject><Message>e</Message></a>": "**d**\ne",
-        multipart(b'name="a"; filename="a.log"\r\n\r\ncut \xc3'): "a.log\n```\ncut \ufffd\n```",
         b"<?xml version='1.0'?><message>up</message>": "up",
         APPRISE_XML: "🟢 **d**\ne\n\na.log\n```\nup\n```",
         b"a=1&" * 1000 + b"text=R&D&context=a": "R&D",
@@ -114,7 +113,6 @@ async def test_malformed_form_or_xml_is_refused_with_its_cause(team):
         "DOCTYPE": b"<?xml version='1.0'?><!DOCTYPE a><a>up</a>",
         "malformed XML": b"<?xml version='1.0'?><a>up",
         "not UTF-8": b'{"text":"\xe9"}',
-        "name its charset": b"text=f%FCr",
     }
     for cause, body in bodies.items():
         assert cause in (await team.post(body, {"Content-Type": "text/plain; charset=zlib"})).json["detail"]

@@ -25,6 +25,7 @@ from telegraft.impl.ui.files import copy_for_upload, explain_full_quota
 EXIT_UNKNOWN = EXIT_CRASHED
 
 AS_FILE = "attach it with `--file PATH`, or from standard input with `--file - --name NAME`"
+HAS_NUL = f"the text has NUL bytes, so it is binary, or UTF-16 without a byte order mark: {AS_FILE}"
 TOO_LONG = f"the text is longer than {TEXT_MAX_CHARACTERS:,} characters: {AS_FILE}"
 
 
@@ -136,17 +137,20 @@ def decode_text(data: bytes) -> str:
     """Return a file's text with plain line feeds, and without a byte order mark or final line breaks."""
     if len(data) > BODY_MAX_BYTES:
         raise Unsendable(TOO_LONG)
+    encoding = json.detect_encoding(data)
+    if encoding.endswith(("-le", "-be")):  # guessed from NUL bytes, which binary data has too
+        raise Unsendable(HAS_NUL)
     try:
-        text = data.decode(json.detect_encoding(data))
+        text = data.decode(encoding)
     except UnicodeDecodeError as error:
         raise Unsendable(
             f"the text is not valid {error.encoding.upper()} at byte {error.start + 1} ({error.reason}): "
             f"it is truncated, or must be converted to UTF-8. If it is not text, {AS_FILE}"
         ) from None
     if "\0" in text:
-        raise Unsendable(f"the text has NUL bytes, so it is binary: {AS_FILE}")
+        raise Unsendable(HAS_NUL)
 
-    text = re.sub(r"\r*\n|\r", "\n", text).rstrip("\n")
+    text = re.sub(r"\r*\n|\r", "\n", text.lstrip("\ufeff")).rstrip("\n")
     if not text.strip():
         raise Unsendable("the text is empty")
     if len(text) > TEXT_MAX_CHARACTERS:

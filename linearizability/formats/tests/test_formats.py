@@ -13,7 +13,7 @@ import pytest
 
 from linearizability import HistoryError, Outcome, formats
 from linearizability.formats import jsonl, porcupine_kv
-from linearizability.formats.files import HEAD_BYTES
+from linearizability.formats.files import HEAD_BYTES, open_history
 from linearizability.history import UNKNOWN
 from linearizability.values import Keyword
 
@@ -110,12 +110,11 @@ TWO = json.dumps(GOOD) + "\n" + json.dumps(record(1, 1, "ok", value="é")) + "\n
         ("\n" + TWO + " \n\n").encode(),
         TWO.encode("utf-8-sig"),
         TWO.encode("utf-16"),
-        TWO.encode("utf-16-be"),
-        TWO.encode("utf-32"),
+        TWO.replace(", ", ",\r").encode("utf-8-sig"),
         gzip.compress(TWO.encode()),
         gzip.compress(TWO.encode("utf-16")),
     ],
-    ids=["no last newline", "crlf", "cr", "empty lines", "mark", "utf-16", "no mark", "utf-32", "gzip", "both"],
+    ids=["no last newline", "crlf", "cr", "empty lines", "mark", "utf-16", "cr as a space", "gzip", "both"],
 )
 def test_every_encoding_gives_the_same_history(kept: bytes, tmp_path: Path) -> None:
     path = tmp_path / "history"
@@ -131,6 +130,12 @@ def test_a_pipe_is_read_once(tmp_path: Path) -> None:
     writer.start()
     assert len(formats.read(pipe).operations) == 1
     writer.join()
+
+
+def test_nul_bytes_at_the_start_of_a_truncated_log_are_no_encoding(tmp_path: Path) -> None:
+    (tmp_path / "log").write_bytes(bytes(4096) + b"text\n")
+    with open_history(tmp_path / "log") as file:
+        assert file.read() == bytes(4096) + b"text\n"
 
 
 @pytest.mark.parametrize(

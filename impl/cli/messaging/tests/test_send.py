@@ -35,6 +35,7 @@ def test_saved_file_gives_the_same_text(encoding):
 UNUSABLE = {
     "not valid UTF-8 at byte 2": "Zürich".encode("latin-1"),
     "truncated": "ü".encode()[:1],
+    "UTF-16 without": b".\0./a.txt\0./bcd\0",  # from find -print0
     "binary": b"\x7fELF\0\0",
     "empty": b"\xef\xbb\xbf \r\n",
     "longer than 4,000": b"x" * 4001,
