@@ -12,6 +12,9 @@ reply whose key differs from its request's is rejected.
 
 A field may also be recorded beside the value (``Operation.key`` and ``Operation.details``). The request and the reply
 then stay as they are.
+
+The recorded operations keep their keys, because users' models read them there. Only for the built-in registers does the
+command move the keys while it reads, which spares a copy of every operation.
 """
 
 from __future__ import annotations

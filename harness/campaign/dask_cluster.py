@@ -3,6 +3,8 @@
 Each plan is one task, which a worker thread passes to its fork server (``processes``). Dask runs the tasks of a lost
 worker again elsewhere. A plan gives the same bytes only with the same code, so all workers' versions are compared with
 the client's at the start, and again by every task, which covers workers that join later.
+
+Dask is used because it is much smaller than Ray, and reruns a dead worker's tasks.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Keeps the memory of a client from counting against a node, in the cases that ``RecoveryClients`` leaves."""
+"""Keeps the memory of a client from counting against a node, in the cases that ``RecoveryClients`` leaves.
+
+A client may keep ids in files, for example. So if a node fails only for keys that had no acknowledged update at the
+crash, the run is unknown.
+"""
 
 from __future__ import annotations
 

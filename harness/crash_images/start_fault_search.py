@@ -2,6 +2,9 @@
 
 A start without a fault lists the kinds of calls in a recovery, and is judged first. Then a kill precedes the first call
 of each kind. An error hits the first and the last, since a log forgives damage only at its end, and then some between.
+
+The run is unknown if no call could be failed, or if the time ends first. It is also unknown if the node needs yet
+another start after a faulty one, unless ``restart`` is set.
 """
 
 from __future__ import annotations

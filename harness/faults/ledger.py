@@ -10,6 +10,8 @@ began. The exposure is the whole fault, or for a kill the time that its nodes ar
 a read before the kill, says nothing about it. Some read must also follow the healing, which can lose data too.
 
 Times are ticks of a counter, since only the order of events matters.
+
+Counts of successes cannot replace this rule, because they pass a store that first works after its only kill.
 """
 
 from __future__ import annotations

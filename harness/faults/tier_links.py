@@ -3,6 +3,9 @@
 A file does not say which tier calls which. So a drawn plan has only ``callers="one"`` or ``"all"``, and perhaps a tier
 that must be at either end. When it is due, it gets the link that has had the fewest such faults, among those that the
 tiers have used. The completed plan has the called tier as its victims and lists the callers, so it replays as it is.
+
+A list of links in the file would let a forgotten one go untested. The cost is that the seed alone does not determine
+the schedule.
 """
 
 from __future__ import annotations

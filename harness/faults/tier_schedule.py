@@ -9,6 +9,10 @@ The outages of ``telegraft.harness.faults.outage`` follow after ``duration_s``, 
 
 The gaps are short, because the schedule stops after each fault until the tiers are at work again.
 Disk faults, clock steps and slow links keep their own timelines, and go through the tiers in turn.
+
+Replies are dropped before the first kill, whose updates of unknown outcome could hide one that was applied twice. They
+stop at a different point on each connection. If they stopped at once, an application that connects for each request
+would never lose the reply to a commit.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 ``Params`` has what every run has. Each kind of run adds its own fields in a subclass, and describes what it tests in a
 ``Subject``. The rest of the harness reads that record, and never asks for the subclass.
+
+The fields stay flat, because a nested subject would need a translation in the constructor, in every copy and in the
+file.
 """
 
 from __future__ import annotations

@@ -10,6 +10,9 @@ The sockets of each node's process tree are polled. A bypass is one of:
 * a Unix socket whose peer is in another node.
 
 An unused listener is not a bypass.
+
+Unconnected Unix datagrams are not seen. If the kernel refuses ``pidfd_getfd``, neither are direct datagrams to an
+unconnected socket on a declared port.
 """
 
 from __future__ import annotations

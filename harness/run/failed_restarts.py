@@ -16,6 +16,9 @@ run no clock steps, after which a node may rightly refuse files from the future.
 
 ``telegraft.harness.crash_images.recovery.start_nodes`` asks for the same evidence against a node that starts but does
 not serve, and ``telegraft.harness.crash_images.recovery.rejoining`` against a member of a cluster that never rejoins.
+
+This is a violation because data that a node cannot open is as good as lost, and campaigns stop and shrink only on an
+invalid run.
 """
 
 from __future__ import annotations

@@ -9,6 +9,10 @@ params.json has the folder's format. The files on disk never change.
 
 Format 1 has some facts only inside sentences. Their wording can no longer change, so the patterns here never have to
 follow today's. No other module may recover a fact from a sentence of ours.
+
+A folder is upgraded only in memory, because it is evidence, and may be read-only.
+
+Plans and campaigns have no format number. Their keys show what needs converting.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Names the workloads and checks that saved plans and verdicts may have, but that the simulator no longer runs."""
+"""Names the workloads and checks that saved plans and verdicts may have, but that the simulator no longer runs.
+
+A saved failure of a retired check is unknown if the other checks pass. A replay learns of that failure from the
+campaign's verdict.json, so a plan that is copied out of that folder can be valid.
+"""
 
 from __future__ import annotations
 

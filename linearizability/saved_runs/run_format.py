@@ -1,4 +1,7 @@
-"""The format number of a Telegraft run's folder, which the harness writes and the checker reads too."""
+"""The format number of a Telegraft run's folder, which the harness writes and the checker reads too.
+
+It is in this package because the checker cannot import the harness.
+"""
 
 from __future__ import annotations
 

@@ -18,6 +18,8 @@ given to any request that had ended when it began.
 
 The lowest index constrains later requests least, so nothing is searched. A read that asks for ``consistency=stale`` has
 no floor, and raises none.
+
+This check would reject a cluster that is linearizable only in another order than that of its log.
 """
 
 from __future__ import annotations

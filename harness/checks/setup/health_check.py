@@ -1,4 +1,7 @@
-"""If the first keys have lost their values after the final reads, tests whether the health check deletes data."""
+"""If the first keys have lost their values after the final reads, tests whether the health check deletes data.
+
+The test comes last, because an earlier write would create files that count as those of the first start.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 A service with a fixed data path still has the keys of its last run, so the workload moves to others. If those have a
 value too, the service returns one for any key. These reads stay out of the history.
+
+Refusing such a service instead would hide every real violation until the user has moved the data.
 """
 
 from __future__ import annotations

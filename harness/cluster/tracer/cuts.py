@@ -6,6 +6,9 @@ a mapping or finish a write, so every tracer reads its files twice, and all firs
 each pair agrees, the images are *steady*: they are the state of the whole cluster at a moment between the two rounds.
 
 A single node leads its cuts without followers.
+
+An image of one member beside its running peers would take only that member back in time, which even a correct cluster
+need not survive.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 An action addresses one top-level node, its *member*. With only ``run``, it is a *call*, and other faults may hit it.
 With ``while_down``, the steps are ``run`` if there is one, a graceful stop, ``while_down`` and a start.
+
+Two calls of one action never overlap, and a call is ended soon after its member was killed.
 """
 
 from __future__ import annotations

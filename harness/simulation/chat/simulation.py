@@ -2,6 +2,8 @@
 
 A run sets up the cluster and its users, runs the clients under the plan's faults, heals everything, and checks that the
 cluster recovers. Checks observe it throughout, and the first violation ends it.
+
+The history is also checked for linearizability, up to the first call that its model lacks, such as closing an account.
 """
 
 from __future__ import annotations

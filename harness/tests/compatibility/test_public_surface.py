@@ -1,6 +1,8 @@
 """Public is what the user docs show: their Python names and JSON keys exist, and go only with a changelog entry.
 
 ``test_docs.py`` checks their commands, options and metrics.
+
+The names come from the pages themselves, because a recorded list would freeze internals that no user needs.
 """
 
 import ast

@@ -13,6 +13,9 @@ The offset uses up the range of ids: ids that are ahead reach its end that much 
 still.
 
 All times here count from the Snowflake epoch.
+
+The offset is committed once, because a second timestamp in every entry would slow each write. Join links expire by the
+timestamps themselves instead of by log time, so that downtime counts.
 """
 
 from __future__ import annotations

@@ -7,6 +7,8 @@ lacks.
 
 No other process can read the open database (``telegraft.impl.chat.store.database``), so snapshots, large queries
 and searches use additional connections.
+
+The node's option ``check_invariants`` does not reach a state machine that runs in a real process of its own.
 """
 
 from __future__ import annotations

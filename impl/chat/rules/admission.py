@@ -1,4 +1,7 @@
-"""Keeps track of who may join a chat: its guests, pending invitations and bans. ``spec/chat`` defines them."""
+"""Keeps track of who may join a chat: its guests, pending invitations and bans. ``spec/chat`` defines them.
+
+Banning a member appends ``remove`` and then ``ban``, so released clients need no new way for a membership to end.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 The owner of a chat is the author of its first message, unless the table ``roles`` names another user. A direct chat has
 no owner. ``telegraft.impl.chat.rules.dispatch`` describes how handlers are called.
+
+An owner may leave a chat and keep the role, so closing an account cannot find all the chats that it owns in bounded
+work. Queries therefore compute the next owner, and the next command on the chat stores it.
 """
 
 from __future__ import annotations

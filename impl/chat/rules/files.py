@@ -2,6 +2,10 @@
 
 A file's chunks precede its message in the log, so the acknowledgment of the message covers them. A file that was sent
 is deleted together with its message's text.
+
+One entry deletes a file's row, and each node removes the chunks afterward, so replicas hold different rows for a while.
+Overwriting the chunks is too much work for one entry, and deleting them in repeated commands would add half-deleted
+files to the specification.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ digest of the other fields, the *body*, detects a transaction id that is reused 
 
 Responses expire by log time. An expired response is invisible at once, but rows are deleted a few at a time, so that no
 batch has to delete those of a whole day.
+
+One entry advances log time by at most an hour, which limits the harm of a clock that is far ahead.
 """
 
 from __future__ import annotations

@@ -2,9 +2,14 @@
 
 ``state.step_limit`` is the entry's limit in *units*, each about the work of deleting a small row. It is 0 in entries of
 earlier releases. A handler with more to do replies ``DoneInPart``, and the caller repeats the command. Progress is kept
-only in the replicated tables, so any leader can apply the next step.
+only in the replicated tables, so any leader can apply the next step. No job table is needed, but every send must update
+an index of texts by author.
 
 The weights decide what an entry does, so changing one needs a new schema version.
+
+An interrupted job leaves a partial result. An account stays open, but has left some chats. A user's oldest texts, or a
+message's oldest edits, are erased. A chat is private and has lost some members, or all members and its newest messages.
+A user is banned without a ``ban`` message, and some of that user's invitations are still valid.
 """
 
 from __future__ import annotations

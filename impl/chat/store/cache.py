@@ -13,6 +13,9 @@ the cache on a rollback and when it installs a snapshot.
 
 Blobs are passed to SQLite as ``bytearray``. For ``bytes``, Python looks for an adapter each time, which takes half as
 long as inserting the row.
+
+A leader also writes its buffered rows right after it proposes an entry, because it would otherwise be idle until the
+commit.
 """
 
 from __future__ import annotations

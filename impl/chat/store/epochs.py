@@ -11,6 +11,8 @@ the epoch's first id, and names the epoch. That leader also draws new group bits
 
 An id from another branch of the history is thus outside every epoch, or has the wrong group bits if that branch was
 still running when the epoch began. Ids up to the first backup are common to all branches and stay valid positions.
+
+Two restores of one backup draw the same group bits once in 1,023 cases.
 """
 
 from __future__ import annotations

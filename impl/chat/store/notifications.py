@@ -3,6 +3,8 @@
 Each source of such messages is an index that is read from its newest row up to a limit, so the work for one chat does
 not depend on its history. The outer query provides ``:user``, the row ``mine`` with the columns ``chat_id``,
 ``read``, ``as_of``, ``level`` and ``other_user``, and the newest item of the timeline as the message ``newest``.
+
+No member has a counter, so a message costs the same in a chat of any size.
 """
 
 from __future__ import annotations

@@ -19,6 +19,8 @@ A peer whose release is too old, or that is from another bootstrap or restore
 (``telegraft.impl.node.membership.foreign_peers``), is rejected before anything about it is recorded.
 
 The application may record more about each peer of this cluster before it is accepted (``Application.record_peer``).
+
+A peer is ignored while a full disk prevents storing its pin.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ them together with the messages: an SQLite trigger on ``messages`` would cost ev
 
 The table ``follows`` holds the applied index up to which they are current. An earlier release does not update it, or
 does so with another ``RULES_OFFSET``, so ``rebuild_if_stale`` rebuilds them after an upgrade.
+
+Releases that derive different tables thus have the same state. The cost is that every node indexes every message.
 """
 
 from __future__ import annotations

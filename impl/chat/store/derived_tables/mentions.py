@@ -11,6 +11,9 @@ No username has a "#". The table is not part of the logical state: nodes may dif
 
 Rows are written together with their messages (``telegraft.impl.chat.store.derived_tables.derived``), because every chat
 list counts mentions.
+
+A summary's ``mentions`` counts only mentions by name, because a bot that answers its mentions should not answer
+``@all``.
 """
 
 from __future__ import annotations
