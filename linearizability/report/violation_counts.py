@@ -148,22 +148,63 @@ def _register(initial: str | None, operations: Sequence[Operation]) -> Violation
 
 
 def _set(operations: Sequence[Operation]) -> Violations:
-    """Find adds that are missing for good, and reads and lookups that miss an element that is found again later."""
+    """Find adds that are missing for good, and reads and lookups that miss an element that is found again later.
+
+    A read that shows a removed element is stale too. If it is an old snapshot, what it lacks need not be lost.
+    """
     reads = [op for op in operations if op.input[0] == "read" and _is_answered(op)]
     lookups = [op for op in operations if op.input[0] not in ("add", "remove", "read") and _is_answered(op)]
     last_lookup = {op.input[1]: op for op in lookups}
+    gone = _gone_since(operations)
+    outdated = [op for op in reads if any(gone[element] < op.call for element in gone.keys() & op.output)]
+    old = _old_snapshots(operations, outdated, gone)
+    last_read = [op for op in reads if op.index not in old][-1:]
     kept: dict[Hashable, float] = {}
     lost: dict[Hashable, float] = {}
     for element, (since, add) in _present_since(operations).items():
-        last = max(filter(None, (last_lookup.get(element), *reads[-1:])), key=by_call, default=None)
+        if element in gone:  # only a stale read can have shown it after its removal
+            continue
+        last = max(filter(None, (last_lookup.get(element), *last_read)), key=by_call, default=None)
         if last is None or last.call <= since or (element in last.output if last.input[0] == "read" else last.output):
             kept[element] = since
         else:
             lost[element] = since
             yield "lost-write", add
 
-    yield from (("stale-read", op) for op in _replies_that_miss(kept, reads, lookups))
+    stale = {op.index: op for op in (*_replies_that_miss(kept, reads, lookups), *outdated)}
+    yield from (("stale-read", op) for op in stale.values())
     yield from ((SAME_LOSS, op) for op in _replies_that_miss(lost, reads, lookups))
+
+
+def _gone_since(operations: Sequence[Operation]) -> dict[Hashable, float]:
+    """Map each element that was certainly removed after all its adds to the instant from which it is absent."""
+    added_until: dict[Hashable, float] = {}
+    for op in operations:
+        if op.input[0] == "add":
+            added_until[op.input[1]] = max(added_until.get(op.input[1], -inf), _acknowledged_at(op))
+
+    gone: dict[Hashable, float] = {}
+    for op in operations:
+        f, element = op.input
+        if f == "remove" and op.outcome is OK and op.call > added_until.get(element, inf):
+            gone[element] = min(gone.get(element, inf), _acknowledged_at(op))
+    return gone
+
+
+def _old_snapshots(
+    operations: Sequence[Operation], reads: Sequence[Operation], gone: dict[Hashable, float]
+) -> set[int]:
+    """Of ``reads`` that show removed elements, return the indices of those that show nothing added after a removal."""
+    added_from: dict[Hashable, float] = {}
+    for op in operations:
+        if op.input[0] == "add":
+            added_from[op.input[1]] = min(added_from.get(op.input[1], inf), op.call)
+
+    def is_old(read: Operation) -> bool:
+        taken_by = min(gone[element] for element in gone.keys() & read.output)
+        return all(added_from.get(element, inf) <= taken_by for element in read.output)
+
+    return {op.index for op in reads if is_old(op)}
 
 
 def _replies_that_miss(

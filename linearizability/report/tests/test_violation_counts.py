@@ -17,6 +17,7 @@ Call = tuple[str, Any, Any]
 
 OVERWRITTEN: list[Call] = [("write", 1, None), ("write", 2, None)]
 ADDED: list[Call] = [("add", n, None) for n in range(4)]
+MORE_ADDED: list[Call] = [("add", n, None) for n in range(4, 7)]
 ENQUEUED: list[Call] = [("enqueue", n, None) for n in range(3)]
 
 
@@ -46,6 +47,17 @@ def in_sequence(calls: list[Call]) -> list[Operation]:
         ("set", [("remove", 0, None), *ADDED, ("read", None, [1, 2, 3])], {"lost-write": 1}),
         ("eventual-set", [*ADDED, ("read", None, []), ("read", None, [0, 1])], {"lost-write": 2}),
         ("set", [*ADDED, ("read", None, [0, 1]), ("read", None, [0, 1, 2, 3])], {"stale-read": 1}),
+        ("set", [*ADDED, ("remove", 0, None), *MORE_ADDED, ("read", None, [0, 1, 2, 3])], {"stale-read": 1}),
+        (
+            "set",
+            [*ADDED, ("remove", 0, None), ("read", None, [0, 1, 2, 3]), ("read", None, [1, 2, 3])],
+            {"stale-read": 1},
+        ),
+        (  # no old snapshot, since it has a later add
+            "set",
+            [*ADDED, ("remove", 0, None), *MORE_ADDED, ("read", None, [0, 1, 2, 3, 6])],
+            {"stale-read": 1, "lost-write": 2},
+        ),
         (
             "unordered-queue",
             [*ENQUEUED, ("dequeue", None, 0), ("dequeue", None, 0), ("dequeue", None, None)],
