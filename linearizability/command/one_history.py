@@ -270,9 +270,8 @@ def _next_step(result: Result, arguments: Arguments) -> list[str]:
 
 
 def _ending(text: list[str], report: Path | None) -> list[str]:
-    """Return the lines that follow a summary: the path of the report, and after a long summary its result too."""
-    named = [f"report: {report}"] if report else []
-    return closing_lines("\n".join(text + named), text[0], text[1], report) or named
+    """Return the line that names the report. Without one, a long summary ends with its result instead."""
+    return [f"report: {report}"] if report else closing_lines("\n".join(text), text[0], text[1])
 
 
 def _find_model(arguments: Arguments) -> Model[Any]:

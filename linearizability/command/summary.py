@@ -281,6 +281,8 @@ def _format_operation(model: Model[Any], op: Operation, labels: Mapping[int, str
     call_s = op.call / NS_PER_S
     span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
     label = labels.get(op.index) or model.describe_operation(op)
+    if op.process is INITIAL:
+        return f"initial value: {label}"
     return f"{_noun(model)}{op.index}, process {op.process}, {span}: {label}"
 
 

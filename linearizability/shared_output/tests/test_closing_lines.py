@@ -38,8 +38,19 @@ def test_valid_check_accounts_for_the_failed_operations(tmp_path, capsys):
     assert reason.startswith("all 2 operations that did not fail (of 3) ")
 
 
+STEPS = [[["append", key, 1], ["r", (key + 1) % 6, [1]]] for key in range(6)]
+LONG_CYCLE = calls(*(("txn", each, each) for each in STEPS))
+
+
 def test_long_explanation_ends_with_the_verdict_and_its_reason(tmp_path, capsys):
-    steps = [[["append", key, 1], ["r", (key + 1) % 6, [1]]] for key in range(6)]
-    lines = printed(calls(*(("txn", each, each) for each in steps)), tmp_path, capsys, "list-append")
+    (tmp_path / "history").write_text("".join(json.dumps(record) + "\n" for record in LONG_CYCLE))
+    run(Arguments(tmp_path / "history", model="list-append", explain=True))
+    lines = capsys.readouterr().out.splitlines()
     assert len(lines) > 20
     assert lines[-2:] == lines[:2]
+
+
+def test_long_explanation_with_a_report_has_its_verdict_once(tmp_path, capsys):
+    lines = printed(LONG_CYCLE, tmp_path, capsys, "list-append")
+    assert len(lines) > 20
+    assert lines.count(lines[0]) == 1
