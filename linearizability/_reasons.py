@@ -24,6 +24,7 @@ class Parts(NamedTuple):
     blames_model: bool = False  # a likely mistake in the model has cost the verdict
     is_by_versions: bool = False  # the violation rests on the model's versions
     names_partition: bool = False  # it says which partition is invalid
+    names_value: bool = False  # it says which element of a set is wrong
     last_reader: int | None = None  # if its last sentence names the write that a reply saw, the index of that reply
     cause: str = ""  # for an unknown verdict, the text without its prefix
     progress: str = ""  # a ``Result.progress`` that begins with the cause

@@ -28,6 +28,9 @@ from typing import Any, Final, TypeAlias
 
 Process: TypeAlias = int | str
 
+INITIAL = "initial"
+"""The process of the operations that establish an initial value."""
+
 
 class Unknown(enum.Enum):
     """The type of the sentinel ``UNKNOWN``. An enum survives pickling, and type checkers understand it."""

@@ -31,6 +31,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.model import Model
 from linearizability.models import find
 from linearizability.shared_output.streams import displayed
+from linearizability.values import is_initial
 from linearizability.verdict import Result, Verdict, describe_check
 
 T = TypeVar("T")
@@ -297,7 +298,7 @@ def _draw_timeline(operations: Sequence[Operation], describe: Callable[[Operatio
     instants = sorted({at for op in shown for at in (op.call, op.ret) if at is not None})
     column = {at: position * TIMELINE_COLUMN_WIDTH for position, at in enumerate(instants)}
     end = len(instants) * TIMELINE_COLUMN_WIDTH
-    names = [f"operation {op.index}, process {op.process}" for op in shown]
+    names = ["initial value" if is_initial(op) else f"operation {op.index}, process {op.process}" for op in shown]
     width = max(map(len, names), default=0)
     lines = []
     for name, op in zip(names, shown, strict=True):

@@ -28,7 +28,8 @@ from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.model_wrappers import fast_check_of
 from linearizability.search.step_cache import UnhashableState
-from linearizability.values import elided_difference, literal, shorten
+from linearizability.subclass_overrides import built_in_name
+from linearizability.values import elided_difference, literal, reference, shorten, string_difference
 
 MAX_CORE_SIZE = 4
 """The most operations in an explanation; more are hard to read."""
@@ -226,7 +227,7 @@ def _last_return_of(known: Contradiction | None) -> Operation | None:
 
 
 def _name_operation(model: Model[Any], op: Operation) -> str:
-    return f"operation {op.index} of process {op.process}: {shorten(model.describe_operation(op))}"
+    return f"{reference(op, with_process=True)}: {shorten(model.describe_operation(op))}"
 
 
 def _unexplained_reply(model: Model[Any], op: Operation | None, where: str) -> str:
@@ -313,9 +314,12 @@ def format_state(model: Model[Any], state: Any) -> str:
 def hidden_difference(model: Model[Any], op: Operation, states: Iterable[Any]) -> list[str]:
     """Return a sentence about a difference in the elided middle of a reply and the most similar state, or none.
 
-    Only their descriptions are compared, so a reply that does not begin like any state gets no sentence.
+    Except for ``kv``, only descriptions are compared, so a reply that does not begin like any state gets no sentence.
     """
-    quotes = elided_difference(literal(op.output), map(model.describe_state, states))
+    if built_in_name(model) == "kv" and isinstance(op.output, str):  # it describes only the end of a string
+        quotes = string_difference(op.output, states)
+    else:
+        quotes = elided_difference(literal(op.output), map(model.describe_state, states))
     if quotes is None:
         return []
     return [f"At its first difference, the reply has ({quotes[0]}) instead of ({quotes[1]})"]

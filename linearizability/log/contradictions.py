@@ -41,6 +41,7 @@ from linearizability.log.diagnosis import (
 )
 from linearizability.log.operations import describe_message, is_refused, message_of
 from linearizability.log.solver import Absent, BoundsConflict, Misplaced, TooLong, Unplaced, Violation
+from linearizability.values import is_initial, reference
 
 ANOMALIES = {
     "stale-read": "a reply missed an append that was acknowledged before the request was sent",
@@ -171,9 +172,9 @@ def _explain_pair(claims: Claims, not_yet: BoundSource, already: BoundSource) ->
         anomaly = "time-travel"
         reason = f"{_name(late)} was called {gap}, which saw at least {q} entries, but saw at most {p - 1}"
 
-    shown_by = sorted({t.index for t in sources if t is not None})
+    shown_by = {t.index: reference(t) for t in sources if t is not None}
     if shown_by:
-        reason += f" (the position is known from {' and '.join(f'operation {n}' for n in shown_by)})"
+        reason += f" (the position is known from {' and '.join(shown_by[n] for n in sorted(shown_by))})"
     return _core(late, early, *sources), anomaly, reason, True
 
 
@@ -229,4 +230,4 @@ def _core(*operations: Operation | None) -> tuple[Operation, ...]:
 
 
 def _name(op: Operation) -> str:
-    return f"operation {op.index} ({op.input[0]})"
+    return reference(op) if is_initial(op) else f"{reference(op)} ({op.input[0]})"

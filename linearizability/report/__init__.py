@@ -42,7 +42,8 @@ def write_report(
     from linearizability.shared_output.html_document import write_atomically
 
     model = with_recorded_keys(model, (*history.operations, *history.failed))
-    write_atomically(Path(target), page.render(model, history, result, command, notes=notes))
+    target = Path(target)
+    write_atomically(target, page.render(model, history, result, command, notes=notes, folder=target.parent))
 
 
 def contradiction_text(model: Model[Any], history: History, result: Result) -> list[str]:

@@ -8,6 +8,7 @@ To load 100,000 operations quickly, the layout is columnar, times are delta-enco
     kind_colors       the color of each kind
     operations        columns, by call time: index, process, lane, call (delta), dur (-1: never ended), kind, outcome,
                       group (into groups; -1: none), request, response, and any that the caller adds
+    whole             the requests and responses that those columns abbreviate; see ``whole_values``
     faults, leaders   intervals; the end of a fault that never ended is null
     core              positions of the contradicting operations
     location          a phrase that, followed by an index, locates an operation in the history file
@@ -20,10 +21,12 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
+from linearizability.history import OK
 from linearizability.report import log_length_plot
 from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
+from linearizability.report.whole_values import Abbreviated, pack_whole
 from linearizability.shared_output.formatting import visible
 
 
@@ -40,9 +43,15 @@ def pack(
 
     names = ("index", "process", "lane", "call", "dur", "kind", "outcome", "group", "request", "response")
     rows: list[tuple[Any, ...]] = []
+    abbreviated = []
     last = view.origin
-    for op in view.operations:
+    for position, op in enumerate(view.operations):
         end = view.end_time(op)
+        request = view.request_text(op)
+        response = view.response_text(op)
+        is_response_cut = "…" in response and op.outcome is OK
+        if "…" in request or is_response_cut:
+            abbreviated.append(Abbreviated(position, op, "…" in request, is_response_cut))
         rows.append(
             (
                 op.index,
@@ -53,8 +62,8 @@ def pack(
                 kind_number[view.kind(op)],
                 outcome_number[view.outcome(op)],
                 view.group_of.get(op.index, -1),
-                view.request_text(op),
-                responses.setdefault(view.response_text(op), len(responses)),
+                request,
+                responses.setdefault(response, len(responses)),
             )
         )
         last = op.call
@@ -65,6 +74,7 @@ def pack(
         operations[name] = list(values)
 
     position_of = {op.index: position for position, op in enumerate(view.operations)}
+    marked = [position_of[index] for index in core if index in position_of]  # an initial value has no position
     return {
         "tick_ns": view.clock.tick_ns,
         "unit": view.clock.unit,
@@ -77,6 +87,7 @@ def pack(
         "lanes": list(view.lanes),
         "responses": list(responses),
         "operations": operations,
+        "whole": pack_whole(abbreviated, set(marked)),
         "faults": [
             {
                 "family": visible(fault.family),
@@ -93,7 +104,7 @@ def pack(
             asdict(leader) | {"node": visible(leader.node), "color": view.node_colors[leader.node]}
             for leader in view.leaders
         ],
-        "core": [position_of[index] for index in core],
+        "core": marked,
         "location": view.location_prefix,
         "logs": log_length_plot.encode_plots(logs, position_of, view.ticks),
     }

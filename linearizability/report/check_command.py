@@ -24,16 +24,25 @@ class CheckCommand(NamedTuple):
     advice: str  # what the reader must do for it to work, if anything
 
 
-def check_command(program: str, file: str, model: Model[Any]) -> CheckCommand:
-    """Return the command that explains ``file``. Options that ``program`` already has are not repeated."""
+def check_command(program: str, file: str, model: Model[Any], folder: Path | None = None) -> CheckCommand:
+    """Return the command that explains ``file`` when it runs in ``folder``, by default the current one.
+
+    Options that ``program`` already has are not repeated.
+    """
     name, options = _selection(model)
+    source, _, attribute = name.rpartition(":")
+    is_file = source.endswith(".py")
+    if is_file and folder is not None and not Path(source).is_absolute():
+        name = f"{Path(source).resolve().relative_to(folder.resolve(), walk_up=True)}:{attribute}"
     given = {word.partition("=")[0] for word in program.split()}
     words = [word for option in sorted(options.keys() - given) for word in (option, options[option])]
     line = f"{program} {shlex.join([*words, file, '--model', name or PLACEHOLDER, '--explain'])}"
 
     if not name:
         return CheckCommand(line, f"Replace {PLACEHOLDER} with a function without arguments that returns your model.")
-    if ":" in name:
+    if is_file:
+        return CheckCommand(line, "The command loads your model, so run it in the folder of this report.")
+    if source:
         return CheckCommand(line, "The command loads your model, so run it in the folder and environment of the check.")
     return CheckCommand(line, "")
 

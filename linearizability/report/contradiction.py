@@ -19,6 +19,7 @@ from typing import NamedTuple
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.strips import Strip, StripRow, strip_rows
 from linearizability.shared_output.formatting import NANOSECONDS, Clock, columns, escaped, shortened, visible, wrapped
+from linearizability.values import head, tail
 
 MAX_ROWS = 12
 """Longer contradictions are truncated. One that the checker could minimize has at most four rows."""
@@ -47,6 +48,12 @@ class Row:
     note: str = ""  # a detail such as its transaction
     has_call: bool = True  # if not, only its end was recorded, which orders nothing in real time
     is_essential: bool = False  # whether ``request`` has only what the contradiction rests on, and so is never cut
+    is_initial: bool = False  # it stands for the initial value, and so has no index, no times and no bar
+
+    @property
+    def title(self) -> str:
+        """The index and the caller, for one line of text."""
+        return self.name if self.is_initial else f"#{self.index} {shortened(visible(self.name), MAX_NAME_COLUMNS)}"
 
 
 def labeled(rows: Sequence[Row], labels: Mapping[int, str]) -> list[Row]:
@@ -70,7 +77,7 @@ def precedences(rows: Sequence[Row]) -> list[Precedence]:
     gaps: dict[tuple[int, int], int] = {}
     for i, earlier in enumerate(rows):
         for j, later in enumerate(rows):
-            if later.has_call and earlier.end is not None and earlier.end < later.call:
+            if later.has_call and not earlier.is_initial and earlier.end is not None and earlier.end < later.call:
                 gaps[i, j] = later.call - earlier.end
 
     def is_implied(i: int, j: int) -> bool:
@@ -81,6 +88,7 @@ def precedences(rows: Sequence[Row]) -> list[Precedence]:
 
 def window_of(rows: Sequence[Row]) -> tuple[int, int]:
     """Return the time range to draw: all operations, with padding."""
+    rows = [row for row in rows if not row.is_initial] or rows
     start = min(row.call for row in rows)
     end = max(max(row.call, row.end or 0, row.timeout_at or 0) for row in rows)
     padding = max(int((end - start) * PADDING_FRACTION), 1)
@@ -102,6 +110,7 @@ MAX_TEXT_CHARACTERS = 400
 MIN_BAR_PERCENT = 1.0
 """Minimum width of a bar on narrow screens, in percent of the axis."""
 
+BEFORE_ALL = "before the first call"
 OPEN_ENDED = "may take effect at any later time"
 
 
@@ -116,7 +125,7 @@ class Contradiction:
         self.decimals = clock.decimals_for(self.until - self.start)
         self.order = precedences(self.rows)
         self.overlap_note = ""
-        is_order_known = not self.omitted and all(row.has_call for row in rows)
+        is_order_known = not self.omitted and all(row.has_call and not row.is_initial for row in rows)
         if not self.order and len(rows) > 1 and is_order_known:
             self.overlap_note = "all concurrent"
 
@@ -147,14 +156,15 @@ class Contradiction:
                 if step.after == position
             ]
             until = f"; {OPEN_ENDED}" if row.end is None else self._until(row)
+            bar = self._narrow_bars([(row.call, row.end)], 'class="bar open"' if row.end is None else 'class="bar"')
+            times = bar + _paragraphs("time", self.instant(row.call) + until)
             items.append(
                 f'<li class="{row.outcome.value}">'
                 + _paragraphs("label", row.heading)
                 + _paragraphs("request", _abridged(row, row.request))
                 + _paragraphs("response", row.response and f"→ {row.response}", row.note)
                 + _paragraphs("gap", *gaps)
-                + self._narrow_bars([(row.call, row.end)], 'class="bar open"' if row.end is None else 'class="bar"')
-                + _paragraphs("time", self.instant(row.call) + until)
+                + (_paragraphs("time", BEFORE_ALL) if row.is_initial else times)
                 + "</li>"
             )
         if self.overlap_note:
@@ -180,7 +190,7 @@ class Contradiction:
 
         ``=`` fills an interval, ``>`` is an unknown end, and a single ``|`` is an operation shorter than a column.
         """
-        names = [f"#{row.index} {shortened(visible(row.name), MAX_NAME_COLUMNS)}" for row in self.rows]
+        names = [row.title for row in self.rows]
         margin = max(map(len, names)) + 2
 
         def column(at: int) -> int:
@@ -196,8 +206,11 @@ class Contradiction:
             bar = "|"
             if left != right:
                 bar += "=" * (right - left - 1) + (">" if row.end is None else "|")
-            bars.append(name.ljust(margin) + " " * left + bar)
-            details += [f"{name}, {self.instant(row.call)}{self._until(row)}"]
+            if row.is_initial:
+                details.append(f"{name}, {BEFORE_ALL}")
+            else:
+                bars.append(name.ljust(margin) + " " * left + bar)
+                details.append(f"{name}, {self.instant(row.call)}{self._until(row)}")
             texts = (row.request, row.response and f"→ {row.response}", row.note)
             details += [f"    {visible(_abridged(row, text))}" for text in texts if text]
 
@@ -223,7 +236,7 @@ def _abridged(row: Row, text: str) -> str:
     if row.is_essential or len(text) <= MAX_TEXT_CHARACTERS:
         return text
     half = MAX_TEXT_CHARACTERS // 2
-    return f"{text[:half]} … {text[-half:]}"
+    return f"{head(text, half)} … {tail(text, half)}"
 
 
 def _paragraphs(css_class: str, *texts: str) -> str:
@@ -341,7 +354,7 @@ class _Drawing:
         return [(row.heading, "label"), *zip(request, repeat("request")), *zip(response, repeat("response"))]
 
     def row(self, row: Row, middle: float, label: list[tuple[str, str]]) -> None:
-        tip = f"#{row.index} {row.name}: {row.request}" + (f" → {row.response}" if row.response else "")
+        tip = f"{row.title}: {row.request}" + (f" → {row.response}" if row.response else "")
         element_id = f"{self.id_prefix}core-{row.index}"
         self.parts.append(f'<g class="operation {row.outcome}" id="{element_id}"><title>{escaped(tip)}</title>')
         for number, (text, css_class) in enumerate(label):
@@ -350,6 +363,10 @@ class _Drawing:
         self.parts.append("</g>")
 
     def bar(self, row: Row, middle: float) -> None:
+        if row.is_initial:
+            self.text(PLOT_LEFT + 7, middle + 4, BEFORE_ALL, "time")
+            return
+
         x0 = self.x(row.call)
         y = middle - BAR_HEIGHT / 2
         self.text(x0 - 7, middle + 4, self.source.instant(row.call), "time", "end")

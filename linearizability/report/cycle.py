@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from linearizability.models.transactions.levels import CALL_PREFIX, SEQUENTIAL
+from linearizability.models.transactions.levels import CALL_PREFIX, SEQUENTIAL, transaction_name
 from linearizability.shared_output.formatting import escaped, plural, visible
 from linearizability.shared_output.html_document import note
 from linearizability.verdict import Case, Dependency
@@ -61,7 +61,8 @@ def cycle_lines(cycle: Sequence[Dependency], cases: Sequence[Case] = (), guarant
 def _lines(cycle: Sequence[Dependency], prefix: str) -> list[str]:
     lines: list[str] = []
     for edge in _shown(cycle):
-        lines += [f"{'|  ' if lines else '+->'} {prefix}{edge.source}", f"|    | {edge.kind}: {visible(edge.sentence)}"]
+        source = transaction_name(prefix, edge.source)
+        lines += [f"{'|  ' if lines else '+->'} {source}", f"|    | {edge.kind}: {visible(edge.sentence)}"]
         lines.append("|    v")
     return [*lines[:-1], "+----+"] if lines else []
 
@@ -72,7 +73,8 @@ def cycle_html(cycle: Sequence[Dependency], cases: Sequence[Case] = (), guarante
         return ""
     prefix = name_prefix(guarantee)
     first = cycle[0].source
-    legend = note(LEGEND if prefix == CALL_PREFIX else f"{LEGEND} {prefix}{first} is operation #{first}.")
+    meaning = "stands for the initial value" if first < 0 else f"is operation #{first}"
+    legend = note(LEGEND if prefix == CALL_PREFIX else f"{LEGEND} {transaction_name(prefix, first)} {meaning}.")
     if not cases:
         return _html(cycle, prefix) + legend
     drawn = [
@@ -89,6 +91,7 @@ def _html(cycle: Sequence[Dependency], prefix: str) -> str:
     edges = _shown(cycle)
     items = []
     for position, edge in enumerate(edges):
+        source = transaction_name(prefix, edge.source)
         is_first = position == 0
         is_last = position == len(edges) - 1
         # Rows grow with their sentences, so the vertical lines end at percentages of the height.
@@ -99,9 +102,9 @@ def _html(cycle: Sequence[Dependency], prefix: str) -> str:
             shapes += '<path d="M5 15 H20"/><path class="head" d="M18 10 l10 5 l-10 5 z"/>'
         foot = '<path d="M5 -1 H69"/>' if is_last else '<path class="head" d="M63 -10 l5 10 l5 -10 z"/>'
         items.append(
-            f'<li><svg role="img" aria-label="{prefix}{edge.source} precedes {prefix}{edge.target}">{shapes}'
+            f'<li><svg role="img" aria-label="{source} precedes {transaction_name(prefix, edge.target)}">{shapes}'
             f'<svg y="100%">{foot}</svg><rect x="28" y="1" width="80" height="28" rx="6"/>'
-            f'<text x="68" y="20">{prefix}{edge.source}</text></svg>'
+            f'<text x="68" y="20">{source}</text></svg>'
             f"<p><b>{escaped(edge.kind)}</b> {escaped(edge.sentence)}</p></li>"
         )
     return f'<ol class="cycle">{"".join(items)}</ol>' if cycle else ""

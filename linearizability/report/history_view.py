@@ -5,7 +5,7 @@ the page stays loadable. If the first timestamp is far from zero, as with Unix t
 
 Each client has one *lane*. A client takes a new process number after each unknown outcome; as in Jepsen, process p
 belongs to client p modulo the number of clients. If that number is neither given nor inferable (``infer_clients``),
-every process has a lane. Operations that represent an initial value have the last lane.
+every process has a lane. The operations that stand for an initial value are in no file, and so in no chart.
 """
 
 from __future__ import annotations
@@ -13,18 +13,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
-from itertools import islice
+from itertools import filterfalse, islice
 from json.encoder import encode_basestring
 from pathlib import Path
 from typing import Any
 
 from linearizability.history import UNKNOWN, History, Operation, Outcome, Process
-from linearizability.model import INITIAL
 from linearizability.report.fault_intervals import Fault, FaultPairing, Leadership, leaderships
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.shared_output import palette
 from linearizability.shared_output.formatting import NANOSECONDS, NS_PER_S, clock_of, columns, shortened, visible
-from linearizability.values import ByContent, sorted_for_display
+from linearizability.values import ByContent, is_initial, sorted_for_display
 
 VALUE_COLUMNS = 120
 """Values are truncated to this many columns, so that a page of 100,000 operations stays loadable."""
@@ -83,7 +82,8 @@ class HistoryView:
         self.groups = groups
         self.group_of = group_of or {}
         self.clock = clock_of(history)
-        self.operations = sorted([*history.operations, *history.failed], key=lambda op: (op.call, op.index))
+        recorded = filterfalse(is_initial, (*history.operations, *history.failed))
+        self.operations = sorted(recorded, key=lambda op: (op.call, op.index))
         instants = [record.time for record in (*history.faults, *history.observations)]
         instants += [at for op in self.operations for at in (op.call, self.end_time(op)) if at is not None]
         self.start = min(instants, default=0)
@@ -147,8 +147,7 @@ class HistoryView:
 
     def _lanes(self, clients: int | None) -> tuple[tuple[str, ...], dict[Process, int]]:
         """Return the names of the timeline's rows (one per client or process), and the row of each process."""
-        all_processes: list[Process] = list(dict.fromkeys(op.process for op in self.operations))
-        processes = [process for process in all_processes if process != INITIAL]
+        processes: list[Process] = list(dict.fromkeys(op.process for op in self.operations))
         numbers = [process for process in processes if isinstance(process, int)]
         if clients is None and len(numbers) == len(processes):
             clients = self._inferred_clients(numbers)
@@ -160,10 +159,6 @@ class HistoryView:
             ordered: list[Process] = [*sorted(numbers), *sorted(name for name in processes if isinstance(name, str))]
             names = tuple(visible(f"process {process}") for process in ordered)
             lane_of = {process: lane for lane, process in enumerate(ordered)}
-
-        if len(processes) < len(all_processes):
-            lane_of[INITIAL] = len(names)
-            names += (INITIAL,)
         return names, lane_of
 
     def _inferred_clients(self, numbers: list[int]) -> int | None:

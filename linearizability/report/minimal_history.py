@@ -313,7 +313,7 @@ def to_json_lines(operations: Sequence[Operation]) -> tuple[str, bool]:
         record |= _other_fields(op)
         if op.is_final:
             record["final?"] = True
-        if not keeps_indices and kind == "invoke":
+        if not keeps_indices and kind == "invoke" and op.process is not INITIAL:
             record["was"] = op.index
         lines.append(_json_line(record))
     return "".join(lines), not keeps_indices

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from linearizability.explanation.explanation import format_state
@@ -17,7 +18,7 @@ from linearizability.model import Model
 from linearizability.model_wrappers import CopyingModel
 from linearizability.report import log_length_plot, sections
 from linearizability.report.chart_data import pack
-from linearizability.report.check_command import check_command
+from linearizability.report.check_command import CheckCommand, check_command
 from linearizability.report.contradiction import MAX_ROWS, Row, labeled
 from linearizability.report.headline import (
     distinct_examples,
@@ -36,7 +37,7 @@ from linearizability.search.state_table import distinct
 from linearizability.shared_output import html_document
 from linearizability.shared_output.formatting import count, escaped, plural
 from linearizability.shared_output.html_document import Column, Html, note, section, table
-from linearizability.values import describe_request, shorten
+from linearizability.values import describe_request, is_initial, shorten
 from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines, reason_of
 
 MAX_PARTITION_ROWS = 40
@@ -54,15 +55,23 @@ MAX_STATES = 3
 MAX_REPLAYED_STATES = 1_000
 """Once more states than this are possible, the later rows show none."""
 
+INITIAL_VALUE = "initial value"
+
 REPRODUCTION_FILE = "contradiction.jsonl"
 
 NO_REPRODUCTION = note("No short history was found that shows this violation. To reproduce it, check the full history.")
 
 
 def render(
-    model: Model[Any], history: History, result: Result, command: str = "telegraft check", *, notes: Sequence[str] = ()
+    model: Model[Any],
+    history: History,
+    result: Result,
+    command: str = "telegraft check",
+    *,
+    notes: Sequence[str] = (),
+    folder: Path | None = None,
 ) -> str:
-    """Return the report as an HTML document. The arguments are those of ``write_report``."""
+    """Return the report as an HTML document. ``folder`` will hold it; the rest is as in ``write_report``."""
     parts = model.partition(validated(history.operations)) if len(result.partitions) > 1 else None
     view = _view(model, history, parts)
     logs = _logs(model, history, result)
@@ -71,11 +80,11 @@ def render(
     violations = count_by_class(model, history.operations, result, parts=parts) if is_invalid else {}
     main = [
         banner(view, result, violations, notes, _where(model, result)),
-        contradiction(model, view, result, command),
+        contradiction(model, view, result, check_command(command, REPRODUCTION_FILE, model, folder)),
         suspect(model, result),
         examples(model, view, result, violations, parts),
         section("timeline", "Timeline", sections.timeline(view, logs, has_core, has_suspect=bool(result.suspect))),
-        partitions(model, result),
+        partitions(model, result, parts),
         section("operations", "Operations", sections.operations_table(view)),
         section("faults", "Faults", sections.faults_table(view)) if view.faults else "",
         section("reading", "Legend", sections.legend(view, logs, has_core)),
@@ -144,15 +153,20 @@ def operation_rows(
 def _row(op: Operation, request: str, origin: int) -> Row:
     return Row(
         index=op.index,
-        name=f"process {op.process}",
-        heading=f"#{op.index} · process {op.process}",
+        name=INITIAL_VALUE if is_initial(op) else f"process {op.process}",
+        heading=_heading(op),
         request=request,
         response="",
         call=op.call - origin,
         end=None if op.ret is None else op.ret - origin,
         outcome=DISPLAY_OUTCOMES[op.outcome],
         has_call=op.known_order is Order.REAL_TIME,
+        is_initial=is_initial(op),
     )
+
+
+def _heading(op: Operation) -> str:
+    return INITIAL_VALUE if is_initial(op) else f"#{op.index} · process {op.process}"
 
 
 def headline(result: Result, anomaly: str, where: str = "") -> str:
@@ -176,7 +190,7 @@ def banner(
     history = view.history
     facts = [("operations", count(len(view.operations)))]
     for outcome in (Outcome.OK, Outcome.UNKNOWN, Outcome.PENDING):
-        number = sum(op.outcome is outcome for op in history.operations)
+        number = sum(op.outcome is outcome for op in view.operations)
         if number or outcome is not Outcome.PENDING:
             facts.append((outcome.value, count(number)))
     facts += [("fail", count(len(history.failed))), ("clients", count(len(view.lanes)))]
@@ -203,7 +217,7 @@ def banner(
     return sections.banner(str(result.verdict), heading, [*sentences, *notes], facts, "", result.warnings)
 
 
-def contradiction(model: Model[Any], view: HistoryView, result: Result, command: str) -> str:
+def contradiction(model: Model[Any], view: HistoryView, result: Result, command: CheckCommand) -> str:
     """Return the sections that show the contradicting operations and how to reproduce them; "" if there are none."""
     if not result.core:
         return ""
@@ -242,7 +256,7 @@ def examples(
     return sections.examples(view, drawn, heading, result.guarantee)
 
 
-def _reproduction(model: Model[Any], minimal: Reproduction, result: Result, command: str) -> str:
+def _reproduction(model: Model[Any], minimal: Reproduction, result: Result, command: CheckCommand) -> str:
     size = plural(minimal.operations, "operation")
     text = f"A history of {size} with this contradiction."
     if minimal.anomaly is result.anomaly is None and not minimal.is_same:
@@ -258,7 +272,7 @@ def _reproduction(model: Model[Any], minimal: Reproduction, result: Result, comm
         text += f" Alone it is reported {anomaly}, because it lacks operations that these depend on."
     if minimal.is_renumbered:
         text += " Records are renumbered; “was” is the original index."
-    run, advice = check_command(command, REPRODUCTION_FILE, model)
+    run, advice = command
     if advice:
         text += f" {advice}"
     return section(
@@ -270,26 +284,27 @@ def _reproduction(model: Model[Any], minimal: Reproduction, result: Result, comm
     )
 
 
-def partitions(model: Model[Any], result: Result) -> str:
+def partitions(model: Model[Any], result: Result, parts: Parts | None) -> str:
     """Return the section with the verdict of each partition; empty if there is only one."""
-    if len(result.partitions) < 2:
+    if parts is None:
         return ""
     worst = {Verdict.INVALID: 0, Verdict.UNKNOWN: 1, Verdict.VALID: 2}
     ordered = sorted(result.partitions, key=lambda part: (worst[part.verdict], -part.operations))
     columns = [Column("partition", "words"), Column("verdict"), Column("operations", "n")]
     columns += [Column("returns linearized", "n"), Column("decided by"), Column("configurations", "n")]
-    rows = [_partition_row(model, part) for part in ordered[:MAX_PARTITION_ROWS]]
+    rows = [_partition_row(model, part, parts.get(part.label, ())) for part in ordered[:MAX_PARTITION_ROWS]]
     more = len(ordered) - MAX_PARTITION_ROWS
     return section("partitions", "Partitions", table(columns, rows) + (note(f"and {more:,} more") if more > 0 else ""))
 
 
-def _partition_row(model: Model[Any], part: PartitionResult) -> list[str]:
+def _partition_row(model: Model[Any], part: PartitionResult, operations: Sequence[Operation]) -> list[str]:
+    initial = sum(map(is_initial, operations))
     was_checked = part.verdict is not Verdict.UNKNOWN or part.configurations > 0
     return [
         _partition_name(model, part.label),
         Html(f'<span class="verdict {part.verdict}">{part.verdict}</span>'),
-        count(part.operations),
-        f"{count(part.explained)} of {count(part.events)}" if part.events else "–",
+        count(part.operations - initial),
+        f"{count(max(part.explained - initial, 0))} of {count(part.events - initial)}" if part.events else "–",
         part.method if was_checked else "not decided",
         count(part.configurations) if part.configurations else "–",
     ]
@@ -311,7 +326,7 @@ def valid_prefix(model: Model[Any], result: Result) -> str:
         )
     return (
         f"<details><summary>Step by step: a valid order up to #{offending.index} "
-        f"({plural(len(order), 'operation')})</summary>{html}</details>"
+        f"({plural(sum(not is_initial(op) for op in order), 'operation')})</summary>{html}</details>"
     )
 
 
@@ -331,7 +346,7 @@ def _steps(model: Model[Any], order: Sequence[Operation], last: Operation, remar
     """Return the tables of an order with its states, followed by ``last`` with ``remark``; "" if it has no states."""
 
     def row(op: Operation, state: str) -> list[str]:
-        return [f"#{op.index} · process {op.process}", display_text(model.describe_operation(op)), state]
+        return [_heading(op), display_text(model.describe_operation(op)), state]
 
     copying = CopyingModel(model)
     try:

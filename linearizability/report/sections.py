@@ -21,19 +21,19 @@ from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.strips import Strip
 from linearizability.shared_output import html_document
-from linearizability.shared_output.formatting import count, escaped, plural
+from linearizability.shared_output.formatting import count, escaped, plural, prose
 from linearizability.shared_output.html_document import Column, Html, asset, block, note, section, sentence, table
 from linearizability.verdict import AnomalyExample, Case, Dependency
 
 SHARED_SCRIPTS = ("copy.js", "tables.js")
-CHART_SCRIPTS = ("model.js", "draw.js", "lanes.js", "plots.js", "log_length.js", "report.js")
+CHART_SCRIPTS = ("model.js", "whole_values.js", "draw.js", "lanes.js", "plots.js", "log_length.js", "report.js")
 """The script's parts, in dependency order."""
 
 QUANTILE_LINES = (("p50", 2.2, "none"), ("p95", 1.8, "7 3"), ("p99", 1.5, "2 3"), ("max", 0.9, "none"))
 """Name, width and dash pattern of each quantile line; must match assets/plots.js."""
 
 MAX_OPTIONS = 400
-"""The maximum number of options in a filter. The search finds the others."""
+"""The maximum number of options in a filter. The script adds those of the contradiction and of a pinned operation."""
 
 NO_SCRIPT = f"<noscript>{note('These charts need JavaScript. The rest of this page works without it.')}</noscript>"
 
@@ -107,7 +107,7 @@ def banner(
     return (
         f'<section class="banner {verdict}" id="verdict"><h1>'
         f'<svg class="sign" viewBox="0 0 30 30" aria-hidden="true">{_VERDICT_ICONS[verdict]}</svg>'
-        f"<span>{escaped(headline)}</span></h1>"
+        f"<span>{prose(headline)}</span></h1>"
         + _first_few([statement(text) for text in statements], MAX_STATEMENTS, "statement")
         + _first_few([_warning(text) for text in warnings], MAX_WARNINGS, "warning")
         + '<dl class="facts">'
@@ -117,7 +117,7 @@ def banner(
 
 
 def _warning(text: str) -> str:
-    return f'<p class="warning">Warning: {escaped(sentence(text))}</p>'
+    return f'<p class="warning">Warning: {prose(sentence(text))}</p>'
 
 
 def _first_few(paragraphs: Sequence[str], limit: int, noun: str) -> str:
@@ -142,8 +142,8 @@ def statement(text: str) -> str:
     """Return the HTML of one paragraph of the verdict banner, with all but its first line collapsed."""
     first, _, rest = text.strip().partition("\n")
     if not rest:
-        return f'<p class="more">{escaped(sentence(first))}</p>'
-    return f'<details class="more"><summary>{escaped(first)}</summary><pre>{block(rest)}</pre></details>'
+        return f'<p class="more">{prose(sentence(first))}</p>'
+    return f'<details class="more"><summary>{prose(first)}</summary><pre>{block(rest)}</pre></details>'
 
 
 def contradiction(
@@ -164,7 +164,7 @@ def contradiction(
     plain = "\n".join(
         [*cycle_lines(cycle, cases, guarantee), "", *drawing.text_lines()] if cycle else drawing.text_lines()
     )
-    reason = f'<p class="reason">{escaped(sentence(details))}</p>' if details and not cycle else ""
+    reason = f'<p class="reason">{prose(sentence(details))}</p>' if details and not cycle else ""
     return section(
         "contradiction",
         "Contradiction",
@@ -184,7 +184,7 @@ def examples(
         if example.cycle:
             html += cycle_html(example.cycle, example.cases, guarantee)
         else:
-            html += f'<p class="reason">{escaped(sentence(example.sentence))}</p>'
+            html += f'<p class="reason">{prose(sentence(example.sentence))}</p>'
         if rows:
             drawing = Contradiction(rows, view.clock)
             bands = _strips(view, drawing.start, drawing.until)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import html
 import json
+import re
 import unicodedata
 from dataclasses import dataclass
 from functools import lru_cache
@@ -17,12 +18,16 @@ from math import floor, log10
 from typing import Any
 
 from linearizability.history import History
+from linearizability.values import head
 
 HIDDEN_CATEGORIES = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 """Unicode categories that are shown as escapes: controls, direction marks, surrogates, unassigned, line ends."""
 
 JOINER = "\u200d"
 """Zero-width joiner: a format character that emoji are built with; it reorders nothing."""
+
+QUOTED_OR_CODE = r"""(?<!\w)'(?:\\.|[^'\\])*+'|"(?:\\.|[^"\\])*+"|“[^“”]*”|(?<![\w`])`(?P<code>[^`]+)`(?![\w`])"""
+QUOTE_ENTITIES = str.maketrans({'"': "&quot;", "'": "&#x27;"})
 
 
 def visible(text: str) -> str:
@@ -40,6 +45,15 @@ def visible(text: str) -> str:
 def escaped(text: str) -> str:
     """Escape text for HTML or SVG content and for quoted attributes."""
     return html.escape(visible(text), quote=True)
+
+
+def prose(text: str) -> str:
+    """Escape sentences for HTML, and format `code`. A quoted value is a user's text, and keeps its backticks."""
+    return re.sub(QUOTED_OR_CODE, _formatted, html.escape(visible(text), quote=False)).translate(QUOTE_ENTITIES)
+
+
+def _formatted(match: re.Match[str]) -> str:
+    return f"<code>{match['code']}</code>" if match["code"] else match[0]
 
 
 def script_json(value: Any) -> str:
@@ -74,10 +88,10 @@ def prefix(text: str, limit: int) -> str:
 
 
 def shortened(text: str, limit: int) -> str:
-    """Truncate ``text`` to ``limit`` columns, with an ellipsis."""
+    """Truncate ``text`` to ``limit`` columns, with an ellipsis. A number is not cut in two."""
     if 2 * len(text) <= limit or columns(text) <= limit:  # no character takes more than two
         return text
-    return prefix(text, limit - 1).rstrip() + "…"
+    return head(text, len(prefix(text, limit - 1))).rstrip() + "…"
 
 
 def wrapped(text: str, limit: int, lines: int) -> list[str]:

@@ -15,7 +15,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from linearizability.shared_output.formatting import escaped, script_json
+from linearizability.shared_output.formatting import escaped, prose, script_json
 
 _PACKAGE = __name__.rpartition(".")[0]
 
@@ -80,7 +80,7 @@ def section(element_id: str, heading: str, html: str) -> str:
 
 
 def note(text: str) -> str:
-    return f'<p class="note">{escaped(text)}</p>'
+    return f'<p class="note">{prose(text)}</p>'
 
 
 def block(text: str) -> str:

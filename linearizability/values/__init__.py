@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass
 from decimal import Decimal
@@ -22,7 +23,7 @@ from functools import partial
 from numbers import Integral, Rational
 from typing import Any, TypeVar
 
-from linearizability.history import UNKNOWN, Operation, Unknown
+from linearizability.history import INITIAL, UNKNOWN, Operation, Unknown
 from linearizability.values.named_tuples import same_classes
 from linearizability.values.packed_sets import PackedSet
 
@@ -40,6 +41,9 @@ VISIBLE_CHARACTERS = VALUE_END_CHARACTERS // 2
 
 CONTEXT_CHARACTERS = 20
 
+MAX_NUMBER_DIGITS = 24
+"""A longer sequence of digits may be cut like any text."""
+
 MAX_VALUE_CHARACTERS = 1_000
 """A longer value is shortened wherever it is shown, so much that the description of its operation is short."""
 
@@ -52,6 +56,19 @@ def shorten(text: str) -> str:
     return elide(line, DESCRIPTION_END_CHARACTERS)
 
 
+def head(text: str, length: int) -> str:
+    """Return the first ``length`` characters, without the digits of a number that goes on."""
+    first = text[:length]
+    if not text[length : length + 1].isdigit():
+        return first
+    return re.sub(rf"(?<=\D)\d{{1,{MAX_NUMBER_DIGITS}}}\Z", "", first)
+
+
+def tail(text: str, length: int) -> str:
+    """Return the last ``length`` characters, without the digits of a number that began earlier."""
+    return head(text[: -length - 2 : -1], length)[::-1]
+
+
 class Elided(str):
     """A text without its middle. ``whole`` is the original."""
 
@@ -62,8 +79,8 @@ def elide(text: str, kept: int) -> Elided:
     """Keep this many characters at each end of a text. Its length and a checksum tell it from similar ones."""
     from zlib import crc32
 
-    first = text[:kept]
-    last = text[-kept:]
+    first = head(text, kept)
+    last = tail(text, kept)
     if ", " in first[kept // 2 :] and ", " in last[: kept // 2]:  # a list: cut between elements, never in a number
         first = first[: first.rindex(", ") + 1]
         last = last[last.index(", ") + 2 :]
@@ -88,6 +105,14 @@ def elided_difference(text: str, others: Iterable[str]) -> tuple[str, str] | Non
     return _around(text, same), _around(other, same)
 
 
+def string_difference(text: str, others: Iterable[str]) -> tuple[str, str] | None:
+    """Quote where a long string first differs from the most similar other one, unless that is near both ends."""
+    same, other = max(((_common_length(text, each), each) for each in others), default=(0, ""))
+    if max(len(text), len(other)) - same <= VALUE_END_CHARACTERS or same == min(len(text), len(other)):
+        return None
+    return _around(text, same), _around(other, same)
+
+
 def _common_length(one: str, other: str) -> int:
     differences = (place for place, (a, b) in enumerate(zip(one, other, strict=False)) if a != b)
     return next(differences, min(len(one), len(other)))
@@ -95,8 +120,8 @@ def _common_length(one: str, other: str) -> int:
 
 def _around(text: str, place: int) -> str:
     """Return the text near ``place`` on one line. A list is cut between its elements."""
-    before = text[place - CONTEXT_CHARACTERS : place]
-    after = text[place : place + CONTEXT_CHARACTERS]
+    before = tail(text[:place], CONTEXT_CHARACTERS)
+    after = head(text[place:], CONTEXT_CHARACTERS)
     if ", " in before:
         before = before.partition(", ")[2]
     if ", " in after:
@@ -126,9 +151,21 @@ def describe_request(op: Operation) -> str:
     return f if value is None else f"{f} {literal(value)}"
 
 
+def is_initial(op: Operation) -> bool:
+    """Return whether an operation stands for the initial value, and so is in no file."""
+    return op.process is INITIAL
+
+
+def reference(op: Operation, *, with_process: bool = False) -> str:
+    """Return "operation N" or "operation N of process P", for use in a sentence; or "the initial value"."""
+    if is_initial(op):
+        return "the initial value"
+    return f"operation {op.index}" + (f" of process {op.process}" if with_process else "")
+
+
 def name_operation(op: Operation, describe: Callable[[Operation], str]) -> str:
     """Return "operation N of process P (description)", for use in a sentence."""
-    return f"operation {op.index} of process {op.process} ({shorten(describe(op))})"
+    return f"{reference(op, with_process=True)} ({shorten(describe(op))})"
 
 
 MISMATCH = "mismatch"

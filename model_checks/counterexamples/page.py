@@ -11,7 +11,7 @@ from string import Template
 from typing import Any
 
 from linearizability.shared_output import html_document
-from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.formatting import escaped, prose
 from linearizability.shared_output.html_document import block, document, sentence
 from linearizability.verdict import Verdict
 from telegraft.model_checks.counterexamples import sequence_diagram
@@ -82,11 +82,11 @@ def path_file_section(path_file: str) -> str:
 def banner(trace: Trace) -> str:
     """Return the HTML banner at the top of a trace page, which says which properties, if any, the trace violates."""
     first, *others = opening(trace)
-    more = "".join(f"<p>{escaped(sentence(line))}</p>" for line in others)
+    more = "".join(f"<p>{prose(sentence(line))}</p>" for line in others)
     verdict = Verdict.INVALID if trace.violated else Verdict.VALID
     if trace.conclusion is not None:
         verdict = trace.conclusion.verdict
-    return f'<div class="banner {_BANNER_CLASSES[verdict]}"><h1>{escaped(first)}</h1>{more}</div>'
+    return f'<div class="banner {_BANNER_CLASSES[verdict]}"><h1>{prose(first)}</h1>{more}</div>'
 
 
 def opening_step(trace: Trace) -> int:

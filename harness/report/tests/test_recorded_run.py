@@ -168,7 +168,7 @@ def test_a_missing_history_is_named(tmp_path: Path) -> None:
 def test_a_key_to_which_a_users_run_gave_another_type_is_ignored_with_a_warning(tmp_path: Path) -> None:
     folder = History().write(tmp_path, progress=0.8, rate={"reached_per_s": "many", "harness_limit": "it was busy"})
     page = write_report(folder).read_text()
-    assert "`progress` in verdict.json has a value of another type, which is ignored" in page
+    assert "<code>progress</code> in verdict.json has a value of another type, which is ignored" in page
     assert "It was busy." in page
 
 

@@ -44,7 +44,7 @@ from linearizability.models.operation_parsing import (
 from linearizability.models.register import CasRegister, is_mismatch, parse_cas, register_access, require_cas_reply
 from linearizability.models.register.access import Access
 from linearizability.subclass_overrides import built_in, overrides_rules
-from linearizability.values import NIL_STRING, as_key, literal
+from linearizability.values import NIL_STRING, as_key, literal, tail
 lazy from linearizability.models.guided_check import GuidedCheck
 lazy from linearizability.models.register.appends_guide import guides
 
@@ -175,7 +175,7 @@ def _parse_kv(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
 
 
 def _format_string(value: str) -> str:
-    return literal(value) if len(value) <= MAX_VALUE_CHARACTERS else "..." + literal(value[-MAX_VALUE_CHARACTERS:])
+    return literal(value) if len(value) <= MAX_VALUE_CHARACTERS else "..." + literal(tail(value, MAX_VALUE_CHARACTERS))
 
 
 SINGLE_KEY = KeyValue()

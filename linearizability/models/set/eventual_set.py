@@ -38,7 +38,7 @@ from linearizability.models.final_reads import (
 from linearizability.models.set import BROADCAST, Elements, Set, normalize
 from linearizability.models.set.grow_only_fast_path import Repeated
 from linearizability.vacuity import require
-from linearizability.values import literal, shorten, sorted_for_display
+from linearizability.values import literal, reference, shorten, sorted_for_display
 from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of
 
 ADDS = ("add", BROADCAST)
@@ -238,9 +238,10 @@ def _sentence(violation: _Violation) -> str:
         return f"{read} read {element} twice"
     if other is None:
         return f"{read} read {element}, which was never added"
-    name = f"operation {other.index} of process {other.process}"
+    name = reference(other, with_process=True)
     if violation.anomaly == UNEXPECTED:
         return f"{read} read {element}, but its add ({name}) {'failed' if other.outcome is FAIL else 'began later'}"
     verb = "added" if other.input[0] == "add" else "read"
     kind = "later" if violation.anomaly == STALE else "final"
+    verb = "has" if other.process is INITIAL else verb
     return f"{name} {verb} {element}, but a {kind} read ({read}) lacks it"

@@ -16,9 +16,11 @@ a final level.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
+from dataclasses import replace
 from itertools import accumulate
 from typing import NamedTuple
 
+from linearizability._reasons import marked
 from linearizability.fast_check import FastResult
 from linearizability.history import Operation, Outcome, by_call
 from linearizability.limits import ticking
@@ -32,7 +34,8 @@ from linearizability.models.intervals import (
     run_check,
     sort_by_instant,
 )
-from linearizability.values import literal, sorted_for_display
+from linearizability.models.set.wrong_elements import lacks, missed_add, shows
+from linearizability.values import literal, shorten, sorted_for_display
 
 METHOD = "grow-only-set"
 
@@ -62,7 +65,14 @@ Level = tuple[list[Operation], list[Operation]]
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict, or None if an element is removed, looked up, or added twice."""
-    return run_check(METHOD, operations, lambda some: decide(some, tick), is_read)
+    return run_check(METHOD, operations, lambda some: _with_mark(decide(some, tick)), is_read)
+
+
+def _with_mark(decision: list[Operation] | Refutation | None) -> list[Operation] | Refutation | None:
+    """Note that the reason of a refutation names its element."""
+    if isinstance(decision, Refutation):
+        return replace(decision, reason=marked(decision.reason, names_value=True))
+    return decision
 
 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refutation | None:
@@ -90,8 +100,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
         if op.output != content:
             if not content <= op.output:
                 assert last_read is not None
-                reason = "two reads each contain an element that the other lacks, but nothing was removed"
-                return Refutation(_incomparable_reads(adds, last_read, op), reason)
+                return _incomparable_reads(adds, last_read, op)
             gained = op.output - content
             if phantoms := gained.difference(adds):
                 phantom = sorted_for_display(phantoms)[0]
@@ -108,10 +117,19 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
     return _schedule(levels, uninformative)
 
 
-def _incomparable_reads(adds: dict[Hashable, Operation], one: Operation, other: Operation) -> list[Operation]:
-    """Return two reads that each saw an element that the other lacks, and the additions of those two elements."""
-    elements = [min(one.output - other.output, key=repr), min(other.output - one.output, key=repr)]
-    return [one, other, *(adds[element] for element in elements if element in adds)]
+def _incomparable_reads(adds: dict[Hashable, Operation], one: Operation, other: Operation) -> Refutation:
+    """Refute two reads that each saw an element that the other lacks, with the additions of those two elements."""
+    elements = [_only_in(one, other), _only_in(other, one)]
+    reason = (
+        f"{lacks(other, elements[0])}, which read #{one.index} shows, and {lacks(one, elements[1])}, "
+        f"which read #{other.index} shows, but nothing was removed"
+    )
+    return Refutation([one, other, *(adds[element] for element in elements if element in adds)], reason)
+
+
+def _only_in(read: Operation, other: Operation) -> Hashable:
+    element: Hashable = min(read.output - other.output, key=repr)
+    return element
 
 
 def _schedule(levels: list[Level], uninformative: list[Operation]) -> list[Operation] | Refutation:
@@ -129,10 +147,12 @@ def _schedule(levels: list[Level], uninformative: list[Operation]) -> list[Opera
     for place in reversed(range(len(upper))):
         tightest = min(tightest, upper[place], key=lambda bound: bound.instant)
         if lower[place].instant > tightest.instant:
-            suspects = [bound.operation for bound in (lower[place], tightest) if bound.operation is not None]
-            return Refutation(
-                _with_witnesses(levels, suspects), "the reads contradict the real-time order of these operations"
-            )
+            late = lower[place].operation
+            early = tightest.operation
+            assert late is not None  # a bound without an operation is infinite
+            assert early is not None
+            witnesses = [reads[0] for op in (late, early) for added, reads in levels if reads and op in added]
+            return Refutation([late, early, *witnesses], _inversion(early, late, witnesses))
 
     placed: list[Placed] = []
     for level, (added, read) in enumerate(levels):
@@ -143,12 +163,18 @@ def _schedule(levels: list[Level], uninformative: list[Operation]) -> list[Opera
     return sort_by_instant(placed, uninformative)
 
 
-def _with_witnesses(levels: list[Level], suspects: list[Operation]) -> list[Operation]:
-    """Return ``suspects`` plus, for each addition among them, the smallest read that contains the added element."""
-    witnesses = []
-    for op in suspects:
-        witnesses += [reads[0] for added, reads in levels if reads and op in added]
-    return suspects + witnesses
+def _inversion(early: Operation, late: Operation, witnesses: list[Operation]) -> str:
+    """Say how the reads put ``late`` first, although ``early`` returned before its call.
+
+    ``witnesses`` has, for each of the two that is an addition, the smallest read with its element, if there is one.
+    """
+    if is_read(late) and is_read(early):
+        return f"{lacks(late, _only_in(early, late))}, which read #{early.index} had shown before the read began"
+    if is_read(late):
+        return missed_add(late, early)
+    if is_read(early):
+        return f"{shows(early, late.input[1])}, but #{late.index} began to add it only after the read had returned"
+    return f"{shows(witnesses[0], late.input[1])} but lacks {shorten(literal(early.input[1]))}, which was added first"
 
 
 def _latest_call(operations: list[Operation]) -> Bound:

@@ -108,7 +108,7 @@ def test_elements_are_checked_apart_unless_all_are_read() -> None:
 
 
 SENTENCES: dict[str, tuple[str, Calls, str]] = {
-    "set": ("set", [(("add", 1), None), (("read", None), [])], "contradict the real-time order"),
+    "set": ("set", [(("add", 1), None), (("read", None), [])], "read #1 lacks 1, which #0 had added"),
     "counter": ("counter", [(("read", None), 3)], "3 is not a sum of the added amounts"),
     "queue": ("queue", [(("dequeue", None), 3)], "3 was dequeued but never enqueued"),
     "register": ("register", [(("read", None), 3)], "3 was read but never written"),

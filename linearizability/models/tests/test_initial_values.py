@@ -68,7 +68,7 @@ def test_the_command_takes_an_initial_value(tmp_path, capsys):
     assert "--initial zero is not valid JSON" in capsys.readouterr().err
     path.write_text("".join(json.dumps(record) + "\n" for record in records))
     assert main([str(path), "--model", "register", "--initial", "0", "--explain", "--html", str(page)]) == 1
-    assert "#-1 process initial" in capsys.readouterr().out
+    assert "initial value, before the first call\n    write 0" in capsys.readouterr().out
     assert "write 0" in page.read_text()
 
 

@@ -192,3 +192,8 @@ def weakest_violated(anomalies: Collection[Anomaly]) -> list[Level]:
         return any(level.implies(other) for other in levels if other != level)
 
     return [level for level in levels if not implies_another(level)]
+
+
+def transaction_name(prefix: str, index: int) -> str:
+    """Return a name such as ``T12``. The transaction that writes the initial values has a negative index."""
+    return "Tinit" if index < 0 else f"{prefix}{index}"

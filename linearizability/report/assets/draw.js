@@ -246,10 +246,16 @@ function paintMarks(ctx, { x, height, mark }) {
 }
 
 // Truncate text to a measured width.
+// Return the first characters of a text, without the digits of a number that goes on.
+function withoutCutNumber(text, length) {
+  const start = text.slice(0, length);
+  return /\d/.test(text[length]) ? start.replace(/(?<!\d)\d{1,24}$/, "") : start;
+}
+
 function truncated(ctx, text, width) {
   if (ctx.measureText(text).width <= width) return text;
   const low = bisect(text.length, (n) => ctx.measureText(`${text.slice(0, n + 1)}…`).width <= width);
-  return low > 1 ? `${text.slice(0, low)}…` : "";
+  return low > 1 ? `${withoutCutNumber(text, low)}…` : "";
 }
 
 // Return the first position in a list sorted by call time whose call is not before t.

@@ -93,9 +93,13 @@ const HEIGHTS = [13, 13, 17, 17]; // failures are taller than successes
 const lanesScroll = byId("lanes-scroll");
 const lanesHeight = data.lanes.length * ROW;
 
-function paintOperation(ctx, i, y, x0, x1, isLabeled) {
+function paintOperation(ctx, i, y, x0, x1, isOverlapping) {
   const height = HEIGHTS[outcome[i]], top = y + (ROW - height) / 2, width = x1 - x0;
   const color = colors.outcome[outcome[i]];
+  if (isOverlapping) { // clear the bar beneath, and leave a gap that shows where this one starts
+    ctx.fillStyle = colors.paper;
+    ctx.fillRect(x0 - 1.5, top, width + 3, height);
+  }
   if (outcome[i] === UNKNOWN) {
     const neck = x1 - Math.min(5, width / 2), bottom = top + height;
     strokeLines(ctx, color, 1.6, [neck, top + 1.5, x0 + 1, top + 1.5, x0 + 1, bottom - 1.5, neck, bottom - 1.5]);
@@ -113,18 +117,29 @@ function paintOperation(ctx, i, y, x0, x1, isLabeled) {
       for (let x = x0 + 3; x < Math.min(x1, x0 + 30) - 1; x += 7) strokeLines(ctx, colors.paper, 1.5, [x - 2, top + height, x + 3, top]);
     }
   }
-  if (isLabeled) {
-    const from = Math.max(x0, GUTTER) + (outcome[i] === FAIL ? 34 : 5);
-    const solid = outcome[i] === OK || outcome[i] === FAIL;
-    ctx.fillStyle = solid ? colors.paper : colors.ink;
-    const room = Math.min(x1, GUTTER + timeWidth) - from - 8;
-    const text = room > 150 ? summary(i) : data.kinds[kind[i]];
-    if (room > 24) ctx.fillText(truncated(ctx, text, room), from, y + ROW / 2 + 0.5);
-  }
 }
 
+// Label the part of a bar from x0 to x1.
+function paintLabel(ctx, i, y, x0, x1) {
+  const from = Math.max(x0, GUTTER) + (outcome[i] === FAIL ? 34 : 5);
+  const room = Math.min(x1, GUTTER + timeWidth) - from - 8;
+  if (x1 - x0 <= 44 || room <= 24) return;
+  const solid = outcome[i] === OK || outcome[i] === FAIL;
+  ctx.globalAlpha = dimmed(i) ? 0.16 : 1;
+  ctx.fillStyle = solid ? colors.paper : colors.ink;
+  ctx.fillText(truncated(ctx, room > 150 ? summary(i) : data.kinds[kind[i]], room), from, y + ROW / 2 + 0.5);
+}
+
+// Return the first position in a lane whose operation may last until t.
+const firstUntil = (list, t) => bisect(list.length, (n) => latestEnd[list[n]] < t);
+
 function paintLane(ctx, list, y) {
-  let labeledUntil = -Infinity; // the operations of a client may overlap, but their labels must not
+  // The operations of a client may overlap. So a bar is labeled when the next one starts, and only up to there.
+  let unlabeled = null, paintedUntil = -Infinity;
+  const label = (until) => {
+    if (unlabeled) paintLabel(ctx, unlabeled.i, y, unlabeled.x0, Math.min(unlabeled.x1, until));
+    unlabeled = null;
+  };
   let column = -1, worst = -1, isLit = false; // the current pixel column; it shows the greatest outcome
   const flush = () => {
     if (column < 0) return;
@@ -140,12 +155,11 @@ function paintLane(ctx, list, y) {
     }
     column = -1;
   };
-  let n = firstFrom(list, view.from);
-  while (n > 0 && end[list[n - 1]] >= view.from) n--;
-  for (; n < list.length && call[list[n]] <= view.to; n++) {
+  for (let n = firstUntil(list, view.from); n < list.length && call[list[n]] <= view.to; n++) {
     const i = list[n];
-    if (!shown[i]) continue;
+    if (!shown[i] || end[i] < view.from) continue;
     const x0 = xOf(call[i]), x1 = xOf(end[i]);
+    label(x0);
     const lit = !dimmed(i);
     if (x1 - x0 < 2) {
       const at = Math.floor(x0);
@@ -166,11 +180,12 @@ function paintLane(ctx, list, y) {
     ctx.globalAlpha = lit ? 1 : 0.16;
     const barStart = Math.max(x0, GUTTER - 6);
     const barEnd = Math.min(x1, GUTTER + timeWidth + 8);
-    const isLabeled = barEnd - barStart > 44 && barStart >= labeledUntil;
-    if (isLabeled) labeledUntil = barEnd;
-    paintOperation(ctx, i, y, barStart, barEnd, isLabeled);
+    paintOperation(ctx, i, y, barStart, barEnd, barStart < paintedUntil);
+    paintedUntil = Math.max(paintedUntil, barEnd);
+    unlabeled = { i, x0: barStart, x1: barEnd };
   }
   flush();
+  label(Infinity);
   ctx.globalAlpha = 1;
 }
 
@@ -202,21 +217,19 @@ const lanesChart = addChart("lanes", {
     }
   },
   mark: paintFrame,
-  // Return the most notable operation under the pointer, and the number of others.
+  // Return the most notable operation under the pointer, or else the one on top, and the number of others.
   hit(chart, x, y) {
     const list = laneOperations[Math.floor((y + lanesScroll.scrollTop) / ROW)];
     if (!list || x < GUTTER) return null;
     const reach = 4 * perPixel(x), t = timeAt(x);
     let best = -1, bestScore = Infinity, others = -1;
-    let n = firstFrom(list, t - reach);
-    while (n > 0 && end[list[n - 1]] >= t - reach) n--;
-    for (; n < list.length && call[list[n]] <= t + reach; n++) {
+    for (let n = firstUntil(list, t - reach); n < list.length && call[list[n]] <= t + reach; n++) {
       const i = list[n];
-      if (!shown[i]) continue;
+      if (!shown[i] || end[i] < t - reach) continue;
       others++;
       const distance = Math.max(call[i] - t, t - end[i], 0) / perPixel(x);
       const score = distance - 1.5 * outcome[i] - (isCore[i] ? 20 : 0) - (found && found[i] ? 10 : 0);
-      if (score < bestScore) { best = i; bestScore = score; }
+      if (score <= bestScore) { best = i; bestScore = score; }
     }
     return best < 0 ? null : { operation: best, others };
   },

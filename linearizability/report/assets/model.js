@@ -28,6 +28,8 @@ for (let i = 0, at = 0; i < total; i++) {
   laneOperations[lane[i]].push(i);
 }
 for (const list of laneOperations) list.forEach((i, n) => { if (!ended[i] && n + 1 < list.length) end[i] = call[list[n + 1]]; });
+const latestEnd = new Float64Array(total); // of this and all earlier operations in its lane, which may overlap
+for (const list of laneOperations) list.forEach((i, n) => { latestEnd[i] = Math.max(end[i], n ? latestEnd[list[n - 1]] : end[i]); });
 const MAX_FRAMED = 200; // a larger core is not highlighted operation by operation
 const framed = data.core.slice(0, MAX_FRAMED);
 const isCore = new Uint8Array(total);
@@ -132,7 +134,8 @@ function searchText(i) {
   return `#${columns.index[i]} ${columns.request[i]} ${response(i)} ${columns.txn?.[i] ?? ""} ${data.groups[group[i]] ?? ""}`.toLowerCase();
 }
 
-function search(query) {
+// whole is the result of wholeValues.
+function search(query, whole) {
   const needle = query.trim().toLowerCase();
   if (needle === "") {
     found = null;
@@ -144,6 +147,7 @@ function search(query) {
       for (let i = 0; i < total; i++) found[i] = columns.index[i] === index ? 1 : 0;
     } else {
       for (let i = 0; i < total; i++) found[i] = searchTexts[i].includes(needle) ? 1 : 0;
+      for (const i of wholeMatches(whole, needle)) found[i] = 1;
       findReaders(needle);
     }
   }

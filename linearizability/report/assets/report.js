@@ -28,8 +28,8 @@ function describe(i) {
   const core = isCore[i] ? ` · ${data.mark ?? "part of the contradiction"}` : "";
   return [
     element("div", "head", `#${columns.index[i]} · ${data.lanes[lane[i]]} · ${data.kinds[kind[i]]} · ${data.outcomes[outcome[i]]}${core}`),
-    element("div", "", columns.request[i]),
-    ...(response(i) ? [element("div", "", `→ ${response(i)}`)] : []),
+    element("div", "request", columns.request[i]),
+    ...(response(i) ? [element("div", "response", `→ ${response(i)}`)] : []),
     element("div", "soft", facts.join(", ")),
   ];
 }
@@ -48,6 +48,28 @@ function showTip(hit, x, y) {
 }
 
 const MESSAGES_LISTED = 200; // the maximum listed for one read
+
+const MAX_WHOLE_CHARACTERS = 2_000_000; // of one text; a browser takes seconds to lay out more
+
+// Replace the abbreviated texts of the pinned operation with the recorded ones.
+async function showWhole(i) {
+  const { elements, texts } = await wholeValues();
+  if (pinned !== i || !texts.has(i)) return;
+  const [request, reply] = texts.get(i).map((text) => expanded(text, elements));
+  const bounded = (text) => (text.length > MAX_WHOLE_CHARACTERS
+    ? `${withoutCutNumber(text, MAX_WHOLE_CHARACTERS)}… (the history has the rest)` : text);
+  if (request) panel.querySelector(".request").textContent = bounded(request);
+  if (reply) panel.querySelector(".response").textContent = `→ ${bounded(reply)}`;
+  if (texts.get(i).some(hasSortedList)) panel.append(element("div", "soft", "Long lists are shown sorted."));
+}
+
+// Add an operation's group and client to the filters, which list only the first of very many.
+function offerInFilters(i) {
+  for (const [name, number, names] of [["group", group[i], data.groups], ["lane", lane[i], data.lanes]]) {
+    const select = byId(`filter-${name}`);
+    if (number >= 0 && !select.querySelector(`[value="${number}"]`)) select.add(new Option(names[number], number), 1);
+  }
+}
 
 function pin(i) {
   pinned = i;
@@ -73,6 +95,8 @@ function pin(i) {
       panel.append(scroll);
     }
     panel.append(element("div", "soft", `${data.location} ${columns.index[i]}.`));
+    offerInFilters(i);
+    showWhole(i);
   }
   repaintMarks();
 }
@@ -99,7 +123,8 @@ function step(by) {
 function showMatches() {
   const at = foundList.indexOf(pinned);
   const place = at < 0 ? "" : `${at + 1} of `;
-  byId("matches").textContent = found ? `${place}${foundList.length.toLocaleString("en")} found` : "";
+  const omitted = data.whole.omitted ? ` (${data.whole.omitted.toLocaleString("en")} searched only in part)` : "";
+  byId("matches").textContent = found ? `${place}${foundList.length.toLocaleString("en")} found${omitted}` : "";
   byId("previous").hidden = byId("next").hidden = !foundList.length;
 }
 
@@ -192,7 +217,7 @@ for (const chart of charts) {
     const act = {
       ArrowLeft: () => move(-0.2), ArrowRight: () => move(0.2), "+": () => zoom(0.6), "=": () => zoom(0.6),
       "-": () => zoom(1 / 0.6), 0: () => setView(runStart, runEnd), Home: () => setView(runStart, runStart + view.to - view.from),
-      End: () => setView(runEnd - (view.to - view.from), runEnd), n: () => step(1), p: () => step(-1), Escape: () => pin(-1),
+      End: () => setView(runEnd - (view.to - view.from), runEnd),
     }[event.key];
     if (!act) return;
     event.preventDefault();
@@ -200,7 +225,16 @@ for (const chart of charts) {
   });
 }
 
+// These keys need no chart, so they work wherever they would not type text or choose an option.
+addEventListener("keydown", (event) => {
+  if (event.ctrlKey || event.metaKey || event.altKey || event.target.matches("#search, select")) return;
+  const act = { n: () => step(1), p: () => step(-1), Escape: () => pin(-1) }[event.key];
+  act?.();
+});
+
 // --- controls ---
+
+framed.forEach(offerInFilters);
 
 for (const group of document.querySelectorAll("[data-filter]")) {
   const chosen = filters[group.dataset.filter];
@@ -221,16 +255,29 @@ for (const name of ["group", "lane"]) {
 
 const SEARCH_AFTER_MS = 150; // debounce, so that typing stays responsive with 100,000 operations
 let searchTimer = 0;
-byId("search").addEventListener("input", (event) => {
+let searched = ""; // the query of the current matches
+
+async function searchNow() {
   clearTimeout(searchTimer);
-  searchTimer = setTimeout(() => { search(event.target.value); showMatches(); }, SEARCH_AFTER_MS);
-});
-byId("search").addEventListener("keydown", (event) => {
-  if (event.key !== "Enter") return;
-  clearTimeout(searchTimer);
-  if (!found) search(event.target.value);
-  step(event.shiftKey ? -1 : 1);
+  const whole = await wholeValues();
+  const query = byId("search").value;
+  if (query === searched) return;
+  searched = query;
+  search(query, whole);
   showMatches();
+}
+
+byId("search").addEventListener("input", () => {
+  clearTimeout(searchTimer);
+  searchTimer = setTimeout(searchNow, SEARCH_AFTER_MS);
+});
+byId("search").addEventListener("keydown", async (event) => {
+  if (event.key !== "Enter") return;
+  event.preventDefault();
+  await searchNow();
+  step(event.shiftKey ? -1 : 1);
+  // Leave the box, so that n and p are not typed into it. Enter on the button steps on.
+  if (foundList.length) byId(event.shiftKey ? "previous" : "next").focus({ preventScroll: true });
 });
 byId("next").addEventListener("click", () => step(1));
 byId("previous").addEventListener("click", () => step(-1));
@@ -242,6 +289,7 @@ byId("axis").addEventListener("change", (event) => {
   repaint();
 });
 byId("to-core")?.addEventListener("click", () => {
+  if (!data.core.length) return; // only the initial value
   const from = Math.min(...data.core.map((i) => call[i])), to = Math.max(...data.core.map((i) => ended[i] ? end[i] : call[i]));
   const padding = Math.max((to - from) * 0.25, SPAN_MIN);
   setView(from - padding, to + padding);

@@ -77,6 +77,14 @@ def test_the_command_of_write_report_loads_the_users_model(run, own_module, key)
     assert repeated_verdict(run) == "invalid"
 
 
+def test_the_command_works_in_the_folder_of_the_report(run, own_module, monkeypatch):
+    Path("h.jsonl").write_text(to_json_lines(sequential(CALLS))[0])
+    Path("out/today").mkdir(parents=True)
+    run("h.jsonl", "--html", "out/today/report.html", "--model", "Al's models/doubling.py:Doubling")
+    monkeypatch.chdir("out/today")
+    assert repeated_verdict(run) == "invalid"
+
+
 class Sized(Register):
     def __init__(self, size=1):
         self.size = size

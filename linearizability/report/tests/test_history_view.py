@@ -94,12 +94,12 @@ def test_a_client_keeps_its_lane_under_its_new_number() -> None:
     assert view.lane_of == {0: 0, 1: 1, 2: 2, 4: 1}
 
 
-def test_an_initial_value_has_its_own_lane() -> None:
+def test_an_initial_value_is_no_operation_of_the_charts() -> None:
     calls = [done(0, 0, 0, 10, "read", None, 0), lost(1, 1, 0, "write", 1), done(4, 3, 11, 12, "read", None, 0)]
     model = models.find("register")
     view = HistoryView(history([*initial_operations(model, 0, calls), *calls]))
-    assert view.lanes == ("client 0", "client 1", "initial")
-    assert view.lane_of == {0: 0, 1: 1, 3: 1, "initial": 2}
+    assert view.lanes == ("client 0", "client 1")
+    assert view.operations == calls
 
 
 def test_the_oldest_of_equal_faults_ends_first_and_one_may_never_end() -> None:

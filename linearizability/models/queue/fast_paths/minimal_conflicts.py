@@ -24,7 +24,7 @@ from linearizability.models.intervals import Refutation, end, is_short
 from linearizability.models.queue.fast_paths.unanswered_removals import MissedDeadline
 from linearizability.models.queue.fast_paths.value_lifetimes import Lifetime, ValueHistory, Vocabulary, value_of
 from linearizability.shrinking import shrink
-from linearizability.values import literal, shorten
+from linearizability.values import literal, reference, shorten
 
 MAX_PUTS_CITED = 3
 """Maximum number of puts that an explanation cites."""
@@ -77,7 +77,7 @@ def cite_puts(found: Contradiction, history: Sequence[Operation], names: Vocabul
     unlisted_puts = (op for op in history if op.input[0] == names.puts and op.index not in listed)
     puts = [op for op in unlisted_puts if op.input[1] in values]
     arrivals = [
-        f"; {shorten(literal(op.input[1]))} was {names.was_put} by operation {op.index}" for op in puts[:MAX_PUTS_CITED]
+        f"; {shorten(literal(op.input[1]))} was {names.was_put} by {reference(op)}" for op in puts[:MAX_PUTS_CITED]
     ]
     return replace(found, words=suffixed(found.words, "".join(arrivals)))
 
@@ -188,7 +188,7 @@ def explain_false_empty(
         chain.append(max(covering, key=lambda presence: (min(presence.present_until, end(op) + 1), not presence.stays)))
         instant = chain[-1].present_until
     values = ", then ".join(
-        f"{literal(presence.lifetime.value)} of operation {presence.lifetime.put.index}" for presence in chain
+        f"{literal(presence.lifetime.value)} of {reference(presence.lifetime.put)}" for presence in chain
     )
     reason = f"operation {op.index} found the {names.collection} empty, but throughout that call it held {values}"
     if any(presence.stays for presence in chain):

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, TypeAlias
 from linearizability.history import FAIL, OK, Operation, Order
 from linearizability.models.transactions.dependency_graph.accesses import NOBODY, Accesses, Schedule
 from linearizability.models.transactions.dependency_graph.dependencies import DependencyGraph
-from linearizability.models.transactions.levels import LOST_WRITE
+from linearizability.models.transactions.levels import LOST_WRITE, transaction_name
 from linearizability.values import literal, shorten
 
 MAX_EXAMPLES = 20
@@ -121,7 +121,7 @@ class Inference(ABC):
             examples.sort(key=lambda example: len(example.transactions))
 
     def name(self, transaction: int) -> str:
-        return f"{self.name_prefix}{self.operations[transaction].index}"
+        return transaction_name(self.name_prefix, self.operations[transaction].index)
 
     def key_name(self, key: Hashable) -> str:
         return f"key {shorten(literal(key))}"
