@@ -125,7 +125,6 @@ function paintLabel(ctx, i, y, x0, x1) {
   const room = Math.min(x1, GUTTER + timeWidth) - from - 8;
   if (x1 - x0 <= 44 || room <= 24) return;
   const solid = outcome[i] === OK || outcome[i] === FAIL;
-  ctx.globalAlpha = dimmed(i) ? 0.16 : 1;
   ctx.fillStyle = solid ? colors.paper : colors.ink;
   ctx.fillText(truncated(ctx, room > 150 ? summary(i) : data.kinds[kind[i]], room), from, y + ROW / 2 + 0.5);
 }
@@ -133,18 +132,19 @@ function paintLabel(ctx, i, y, x0, x1) {
 // Return the first position in a lane whose operation may last until t.
 const firstUntil = (list, t) => bisect(list.length, (n) => latestEnd[list[n]] < t);
 
-function paintLane(ctx, list, y) {
+// Paint the operations that a search has dimmed, or else the others.
+function paintLane(ctx, list, y, isDimmed) {
+  ctx.globalAlpha = isDimmed ? 0.16 : 1;
   // The operations of a client may overlap. So a bar is labeled when the next one starts, and only up to there.
   let unlabeled = null, paintedUntil = -Infinity;
   const label = (until) => {
     if (unlabeled) paintLabel(ctx, unlabeled.i, y, unlabeled.x0, Math.min(unlabeled.x1, until));
     unlabeled = null;
   };
-  let column = -1, worst = -1, isLit = false; // the current pixel column; it shows the greatest outcome
+  let column = -1, worst = -1; // the current pixel column; it shows the greatest outcome
   const flush = () => {
     if (column < 0) return;
     const height = HEIGHTS[worst];
-    ctx.globalAlpha = isLit ? 1 : 0.16;
     ctx.fillStyle = colors.outcome[worst];
     const top = y + (ROW - height) / 2;
     if (worst === REJECTED) { // approximate a hollow bar
@@ -157,32 +157,26 @@ function paintLane(ctx, list, y) {
   };
   for (let n = firstUntil(list, view.from); n < list.length && call[list[n]] <= view.to; n++) {
     const i = list[n];
-    if (!shown[i] || end[i] < view.from) continue;
+    if (!shown[i] || dimmed(i) !== isDimmed || end[i] < view.from) continue;
     const x0 = xOf(call[i]), x1 = xOf(end[i]);
     label(x0);
-    const lit = !dimmed(i);
     if (x1 - x0 < 2) {
       const at = Math.floor(x0);
       if (at !== column) {
         flush();
         column = at;
         worst = outcome[i];
-        isLit = lit;
-      } else if (lit && !isLit) {
-        worst = outcome[i];
-        isLit = true;
-      } else if (lit === isLit && outcome[i] > worst) {
+      } else if (outcome[i] > worst) {
         worst = outcome[i];
       }
       continue;
     }
     flush();
-    ctx.globalAlpha = lit ? 1 : 0.16;
     const barStart = Math.max(x0, GUTTER - 6);
     const barEnd = Math.min(x1, GUTTER + timeWidth + 8);
     paintOperation(ctx, i, y, barStart, barEnd, barStart < paintedUntil);
     paintedUntil = Math.max(paintedUntil, barEnd);
-    unlabeled = { i, x0: barStart, x1: barEnd };
+    if (!isDimmed) unlabeled = { i, x0: barStart, x1: barEnd };
   }
   flush();
   label(Infinity);
@@ -213,7 +207,10 @@ const lanesChart = addChart("lanes", {
       ctx.fillStyle = filters.lane >= 0 && filters.lane !== n ? colors.faint : colors.soft;
       ctx.fillText(data.lanes[n], 0, y + ROW / 2);
       strokeLines(ctx, colors.line, 1, [0, crisp(y + ROW - 1), GUTTER + timeWidth, crisp(y + ROW - 1)]);
-      clipped(ctx, height, () => paintLane(ctx, laneOperations[n], y));
+      clipped(ctx, height, () => {
+        if (found) paintLane(ctx, laneOperations[n], y, true); // beneath the matches
+        paintLane(ctx, laneOperations[n], y, false);
+      });
     }
   },
   mark: paintFrame,
