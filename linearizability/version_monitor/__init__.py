@@ -14,6 +14,8 @@ monitor, unlike the others, works beside a search.
 
 A refutation always names its calls. It also names the ``offending`` one if that is certainly the first impossible
 reply: the search has explained every earlier reply, and the refutation needs no later one.
+
+The built-in logs do not define the two hooks, because their own monitor also takes replies that only bound a length.
 """
 
 from __future__ import annotations

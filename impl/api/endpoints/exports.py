@@ -7,7 +7,8 @@ caller's session or membership. It is not a snapshot: each page shows the node's
 Only a complete export ends with the record ``end``. After a failure the connection is aborted, so that HTTP clients
 report an error too.
 
-A snapshot would pin SQLite's write-ahead log for the slowest reader.
+A snapshot would pin SQLite's write-ahead log for the slowest reader. The cost of pages is that an export can contain a
+text that was deleted after its page was sent.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ the secret's digest leaves the node. ``telegraft.spec.chat.account_rules.adminis
 
 A used secret may have become known, so it must never work again. A node therefore offers only secrets that it has just
 drawn. One from its file may have come back with a rolled-back disk, and an earlier attempt may still commit late.
+
+A secret that is only offered changes nobody's rights. Until there is an administrator, a node that requires logins
+refuses by itself what the state would allow.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ with a large ping, whose reply is as large.
 
 A probe may pass although entries do not. The node would then win, stall and give way again and again. So it waits
 before the first probe, and twice as long each time that nothing was committed since it last gave way.
+
+The node abstains until a probe passes, and not for a fixed time, because a lasting fault would then cause elections
+forever. The next leader may be behind the same link and stall in turn, which about doubles the outage.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ The journal's timer commits too, after 5 s, whereas other data follows only afte
 names without their data.
 
 An ``fdatasync``, ``msync`` or ``O_DSYNC`` write that only overwrites existing data commits nothing.
+
+Losing more is not always harsher: undoing a compaction's rename brings back the old file, and hides that its copy was
+never synced. So some power losses follow the timer.
 """
 
 from __future__ import annotations
