@@ -1,8 +1,8 @@
 """Full-text search over all chats, with a node-local index that is not replicated.
 
-The index only proposes candidates. It maps each word that a message has ever had to the message's id, and holds no
-texts. The state decides whether a candidate still exists, has the words as last edited, and may be read. So the index
-is only appended to, and a deletion costs it nothing.
+The index only proposes candidates. It maps each word that a message or the name of one of its files has ever had to the
+message's id, and holds no texts. The state decides whether a candidate still exists, has the words as last edited, and
+may be read. So the index is only appended to, and a deletion costs it nothing.
 
 *Words.* ``telegraft.impl.chat.text`` defines them. FTS5's ``ascii`` tokenizer applies the same rules to ASCII, so
 only other texts are normalized in Python. A batch is read and inserted as JSON, because a call per row would have to
@@ -44,6 +44,7 @@ from telegraft.impl.chat.commands import Found, FoundMessages, Message
 from telegraft.impl.chat.store import message_details
 from telegraft.impl.chat.store.corrections import ID_AHEAD_MS
 from telegraft.impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFIX, Connect, make_private
+from telegraft.impl.chat.store.files import FILE_NAMES
 from telegraft.impl.chat.text import has_terms, indexed_text
 from telegraft.impl.runtime import formats
 from telegraft.impl.runtime.byte_limit import take_bytes
@@ -305,7 +306,7 @@ def _unindexed(state: sqlite3.Connection, user_id: int, after: int, limits: Limi
         return None
 
     select = f"""
-        SELECT {_INDEXED_ID}, {_WEIGHT} FROM messages AS new NOT INDEXED
+        SELECT {_INDEXED_ID}, {_WEIGHT} FROM {_SEARCHABLE} AS new
         WHERE message_id > ? AND kind IN ('text', 'reply', 'edit')
           AND EXISTS (SELECT 1 FROM members WHERE chat_id = new.chat_id AND user_id = ?)
         LIMIT {MAX_UNINDEXED + 1}
@@ -340,7 +341,7 @@ def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> 
     """Return a message as last edited, or None unless it exists, has the query's words and is in the user's chats."""
     row = state.execute(
         f"""
-        SELECT chat_id, seq, kind, author, txn_id, text, {ID_AHEAD_MS}, (
+        SELECT chat_id, seq, kind, author, txn_id, text, {FILE_NAMES}, {ID_AHEAD_MS}, (
             SELECT edit.text FROM messages AS edit INDEXED BY edits
             WHERE edit.chat_id = messages.chat_id AND edit.kind = 'edit' AND CAST(edit.text AS INTEGER) = +messages.seq
             ORDER BY edit.message_id DESC LIMIT 1
@@ -352,13 +353,13 @@ def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> 
     if row is None:
         return None
 
-    chat_id, seq, kind, author, txn_id, text, id_ahead_ms, edit = row
+    chat_id, seq, kind, author, txn_id, text, file_names, id_ahead_ms, edit = row
     remark = _remark(kind, text)
     if not remark:
         return None  # a deletion in several steps may not have reached its edits yet
     if edit is not None:
         remark = _remark("edit", edit)
-    if not has_terms(remark, query.words):
+    if not has_terms(remark + file_names, query.words):
         return None
 
     if kind == "reply":
@@ -541,6 +542,12 @@ class _Batch(msgspec.Struct):
     other_texts: dict[int, str] = {}  # normalized, by message id; an edit counts for the message that it changes
 
 
+_SEARCHABLE: Final = f"(SELECT message_id, chat_id, kind, text || {FILE_NAMES} AS text FROM messages NOT INDEXED)"
+"""SQL for the messages, with the names of their files at the end of each text."""
+
+_NEXT_MESSAGES: Final = f"(SELECT * FROM {_SEARCHABLE} WHERE message_id > ? ORDER BY message_id LIMIT ? OFFSET 0)"
+"""Without the offset, SQLite would flatten the subquery, and look up the files again for each use of ``text``."""
+
 _BYTES: Final = "length(CAST(text AS BLOB))"
 
 _IS_ASCII: Final = f"length(text) = {_BYTES}"
@@ -554,10 +561,7 @@ _EDITED_ID: Final = "SELECT message_id FROM messages WHERE chat_id = new.chat_id
 _INDEXED_ID: Final = f"iif(kind = 'edit', coalesce(({_EDITED_ID}), message_id), message_id)"
 """SQL for the id of the message that gets the words of the row ``new``."""
 
-_SELECT_WEIGHTS: Final = f"""
-    SELECT max(message_id), json_group_array(weight)
-    FROM (SELECT message_id, {_WEIGHT} AS weight FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?)
-"""
+_SELECT_WEIGHTS: Final = f"SELECT max(message_id), json_group_array({_WEIGHT}) FROM {_NEXT_MESSAGES}"
 
 _SELECT_BATCH: Final = f"""
     SELECT count(*), max(message_id), max(message_id) FILTER (WHERE kind = 'delete'),
@@ -567,7 +571,7 @@ _SELECT_BATCH: Final = f"""
                FILTER (WHERE NOT is_ascii AND kind IN ('text', 'reply', 'edit'))
     FROM (
         SELECT message_id, chat_id, kind, text, (kind = 'text' OR kind = 'reply') AND {_IS_ASCII} AS is_ascii
-        FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?
+        FROM {_NEXT_MESSAGES}
     ) AS new
 """
 """Returns a single row, because each would have to win back the GIL."""

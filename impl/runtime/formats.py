@@ -52,7 +52,7 @@ OLDEST_IDENTITY: Final = 2  # that this release reads
 PINS: Final = 1
 INTEGRITY: Final = 1
 INCARNATION: Final = 1
-SEARCH_INDEX: Final = 4
+SEARCH_INDEX: Final = 5
 
 # What leaves a node.
 PEER_PROTOCOL: Final = 3

@@ -746,7 +746,7 @@ def _search(q: Question, state: State, earlier: Sequence[State], response: Json)
 
     # A page may stop early, so the response's own cursor says how far back it must be complete.
     cursor = min(int(response.get("next") or 0), q.before - 1)
-    hits = search.search(state.chat, q.actor, q.query["text"])
+    hits = search.search(state.chat, state.files, q.actor, q.query["text"])
     in_range = [hit for hit in hits if cursor <= hit.message_id < q.before]
     if len(in_range) > q.limit:
         cursor = in_range[q.limit - 1].message_id

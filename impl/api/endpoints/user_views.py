@@ -79,7 +79,7 @@ class UserViewEndpoints(EndpointGroup):
 
     @Operation("GET", "/v1/search", problems=(problems.NOT_DONE,), cost=costs.SEARCH)
     async def search(self, actor: Caller, words: SearchTerms, page: NewestFirst) -> Annotated[bytes, schemas.FoundPage]:
-        """Search the caller's chats for texts and replies whose latest version contains all the given words."""
+        """Search the caller's chats for messages whose latest text and file names contain all the given words."""
         await self._run(commands.MaySearch(actor))
         question = SearchQuery(actor, words, *page)
         return await schemas.found_page(await search(self._service, question, timeout_s=self._request_timeout_s))

@@ -82,6 +82,11 @@ IS_LIVE_CHUNK: Final = "coalesce((SELECT NOT is_removed FROM files WHERE files.f
 FILE_COUNT: Final = "(SELECT count(*) FROM files WHERE files.chat_id = messages.chat_id AND files.seq = messages.seq)"
 """SQL for the number of files of a row of ``messages``."""
 
+FILE_NAMES: Final = """iif(EXISTS (SELECT 1 FROM files), coalesce((
+    SELECT group_concat(' ' || name, '') FROM files WHERE files.chat_id = messages.chat_id AND files.seq = messages.seq
+), ''), '')"""
+"""SQL for the names of the files of a row of ``messages``, each after a space. Without any file, it looks up none."""
+
 FILE_BYTES: Final = 200
 """What a file adds to the size of a message besides its name, in limits on memory and work."""
 

@@ -285,7 +285,7 @@ def find(replica, actor=ANN, text="tea", limit=100, *, is_slow=False):
                 assert item.message.about == int(stored.text.split()[0])
             hits.append(search.Hit(item.chat_id, item.message.message_id, item.message.remark))
         query = query._replace(before=page.next)
-    assert tuple(hits) == search.search(state, actor, text)
+    assert tuple(hits) == search.search(state, replica.state.files, actor, text)
 
 
 # --- erasure ---------------------------------------------------------------------------------------------------------

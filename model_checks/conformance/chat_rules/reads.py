@@ -78,7 +78,7 @@ def _implemented_catch_up(lockstep: Lockstep, step: CatchUp) -> object:
 
 def find(lockstep: Lockstep, index: SearchIndex, step: Search) -> object:
     """Compare the results of a search."""
-    wanted = search.search(lockstep.state.chat, step.actor, step.text)
+    wanted = search.search(lockstep.state.chat, lockstep.state.files, step.actor, step.text)
     what = "the search results"
     expect(what, wanted, attempt(what, wanted, lambda: _implemented_search(lockstep, index, step)))
     return wanted

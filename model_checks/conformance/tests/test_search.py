@@ -17,7 +17,7 @@ from telegraft.impl.chat.text import words_in
 from telegraft.impl.runtime.limits import Limits
 from telegraft.model_checks.conformance.chat_lockstep import Lockstep
 from telegraft.spec import chat as spec
-from telegraft.spec.chat import account_types
+from telegraft.spec.chat import account_types, file_types
 from telegraft.spec.chat.texts import search as searching
 
 pytestmark = pytest.mark.long
@@ -31,7 +31,7 @@ small = st.integers(0, 7)
 steps = st.lists(
     st.tuples(
         st.sampled_from(
-            ("text", "text", "reply", "edit", "delete", "join", "leave", "search", "replica", "forget", "gone")
+            ("text", "text", "file", "reply", "edit", "delete", "join", "leave", "search", "replica", "forget", "gone")
         ),
         st.booleans(),
         st.booleans(),
@@ -74,6 +74,10 @@ class Program:
         match what:
             case "text":
                 self.write(spec.Send, text, actor=actor, chat=chat)
+            case "file":
+                self.write(file_types.BeginUpload, f"{WORDS[two]}.log", 0, EVER, actor=actor, chat=chat)
+                uploads = tuple(file.file_id for file in self.lockstep.state.files if file.is_upload)
+                self.write(file_types.SendFiles, WORDS[one], uploads, actor=actor, chat=chat)
             case "reply" | "edit" | "delete":
                 remark = "" if what == "delete" else text
                 self.write(spec.SendAbout, what, 2 + one, remark, actor=actor, chat=chat)
@@ -101,7 +105,7 @@ class Program:
                 found += page.items
                 before = page.next
         hits = [searching.Hit(one.chat_id, one.message.message_id, one.message.remark) for one in found]
-        assert tuple(hits) == searching.search(self.lockstep.state.chat, actor, text)
+        assert tuple(hits) == searching.search(self.lockstep.state.chat, self.lockstep.state.files, actor, text)
         self.found += len(hits)
 
     def move_to_another_state(self) -> None:
@@ -158,6 +162,18 @@ def test_the_index_finds_what_a_plain_search_finds():
 @example("\u0939\u093f\u0928\u094d\u0926\u0940 \u304c\u3099 \ud55c\uad6d\uc5b4 \u0e20\u0e32\u0e29\u0e32")
 def test_words_are_those_of_the_specification(text):
     assert words_in(text) == searching.words_in(text)
+
+
+@pytest.mark.parametrize("name", [1, 2, 7])
+def test_a_file_with_a_caption_is_found_by_its_name_until_its_message_is_deleted(program, name):
+    program.step("file", False, False, 4, name)
+    query = f"{WORDS[4]} {WORDS[name]}.log"
+    program.search(program.user(0), query)
+    assert program.found == 1
+    for change in ("edit", "delete"):
+        program.step(change, False, False, 0, 4)
+        program.search(program.user(0), query)
+        assert program.found == 2
 
 
 def test_batches_and_windows_of_any_size_find_the_same(program):

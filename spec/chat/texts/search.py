@@ -1,7 +1,7 @@
 """Specification of full-text search: tokenization and matching.
 
 A search finds the texts and replies that contain *all* words of the query, in any order, in chats of which the user is
-currently a member. An edited text has the words of its last edit, and a deleted one has none.
+currently a member. A message has the words of its last edit and of its files' names. A deleted one has none.
 
 Words are separated by spaces, punctuation, symbols and all characters that Unicode 14.0 lacks, so the result does not
 depend on the interpreter's Unicode version. Matching ignores case, accents, strokes, Hebrew and Arabic vowel points,
@@ -16,10 +16,11 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from telegraft.spec.chat import chats as chat
+from telegraft.spec.chat.file_types import FileRecord
 from telegraft.spec.chat.texts.unicode_14 import WORD_CHARACTERS
 
 IGNORED = re.compile(
@@ -115,7 +116,7 @@ def stems_of(word: str) -> list[str]:
     return [word[begin:] for begin in range(particles.end() + 1) if len(word) - begin >= 2]
 
 
-def search(service: chat.State, actor: int, query: str) -> tuple[Hit, ...]:
+def search(service: chat.State, files: Sequence[FileRecord], actor: int, query: str) -> tuple[Hit, ...]:
     """Return the messages in the actor's chats that contain every word of ``query``, newest first."""
     words = words_in(query)
     if not words:
@@ -124,8 +125,14 @@ def search(service: chat.State, actor: int, query: str) -> tuple[Hit, ...]:
     hits: list[Hit] = []
     for subject in service.chats:
         if actor in subject.members:
-            hits += [hit for hit in texts_of(subject) if words <= terms_in(hit.text)]
+            hits += [hit for hit in texts_of(subject) if words <= terms_of(hit, files)]
     return tuple(sorted(hits, key=lambda hit: hit.message_id, reverse=True))
+
+
+def terms_of(hit: Hit, files: Sequence[FileRecord]) -> frozenset[str]:
+    """Return all query words that match a message: those of its text, and those of its files' names."""
+    names = [file.name for file in files if file.message_id == hit.message_id]
+    return terms_in(" ".join([hit.text, *names]))
 
 
 def texts_of(subject: chat.Chat) -> Iterator[Hit]:
