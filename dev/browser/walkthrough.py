@@ -101,11 +101,11 @@ def run_scenario(browser: Any, nodes: Nodes, screenshot: Screenshot) -> tuple[li
         bob.page.wait_for_timeout(50)
     bob.page.set_viewport_size({"width": 390, "height": 800})
     screenshot(ann.page, "chat")
-    ann.page.click("header >> text=Members")
+    ann.page.click("header >> [aria-label=Members]")
     screenshot(ann.page, "people")
     ann.page.select_option("[aria-label='Role of bob']", "moderator")
     ann.page.wait_for_selector("text=ann made bob a moderator")
-    bob.page.click("header >> text=Members")
+    bob.page.click("header >> [aria-label=Members]")
     bob.sees("moderator", "dialog")
     bob.press("Close")
     if bob.page.locator("article:has-text('three') button[title=Delete]").count():

@@ -365,6 +365,7 @@ def test_a_link_shows_an_old_message_after_logging_in_and_joining_and_again_when
     page.fill("[name=username]", "ann")
     page.fill("[name=password]", PASSWORD)
     page.keyboard.press("Enter")
+    page.get_by_role("button", name="Join", exact=True).click()
     wait_for_target(page, 20)
 
     page.keyboard.press("End")
@@ -474,7 +475,7 @@ def test_a_message_that_arrives_while_covered_is_read_only_afterward(team, cover
         page.type("textarea", "@")
         page.wait_for_selector("#suggestions li")
     else:
-        page.click("text=Members" if cover == "dialog" else "a.back")
+        page.click("[aria-label=Members]" if cover == "dialog" else "a.back")
     seq = team.say("@ann hello")
     page.wait_for_selector(f"#chat-{team.chat} .unread", state="attached")
     page.wait_for_timeout(SAVE_MS)

@@ -5,7 +5,7 @@ OPEN = """(item) => {
     me: { user_id: "7", username: "ann" },
     presence: new Map(),
     outbox: { of: () => [] },
-    previews: { check: () => {}, dropMessage: () => {} },
+    messageCopies: { checkChat: () => {} },
     cluster: { urls: [] },
     names: { plainNameOf: (id) => `user ${id}`, usernameOf: (id) => `user${id}` },
     nameOf: (id) => `user ${id}`,

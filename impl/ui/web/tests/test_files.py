@@ -82,6 +82,12 @@ def test_a_text_preview_omits_terminal_codes_and_leading_blank_lines(page, text)
     assert page.call("file_card.firstLines", text) == ["a", " b"]
 
 
+def test_texts_get_a_preview_also_without_an_extension(page):
+    texts = ["config.xml", "Dockerfile", "Dockerfile.dev", ".gitignore", "node.log.1"]
+    for name in [*texts, "a.zip", "a.tar.gz", "a.pdf"]:
+        assert page.call("file_card.previewKindOf", {"name": name, "size": 1}) == ("text" if name in texts else None)
+
+
 def test_stalled_transfers_leave_connections_for_messages_and_for_the_other_direction(page):
     page.call("""() => {
       const pool = new transfers.Transfers();

@@ -53,7 +53,7 @@ def test_non_member_sees_how_to_join(reason, words):
     assert "/v1" not in node.text("document.body")
 
 
-@pytest.mark.parametrize("again", ["Join", "#5", "#5/1"])
+@pytest.mark.parametrize("again", ["Join", "#5"])
 def test_a_page_that_returns_to_a_chat_that_was_left_joins_only_on_request(again):
     join = "PUT /v1/chats/5/members/me"
     node = FakeNode(listed(1))
@@ -69,6 +69,17 @@ def test_a_page_that_returns_to_a_chat_that_was_left_joins_only_on_request(again
     else:
         node.do("location.hash = values[0]; history.state = null; dispatchEvent({ type: 'popstate' })", again)
     assert node.requests.count(join) == 1
+
+
+def test_the_link_to_a_message_joins_only_on_request_and_then_leads_to_it():
+    join = "PUT /v1/chats/5/members/me"
+    node = FakeNode()
+    node.routes[join] = lambda _: node.chats.append(listed(1)) or {}
+    node.go_to("5/1")
+    node.do("all.stream.refresh()")
+    assert join not in node.requests
+    node.click("Join")
+    assert node.page.call("() => all.open.list.timeline.jump.seq") == 1
 
 
 def test_an_outsider_sees_the_invitation_arrive_and_then_the_chat():

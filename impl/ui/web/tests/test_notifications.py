@@ -13,7 +13,7 @@ BROWSER = """
   globalThis.displayed = null;
   globalThis.Notification = class {
     static permission = "granted";
-    constructor(title, { body }) { notified.push((displayed = `${title}: ${body}`)); }
+    constructor(title, { body, data }) { this.data = data; notified.push((displayed = `${title}: ${body}`)); }
     close() { displayed = null; }
   };
 """
@@ -103,6 +103,14 @@ def test_a_deletion_withdraws_its_message_and_announces_no_older_one(tab):
     tab.post("@ann 1")
     say(tab, "", kind="delete", about=say(tab, "@ann 2"))
     assert (tab.value("[notified, displayed]"), tab.title) == ([["bob in tea: @ann 2"], None], "(1) Telegraft")
+
+
+@pytest.mark.parametrize("kind", ["edit", "delete"])
+def test_a_notification_goes_with_its_text_before_any_node_confirms_it(tab, kind):
+    seq = say(tab, "@ann secret")
+    tab.routes.clear()
+    say(tab, "@ann" if kind == "edit" else "", kind=kind, about=seq)
+    assert tab.value("[notified.length, displayed]") == [1, None]
 
 
 @pytest.mark.parametrize(("after_ms", "count"), [(700, 0), (3000, 1)])

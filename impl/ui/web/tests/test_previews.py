@@ -14,7 +14,7 @@ LIST_IMAGES = """(size) => {
   globalThis.live = new Set();
   globalThis.URL = { createObjectURL: (blob) => live.add(blob) && blob, revokeObjectURL: (url) => live.delete(url) };
   const nodes = new cluster.Cluster("http://a");
-  const previews = new preview_cache.PreviewCache(nodes, nodes.session.signal);
+  const previews = new preview_cache.PreviewCache(nodes.session.signal);
   globalThis.files = new message_files.MessageFiles({ id: "5", chats: { cluster: nodes, previews } });
   globalThis.messages = [...Array(8).keys()].map((seq) => ({ seq, files: [{ file_id: seq, name: "a.png", size }] }));
   for (const message of messages) {

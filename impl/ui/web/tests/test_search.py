@@ -108,8 +108,25 @@ def test_the_title_is_updated_while_results_are_shown():
     assert (node.title, node.text("all.sidebar.list")) == ("• Telegraft", "No results.")
 
 
-def test_a_search_without_words_is_explained_and_offers_no_retry(node, page):
+@pytest.mark.parametrize(
+    ("query", "note"), [("🍵?", "Search for a few words"), ("a " * 101, "This search is too long")]
+)
+def test_a_refused_search_is_explained_and_offers_no_retry(node, page, query, note):
     node.response = {"status": 422, "content": {"errors": [{"field": "text", "detail": "send 1 to 32 words"}]}}
+    page.call("(query) => { shown.sidebar.words.value = query; shown.sidebar.search(); }", query)
     page.run(5000)
-    assert page.call(NOTE).startswith("Search for a few words")
+    assert page.call(NOTE).startswith(note)
     assert page.call("() => shown.sidebar.results.more.hidden")
+
+
+def test_a_result_begins_shortly_before_its_match():
+    page = Engine("text_matching.js")
+    lead = "teapots and other things " * 20
+    for text, query, shown in [
+        ("green tea", "TEA", "green tea"),
+        (f"{lead}Téa time", "tea", "…and other things Téa time"),
+        ("水" * 300 + "茶道", "道茶", "…" + "水" * 23 + "茶道"),
+        (lead, "coffee", None),
+        (lead, "", None),
+    ]:
+        assert page.call("text_matching.fromFirstMatch", text, query) == shown

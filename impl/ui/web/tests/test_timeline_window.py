@@ -117,7 +117,7 @@ def test_a_later_load_that_fails_is_shown_and_retried(load):
     working = tab.routes[TIMELINE]
     tab.routes[TIMELINE] = lambda _: None
     if load in ("event", "poll"):
-        tab.post("wanted", kind="edit", about=62)
+        tab.post("wanted", kind="reply" if load == "event" else "edit", about=62)  # an edit's event has its text
     actions = {
         "scroll": lambda: tab.scroll(-50),
         "jump": lambda: tab.do(f"{CHAT}.find(1)"),

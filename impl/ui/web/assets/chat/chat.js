@@ -7,6 +7,8 @@ import { Composer } from "../composing/composer.js";
 import { h, setText } from "../widgets/dom.js";
 import { MarkdownCache } from "../messages/markdown_cache.js";
 import { MessageList } from "../messages/message_list.js";
+import { departingUserOf, isText } from "../messages/message_kinds.js";
+import { Mentions } from "../messages/mentions.js";
 import { OutsiderNotice } from "./outsider_notice.js";
 import { ReadMarker } from "../messages/read_marker.js";
 import { CLOSED_ACCOUNT } from "../accounts/user_names.js";
@@ -31,6 +33,7 @@ export class Chat {
 
     this.marker = new ReadMarker(this);
     this.markdown = new MarkdownCache(chats.cluster, () => this.list.draw());
+    this.mentions = new Mentions(this);
     this.members = new ChatMembers(this, () => {
       this.composer.completion.update();
       this.list.draw();
@@ -96,7 +99,20 @@ export class Chat {
   discard() {
     this.list.discard();
     this.markdown.clear();
+    this.mentions.clear();
     this.members.clear();
+  }
+
+  /** See ``MessageCopies``. A closed chat shows the messages that it kept while it opens again, also offline. */
+  copies() {
+    if (this.isOpen) return [];
+    const copyOf = (seq, isCurrent) => ({ chatId: this.id, seq, isCurrent, drop: () => this.isOpen || this.discard() });
+    const texts = this.list.timeline.items.filter((item) => isText(item) && !item.deleted);
+    const quotes = texts.map(({ quote }) => quote).filter((quote) => quote && !quote.deleted);
+    return [
+      ...texts.map(({ seq, text }) => copyOf(seq, (now) => now.text === text)),
+      ...quotes.map(({ seq, text }) => copyOf(seq, (now) => now.text.startsWith(text))),
+    ];
   }
 
   /** Jump to a message of any age, now or once the chat is open. */
@@ -164,7 +180,7 @@ export class Chat {
     this.marker.hasUncounted = true;
     this.members.isStale = true;
     this.list.timeline.invalidate();
-    this.chats.previews.check(this.id);
+    this.chats.messageCopies.checkChat(this.id);
     if (this.isOpen) this.loadRoles();
   }
 
@@ -178,6 +194,7 @@ export class Chat {
       this.length = event.seq;
       this.marker.receive(event);
       this.list.timeline.receive(event);
+      if (this.isOpen && departingUserOf(event) === this.chats.me.user_id) this.startOver();
     }
     if (event.kind === "delete") this.list.files.drop(event.about);
     this.updateMembers(event);
@@ -188,6 +205,12 @@ export class Chat {
     else this.chats.draw();
   }
 
+  /** Show no message until a node confirms that the user may read it. */
+  startOver() {
+    this.discard();
+    this.list.open(0);
+  }
+
   updateMembers({ kind }) {
     if (MEMBERSHIPS.has(kind)) this.members.isStale = true;
     if ([MEMBERSHIPS, ROLES, INVITATIONS_AND_BANS].some((kinds) => kinds.has(kind))) this.membersDialog?.reloadIfOpen();
@@ -195,12 +218,12 @@ export class Chat {
     if (kind === "leave") this.poll(); // an account may have been closed
   }
 
-  updatePresence({ kind, author, text, bot }) {
+  updatePresence(event) {
     const presence = this.chats.presence.get(this.id);
-    if (!presence || bot) return;
-    const departed = { leave: author, remove: text }[kind];
+    if (!presence || event.bot) return;
+    const departed = departingUserOf(event);
     presence.here = presence.here.filter((id) => id !== departed);
-    presence.typing = presence.typing.filter((id) => id !== departed && id !== author);
+    presence.typing = presence.typing.filter((id) => id !== departed && id !== event.author);
     this.drawPresence();
   }
 

@@ -15,7 +15,7 @@ export class ChatHeader {
       h("a", { href: "#", className: "back", "aria-label": "All chats" }, "‹"),
       (this.title = h("h2", { "aria-level": 1 })), // a narrow screen hides the sidebar's heading
       (this.present = h("small", { className: "present" })),
-      chat.other ? null : h("button", { className: "plain", onclick: () => showMembers(chat) }, "Members"),
+      chat.other ? null : h("button", { className: "plain members", "aria-label": "Members", onclick: () => showMembers(chat) }, icon("people"), h("span", null, "Members")),
       (this.bell = h("button", { className: "plain tool", "aria-haspopup": "dialog", onclick: () => showLevelMenu(chat) })),
       h("button", { className: "plain tool", title: "More", "aria-label": "More", onclick: () => showChatMenu(chat) }, icon("more")),
     );

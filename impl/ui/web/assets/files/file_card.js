@@ -12,16 +12,21 @@ import { MAX_IMAGE_BYTES, asImage } from "./image_header.js";
 import { plainText, showText } from "./text_viewer.js";
 
 const IMAGE_NAME = /\.(a?png|jpe?g|jfif|gif|webp)$/i;
-const TEXT_NAME = /\.(txt|log|out|err|md|rst|csv|tsv|jsonl?|ya?ml|toml|ini|cfg|conf|diff|patch|sql|sh|py|js|ts|go|rs|java|rb|c|h|cpp)$/i;
+const TEXT_NAMES = [
+  /\.(txt|log(\.\d+)?|out|err|md|rst|tex|csv|tsv|diff|patch)$/i,
+  /\.(jsonl?|xml|ya?ml|toml|ini|cfg|conf|config|env|properties|lock|service|tf|proto)$/i,
+  /\.(sql|(ba|z)?sh|bat|ps1|py|m?js|jsx|tsx?|s?css|go|rs|java|kt|swift|rb|php|lua|c|cc|cs|h|[ch]pp)$/i,
+  /^\.?[^.]+$|^Dockerfile\./, // without an extension, such as Makefile and .gitignore
+];
 const TEXT_BYTES = 2048;
 const TEXT_LINES = 5;
 const RETRY_MS = 5000;
 const NO_PREVIEW = "No preview. Download the file to open it.";
 
-function previewKindOf({ name, size }) {
+export function previewKindOf({ name, size }) {
   if (!size) return null;
   if (IMAGE_NAME.test(name) && size <= MAX_IMAGE_BYTES) return "image";
-  return TEXT_NAME.test(name) ? "text" : null;
+  return TEXT_NAMES.some((pattern) => pattern.test(name)) ? "text" : null;
 }
 
 export function firstLines(text) {

@@ -58,7 +58,6 @@ export class MessageFiles {
 
   /** Take the event of a deletion, also while the chat is closed. */
   drop(seq) {
-    this.chat.chats.previews.dropMessage(this.chat.id, seq);
     for (const card of this.cards.values()) if (card.seq === seq) card.deleted.abort();
   }
 

@@ -22,6 +22,11 @@ export function isChange({ kind }) {
   return CHANGES.has(kind);
 }
 
+/** Return the user whose membership an entry ends, if any. The ban of a member comes with a removal. */
+export function departingUserOf({ kind, author, text }) {
+  return { leave: author, remove: text }[kind];
+}
+
 /** Whether a user wrote a message. A bot's message has its creator as the author, but is not theirs. */
 export function isOwn({ author, bot }, user) {
   return author === user.user_id && !bot;

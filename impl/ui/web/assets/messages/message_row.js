@@ -58,6 +58,7 @@ export function inputsOf(chat, items, before) {
     canDelete(chat.roles, me.user_id, message.author),
     quote && chat.markdown.treeOf(quote.text),
     quote && chat.chats.nameOf(quote.author),
+    chat.mentions.of(message).names.join(),
     ...textInputsOf(chat, writtenTextOf(message)),
     ...reactions.flatMap(({ users }) => users.map((id) => chat.chats.nameOf(id))),
   ];
@@ -131,7 +132,7 @@ function eventOf(chat, items) {
 
 function articleOf(chat, message, follows) {
   const isMine = isOwn(message, chat.chats.me);
-  const mentionsMe = !isMine && (chat.marker.isMention(message) || chat.markdown.mentionsIn(message.text).broadcasts.length > 0);
+  const mentionsMe = !isMine && (chat.marker.isMention(message) || chat.mentions.of(message).broadcasts.length > 0);
   const className = ["message", isMine && "mine", message.bot && "bot", follows && "follows", mentionsMe && "mentions-me"].filter(Boolean).join(" ");
   return h(
     "article",
@@ -166,7 +167,7 @@ function timeStampOf(chat, message) {
 
 function contentOf(chat, message) {
   const text = writtenTextOf(message);
-  return [text !== "" && textOf(chat, text), message.files?.length > 0 && chat.list.files.elementOf(message)];
+  return [text !== "" && textOf(chat, text, chat.mentions.of(message)), message.files?.length > 0 && chat.list.files.elementOf(message)];
 }
 
 function quoteOf(chat, quote) {

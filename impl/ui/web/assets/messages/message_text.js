@@ -16,9 +16,7 @@ const IN_WORD = /[\p{Script=Latin}0-9._-]/u; // before the "@" of an email addre
 const PREVIEW_CHARACTERS = 200;
 
 /** Return the element for a text in a chat. */
-export function textOf(chat, text) {
-  const { names, broadcasts } = chat.markdown.mentionsIn(text);
-
+export function textOf(chat, text, { names, broadcasts } = chat.markdown.mentionsIn(text)) {
   function node(one, dir) {
     if (typeof one === "string") return one.split(BARE_URL).flatMap((part, at) => (at % 2 ? link(chat, part, "ltr", isolate(part)) : withMentions(part)));
     if (one.tag === "code") return h("code", { dir: "ltr" }, one.children);
@@ -79,20 +77,34 @@ function plainTextOf(one) {
   return ["p", "pre"].includes(one.tag) ? `${content} ` : content;
 }
 
-/** Return the start of a message and the names of its files, for a quotation, a search result or a notification. */
-export function startOf(chat, message) {
+/** Return a message as unstyled text, followed by the names of its files. */
+export function unstyledTextOf(chat, message) {
   const text = chat.markdown.get(writtenTextOf(message)).map(plainTextOf).join("").trim();
   const names = (message.files ?? []).map(({ name }) => isolate(name)).join(", ");
-  const characters = [...(names ? `${text} 📎 ${names}`.trimStart() : text)];
+  return names ? `${text} 📎 ${names}`.trimStart() : text;
+}
+
+/** Return the start of a message, for a quotation or a notification. */
+export function startOf(chat, message) {
+  return shortened(unstyledTextOf(chat, message));
+}
+
+function shortened(text) {
+  const characters = [...text];
   return characters.slice(0, PREVIEW_CHARACTERS).join("") + (characters.length > PREVIEW_CHARACTERS ? "…" : "");
 }
 
 /** Return the author and the start of a message, for a quotation. */
 export function previewOf(chat, message) {
-  const start = startOf(chat, message);
+  return [botMarkOf(chat.chats, message), h("b", null, authorNameOf(chat.chats, message), ": "), excerptOf(unstyledTextOf(chat, message))].filter(Boolean);
+}
+
+/** Return the element for the start of an unstyled text. */
+export function excerptOf(text) {
+  const start = shortened(text);
   const dir = directionOf(start);
   const shown = dir === "rtl" ? start.replace(AT_NAME, "\u2066$&\u2069") : start; // keeps "@" left of the name
-  return [botMarkOf(chat.chats, message), h("b", null, authorNameOf(chat.chats, message), ": "), h("span", { dir }, shown)].filter(Boolean);
+  return h("span", { dir }, shown);
 }
 
 /** Return the ``dir`` of a text that is shown as one string, by its first letter outside a mention. */

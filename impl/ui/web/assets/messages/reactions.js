@@ -62,6 +62,9 @@ export function showReactions(chat, seq) {
   const me = chat.chats.me.user_id;
   const mayDelete = (author) => canDelete(chat.roles, me, author);
   const namedIn = ({ users }) => [...users].slice(0, MAX_NAMES);
+  const { holders } = chat.chats.messageCopies;
+  const holder = { copies: () => [seq, ...shown].map((one) => ({ chatId: chat.id, seq: one, isCurrent: () => true, drop: () => dialog.close() })) };
+  let shown = []; // the sequence numbers of the reactions
 
   async function remove({ entries }) {
     // Entries that took the reaction back hold its text too, and would count again by themselves.
@@ -83,13 +86,20 @@ export function showReactions(chat, seq) {
 
   async function read(_, signal) {
     const reactions = await readReactions(chat, seq, signal);
+    shown = reactions.flatMap(({ entries }) => entries.map((entry) => entry.seq));
     await chat.chats.names.load(reactions.flatMap(namedIn));
     return { rows: reactions.map(rowOf), next: null };
   }
 
   const list = new PagedList(read, { empty: "This message has no reactions." });
+  function onclose() {
+    list.stop();
+    holders.delete(holder);
+  }
+
+  holders.add(holder);
   const dialog = showModal(
-    { className: "reaction-list", "aria-label": "Reactions", onclose: () => list.stop() },
+    { className: "reaction-list", "aria-label": "Reactions", onclose },
     h("header", null, h("h2", null, "Reactions"), h("button", { className: "plain", onclick: () => dialog.close() }, "Close")),
     list.element,
   );

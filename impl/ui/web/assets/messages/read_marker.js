@@ -41,8 +41,8 @@ export class ReadMarker {
     return isText(message) && Boolean(message.text) && !isOwn(message, this.chat.chats.me);
   }
 
-  isMention({ text }) {
-    return this.chat.markdown.mentionsIn(text).names.includes(this.chat.chats.me.username);
+  isMention(message) {
+    return this.chat.mentions.of(message).names.includes(this.chat.chats.me.username);
   }
 
   isCleared(seq) {

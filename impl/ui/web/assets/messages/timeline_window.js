@@ -18,6 +18,14 @@ const isComplete = (event) => !isChange(event) && event.kind !== "reply";
 const itemOf = (event) => ({ ...event, deleted: isText(event) && !event.text, reactions: [] });
 const contentOf = (item) => JSON.stringify([item.text, Boolean(item.edited), item.deleted, item.quote, item.reactions, Boolean(item.more_reactions)]);
 
+/** Return an item without the text that an edit or a deletion has replaced. */
+function afterChange(item, { about, text }) {
+  const change = text ? { text, edited: true } : { text: "", edited: false, deleted: true, files: [], quote: null, reactions: [] };
+  const isTarget = (message) => message?.seq === about && !message.deleted;
+  if (isTarget(item)) return { ...item, ...change };
+  return isTarget(item.quote) ? { ...item, quote: { ...item.quote, ...change } } : item;
+}
+
 export class TimelineWindow {
   /** ``read(query)`` returns a page of the timeline. ``view`` is the ``MessageList`` that shows the window. */
   constructor(read, view) {
@@ -98,8 +106,15 @@ export class TimelineWindow {
       const isFailedRequest = error instanceof NoResponse || error instanceof RequestRejected;
       if (!isFailedRequest || error.status === 401) throw error; // 401 leads to the login form
       this.problem = error;
+      this.hideReplacedTexts();
     }
     this.view.drawStatus();
+  }
+
+  /** While no node responds, the waiting events must do: an edited or deleted text may not stay on screen. */
+  hideReplacedTexts() {
+    const changes = this.events.filter(({ kind }) => kind === "edit" || kind === "delete");
+    if (changes.length) this.show(this.items.map((item) => changes.reduce(afterChange, item)));
   }
 
   nextStep() {

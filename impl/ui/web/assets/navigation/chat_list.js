@@ -4,6 +4,7 @@ import { Chat } from "../chat/chat.js";
 import { EventStream } from "../cluster/event_stream.js";
 import { Invitations } from "./invitations.js";
 import { ListRefresher, POLL_MS } from "./list_refresher.js";
+import { MessageCopies } from "./message_copies.js";
 import { Notifications, countNotifications, titleOf } from "../notifications/notifications.js";
 import { Outbox } from "../composing/outbox.js";
 import { PAGES, formerChatPage, outsiderPage, pageOf, startPage } from "./pages.js";
@@ -52,10 +53,12 @@ export class ChatList {
     });
     const { signal } = this.stream.ended;
     this.names = new UserNames(cluster, signal, () => (this.open?.redraw(), this.draw()));
-    this.previews = new PreviewCache(cluster, signal);
+    this.previews = new PreviewCache(signal);
     this.refresher = new ListRefresher(this);
     this.invitations = new Invitations(this);
     this.notifications = new Notifications(this, signal);
+    this.messageCopies = new MessageCopies(this, signal);
+    for (const holder of [this, this.previews, this.notifications]) this.messageCopies.holders.add(holder);
     this.sidebar = new Sidebar(this, logOut);
     this.pane = h("section", { className: "pane" });
     this.element = h("main", { className: "chats" }, this.sidebar.element, this.pane);
@@ -91,11 +94,22 @@ export class ChatList {
     return this.chats.get(currentRoute().name);
   }
 
+  /** See ``MessageCopies``. */
+  copies() {
+    return this.recent.flatMap((chat) => chat.copies());
+  }
+
   setConnected(isConnected) {
     if (this.isDisconnected === !isConnected) return;
     this.isDisconnected = !isConnected;
     this.sidebar.setConnected(isConnected);
     this.open?.list.drawStatus(); // a narrow screen hides the sidebar
+    if (!isConnected) return;
+
+    // The events that were missed include neither deleted chats nor erased texts.
+    this.stream.refresh();
+    this.open?.poll();
+    this.messageCopies.check();
   }
 
   /** A tab that polls is not told who is online or typing. */
@@ -146,7 +160,7 @@ export class ChatList {
     for (const upload of chat.composer.files.take()) upload.release();
     chat.composer.cancelSubject();
     chat.list.files.unload();
-    this.previews.dropChat(chat.id);
+    this.messageCopies.dropChat(chat.id);
     showToast(why.kind === "unknown-chat" ? `${isolate(chat.name)} was deleted.` : `You are no longer a member of ${isolate(chat.name)}.`);
     if (this.shown === chat) {
       document.querySelectorAll("dialog.panel, dialog.menu").forEach((dialog) => dialog.close());
@@ -159,9 +173,8 @@ export class ChatList {
     const chat = this.chats.get(item.chat_id);
     chat?.receive(item);
     this.names.receive(item);
-    const isDeletion = item.kind === "delete";
-    if (chat?.marker.unread && (isDeletion || chat.marker.counts(item))) this.refresher.recount(chat);
-    if (this.shown === "mentions" && (isDeletion || item.kind === "edit")) this.pageList.refresh();
+    this.messageCopies.receive(item);
+    if (chat?.marker.unread && (item.kind === "delete" || chat.marker.counts(item))) this.refresher.recount(chat);
     // This may have changed the members or the name of a chat.
     if (!chat || !["text", "reply", "edit", "delete", "react"].includes(item.kind)) this.stream.refresh();
   }
@@ -190,7 +203,7 @@ export class ChatList {
     else location.hash = fragment;
   }
 
-  /** Show the message, chat or page named in the URL. A newly followed link joins its chat if needed. */
+  /** Show the message, chat or page named in the URL. Only a newly followed link to a whole chat joins it unasked. */
   async route() {
     const { name, seq } = currentRoute();
     const chat = this.open;
@@ -201,7 +214,8 @@ export class ChatList {
     this.followed = chat ? location.hash : null;
     if (chat) markOpened();
 
-    const isNewLink = this.offersJoin && !isRevisit();
+    const mayJoin = !seq && !isRevisit(); // a search result or a notification may be older than the user's departure
+    const isNewLink = this.offersJoin && mayJoin;
     if (this.shown === (chat ?? name) && !isNewLink) return;
     this.shown = chat ?? name;
     this.offersJoin = false;
@@ -219,7 +233,7 @@ export class ChatList {
       await this.pageList.reload();
     } else if (!/^\d+$/.test(name)) {
       this.setPane(startPage(this), { isOpen: false });
-    } else if (isRevisit()) {
+    } else if (!mayJoin) {
       this.offersJoin = true;
       this.setPane(formerChatPage(this, name));
     } else await this.followLink(name);

@@ -4,12 +4,11 @@ import { avatarOf } from "../messages/authors.js";
 import { h, isolate } from "../widgets/dom.js";
 import { actionButton, showPanel } from "../widgets/forms.js";
 import { PagedList, filterField, listRow } from "../widgets/paged_list.js";
+import { contains } from "./text_matching.js";
 
 const PAGE = 100;
 const USERNAME_START = /^[a-z0-9][a-z0-9._-]{0,63}$/;
 
-const fold = (text) => text.normalize("NFKD").replace(/\p{M}/gu, "").toLowerCase();
-const contains = (text, part) => fold(text).includes(fold(part));
 const paging = (after) => `limit=${PAGE}${after ? `&after=${after}` : ""}`;
 
 function directory(label, empty, read) {

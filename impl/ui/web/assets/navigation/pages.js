@@ -39,10 +39,10 @@ export function startPage(chats) {
   return h("section", { className: "pane" }, notice("No chat is open", "Select one from your list, join one, or start your own.", browseLink(), create));
 }
 
-/** Return the page for a chat that this entry of the history has shown before, but that is not among the user's chats. */
+/** Return the page that asks before it joins a chat. */
 export function formerChatPage(chats, id) {
   const join = actionButton("Join", () => chats.followLink(id), { className: null });
-  return pageOf("Chat", notice("You are not in this chat", "You may have left it, or it may have been deleted.", browseLink(), join), chats.invitations.watch(id));
+  return pageOf("Chat", notice("You are not in this chat", "You have left it or not joined it yet, or it was deleted.", browseLink(), join), chats.invitations.watch(id));
 }
 
 /** Explain why the link to a chat did not open it. An invitation that arrives meanwhile is shown below. */

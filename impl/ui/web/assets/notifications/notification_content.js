@@ -1,8 +1,8 @@
 // What the page and the service worker share: how a payload becomes a notification, the record of past alerts, and the
 // count on the app's icon.
 //
-// A payload is {user_id, chat_id, message_id, seq, title, body}. An invitation adds ``kind``, and a push adds its chat's
-// ``count``. This module becomes part of the worker's script, so it imports nothing and uses no DOM.
+// A payload is {user_id, chat_id, message_id, seq, title, body}. An invitation adds ``kind``, a push its chat's ``count``,
+// and the page the message's ``text``. This module becomes part of the worker's script, so it imports nothing and uses no DOM.
 
 const ALERTS_DATABASE = "telegraft.alerts";
 const ALERTS_STORE = "newest"; // message id by user and chat

@@ -54,6 +54,11 @@ export function openFragment(fragment) {
   else location.hash = fragment;
 }
 
+/** Return the payloads of the notifications that this tab, another one or a push has shown. */
+export function shownPayloads() {
+  return inOrder(async () => [...shownWithoutWorker.values(), ...(await shownInWorker({}))].map(({ data }) => data ?? {}));
+}
+
 /** Close a chat's notification, whichever tab or push has shown it, unless its message comes after ``lastSeq``. */
 export function withdrawNotification(chatId, lastSeq = Infinity) {
   return inOrder(() => {
@@ -84,8 +89,11 @@ export function withdrawAllNotifications() {
   });
 }
 
-async function closeInWorker(filter, isOver) {
+async function shownInWorker(filter) {
   const registration = await activeRegistration();
-  const shown = await registration?.getNotifications?.(filter).catch(() => []);
-  for (const notification of shown ?? []) if (isOver(notification.data ?? {})) notification.close();
+  return (await registration?.getNotifications?.(filter).catch(() => [])) ?? [];
+}
+
+async function closeInWorker(filter, isOver) {
+  for (const notification of await shownInWorker(filter)) if (isOver(notification.data ?? {})) notification.close();
 }

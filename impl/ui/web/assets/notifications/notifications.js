@@ -12,7 +12,7 @@ import { MarkdownCache } from "../messages/markdown_cache.js";
 import { writtenTextOf } from "../messages/message_kinds.js";
 import { startOf } from "../messages/message_text.js";
 import { claimAlert } from "./notification_content.js";
-import { showAppBadge, showNotification, withdrawAllNotifications, withdrawNotification } from "./notification_display.js";
+import { showAppBadge, showNotification, shownPayloads, withdrawAllNotifications, withdrawNotification } from "./notification_display.js";
 import { pushObstacle } from "./push.js";
 
 const DELAY_MS = 1000; // lets a device on which the user is reading move the read marker first
@@ -163,7 +163,19 @@ export class Notifications {
     const name = authorNameOf(this.chats, item);
     const author = item.bot ? `${name} (bot)` : name;
     const title = chat.other ? author : `${author} in ${isolate(chat.name)}`;
-    if (isWanted()) await showNotification({ ...this.addressOf(chat, item), title, body: startOf({ markdown }, item) });
+    if (isWanted()) await showNotification({ ...this.addressOf(chat, item), title, body: startOf({ markdown }, item), text: item.text });
+  }
+
+  /** See ``MessageCopies``. A push does not have the whole ``text``, so any edit outdates it. */
+  async copies() {
+    if (permission() !== "granted") return [];
+    const messages = (await shownPayloads()).filter(({ kind, seq }) => seq && kind !== "invitation");
+    return messages.map(({ chat_id: chatId, seq, text }) => ({
+      chatId,
+      seq,
+      isCurrent: (now) => !now.edited || now.text === text,
+      drop: () => withdrawNotification(chatId, seq),
+    }));
   }
 
   addressOf(chat, { message_id, seq }) {

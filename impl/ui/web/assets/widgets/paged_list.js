@@ -15,6 +15,7 @@ export class PagedList {
   constructor(read, { empty, loading = "Loading …" }) {
     this.read = read;
     this.texts = { empty, loading };
+    this.rows = []; // those read since the last ``reload``
     this.list = h("ul", { className: "rows" });
     this.status = h("p", { className: "empty", role: "status", tabIndex: -1 });
     this.more = h("button", { type: "button", className: "plain", hidden: true, onclick: () => this.load() });
@@ -33,13 +34,28 @@ export class PagedList {
     return this.reload(this.list.children.length);
   }
 
+  /** The rows that are shown, or about to be. */
+  get allRows() {
+    return [...new Set([...this.list.children, ...this.rows])];
+  }
+
+  remove(row) {
+    this.rows = this.rows.filter((other) => other !== row);
+    row.remove();
+    if (!this.allRows.length && !this.status.textContent && this.more.hidden) this.show(this.texts.empty);
+  }
+
   stop() {
+    this.cancelLoad();
+  }
+
+  cancelLoad() {
     this.loading?.abort();
     clearTimeout(this.retry);
   }
 
   async load(minShown = 0, { isRetry = false } = {}) {
-    this.stop();
+    this.cancelLoad();
     const { signal } = (this.loading = new AbortController());
     const wanted = Math.max(this.rows.length + MIN_ROWS, minShown);
     if (!minShown && !isRetry) this.show(this.texts.loading);
