@@ -15,12 +15,14 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from linearizability.shared_output.formatting import plural
 from linearizability.verdict import Verdict
 from telegraft.harness.campaign.processes import NoResult, P, R, Results, RunnerError
 from telegraft.harness.message import Message, as_message, beginning_with, joined, prefixed, suffixed
 from telegraft.harness.saved_runs import upgrade
+from telegraft.harness.saved_runs.relocation import Relocation
 from telegraft.harness.saved_runs.run_folder import NotARunFolder, RunFolder
 
 MAX_FAILURES_PER_PROPERTY = 100
@@ -125,6 +127,14 @@ class BaseSummary(msgspec.Struct, kw_only=True):
         has_faults = self.faults_tested or self.has_crash_images
         faults = f"under {self.describe_survived()}" if has_faults else "without faults"
         return f"{plural(self.passed, 'seed')} passed, with {plural(self.operations, 'operation')} {faults}"
+
+    def move(self, relocation: Relocation) -> None:
+        """Point the commands at the place where the folder is now. A subclass does so for those of its own keys."""
+        moved = relocation.command
+        for lost in self.without_result[:1]:
+            self.reason = self.reason.replace(lost.replay, moved(lost.replay))
+        self.replay = moved(self.replay)
+        self.failures = [replace(failure, replay=moved(failure.replay)) for failure in self.failures]
 
     def remedy(self) -> str:
         """Return the next step after an unknown verdict."""

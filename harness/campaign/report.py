@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from linearizability.report import sections
 from linearizability.shared_output.formatting import count, duration, escaped, plural
@@ -21,6 +21,9 @@ from telegraft.harness.verdict.result import without_images
 FAILURES_SHOWN = 10
 """Per property; verdict.json lists more."""
 
+type SeedLink = Callable[[str, int], str]
+"""Returns a text as HTML, which links to the report of a seed if there is one."""
+
 
 def render(
     summary: BaseSummary,
@@ -33,12 +36,13 @@ def render(
     warnings: Sequence[str] = (),
     more_facts: Sequence[tuple[str, str]] = (),
     more_style: str = "",
+    link: SeedLink = lambda text, seed: escaped(text),
 ) -> str:
     """Return the report as one HTML document. ``time`` is a label and seconds; ``sections_html`` follows the banner."""
     parts = [
         _banner(summary, time, warnings, more_facts),
         sections_html,
-        _failures(summary),
+        _failures(summary, link),
         _coverage(summary, coverage_html),
     ]
     faults = without_images(summary.faults_by_kind) if summary.has_crash_images else summary.faults_by_kind
@@ -76,14 +80,14 @@ def _banner(
     return sections.banner(summary.verdict, headline, [summary.statement()], facts, repeat, warnings)
 
 
-def _failures(summary: BaseSummary) -> str:
+def _failures(summary: BaseSummary, link: SeedLink) -> str:
     html = ""
     for name, total in summary.failures_by_property.items():
         shown = [failure for failure in summary.failures if failure.property == name][:FAILURES_SHOWN]
         html += f"<h3>{escaped(name)}: {plural(total, 'seed')}</h3>"
         for failure in shown:
-            seed = seed_name(failure.seed, failure.variant)
-            html += f'<p class="reason"><b>Seed {seed}:</b> {escaped(failure.detail)}</p>'
+            seed = link(f"Seed {seed_name(failure.seed, failure.variant)}", failure.seed)
+            html += f'<p class="reason"><b>{seed}:</b> {escaped(failure.detail)}</p>'
         html += f'<p class="note">Replay the first: <code>{escaped(shown[0].replay)}</code></p>'
     return html and section("failures", "Failures by property", html)
 

@@ -23,9 +23,10 @@ class NodeRecording(RecordedRun):
         if self.params.get("trace") is True or not result.replay.startswith(TRACEABLE_COMMANDS):
             return ""
         newest = PurePosixPath(portable(result.run_dir)).parent.parent / "latest" if result.run_dir else "runs/latest"
+        again = f"{self.relocation.command(result.replay)} --trace"
         return (
             "<li><p>Repeat the run with the same seed and options, and record traces. Timing varies, so it may take "
-            f"several runs.</p>{copyable('', 'again', f'{result.replay} --trace')}</li>"
+            f"several runs.</p>{copyable('', 'again', again)}</li>"
             f"<li><p>Validate the traces. {TRACE_PURPOSE}</p>"
             f"{copyable('', 'trace', shlex.join(['telegraft', 'model', 'trace', str(newest)]))}</li>"
         )

@@ -108,7 +108,8 @@ class ChatRecording(NodeRecording):
 
     def own_steps(self) -> str:
         """Begin with the advice for a violation that the replay of the chat's log found."""
-        if not self.verdict.evidence:
+        is_of_side_check = self.verdict.history_verdict in ("valid", "unknown")
+        if is_of_side_check or not self.verdict.evidence:
             return super().own_steps()
         return (
             "<li><p>Compare the chat's rules with their specification. If they agree, the cause is probably in the API "

@@ -18,7 +18,8 @@ import httpx2
 import msgspec
 import trio
 
-from linearizability.shared_output.formatting import plural
+from linearizability.report.headline import faults_during
+from linearizability.shared_output.formatting import NS_PER_S, plural, visible
 from telegraft.harness.chat.cluster import Cluster
 from telegraft.harness.chat.demo.guest_chat import open_chat
 from telegraft.harness.chat.demo.web_access import FaultFeed, RedirectServer
@@ -35,6 +36,7 @@ from telegraft.harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, CLI
 from telegraft.harness.chat.workloads.files import SMALL_QUOTA
 from telegraft.harness.chat.workloads.scenarios import ADMIN
 from telegraft.harness.chat.workloads.users import ChatUsers
+from telegraft.harness.checks.history_calls import recorded_faults
 from telegraft.harness.faults.family import FaultPlan
 from telegraft.harness.faults.ledger import Effect
 from telegraft.harness.faults.schedule import Schedule
@@ -177,6 +179,7 @@ class ChatRun(Run[Cluster]):
         self.fault_feed = FaultFeed()
         self.recording: Recording | None = None
         self._divergence = ""
+        self._origin_s = 0.0  # the start of the history, by trio's clock
         self._kept_bytes = ""
         self._setup_file = folder.path / "nodes" / "setting-up"
 
@@ -374,6 +377,7 @@ class ChatRun(Run[Cluster]):
         """Hook for extra checks after all faults have healed and all chats have been read."""
 
     async def check(self) -> HistoryCheck:
+        self._origin_s = trio.current_time() - self.recorder.now_ns() / NS_PER_S
         with saving_evidence(self.folder.path):
             self.users.subscribers.write(self.folder.path / "listeners.jsonl")
             if self.params.sessions:
@@ -386,7 +390,7 @@ class ChatRun(Run[Cluster]):
         if self._has_guests():
             self._add_guests(found)
         details = users.violations() | {"diverged-replica": self._divergence, "kept-bytes": self._kept_bytes}
-        found.violations += [OtherViolation(anomaly=name, detail=detail) for name, detail in details.items() if detail]
+        found.violations += [self._violation(name, detail) for name, detail in details.items() if detail]
         if not self.params.kinds:
             found.kinds = () if history_check.coverage else KINDS
             found.workload_rows = chat_sanity_rows(users.markers.moves, users.subscribers.received_by)
@@ -403,6 +407,18 @@ class ChatRun(Run[Cluster]):
         if self.params.secured:
             found.workload_rows.append(SanityRow("requests without a token", 1, users.sessions.without_token))
         return found
+
+    def _violation(self, anomaly: str, detail: str) -> OtherViolation:
+        """Return what a side check has found, with any evidence, and the faults during that."""
+        if not (sightings := self.users.evidence().get(anomaly)):
+            return OtherViolation(anomaly=anomaly, detail=detail)
+        times_s = [sighting.at_s - self._origin_s for sighting in sightings]
+        span_ns = (round(times_s[0] * NS_PER_S), round(times_s[-1] * NS_PER_S))
+        active, context = faults_during(recorded_faults(self.folder.history), [span_ns])
+        lines = [f"at {at_s:.3f} s, {visible(each.text)}" for at_s, each in zip(times_s, sightings, strict=True)]
+        return OtherViolation(
+            anomaly=anomaly, detail=detail, at_s=times_s[-1], evidence=lines, faults=active, fault_context=context
+        )
 
     def _add_guests(self, found: Findings) -> None:
         """Say what guests may have caused, and what was left out because of them."""

@@ -48,10 +48,10 @@ def save_image(name: str, trial: Trial, context: Context, trials: Trials) -> str
 
 
 def _write_image(folder: Path, trial: Trial, context: Context, trials: Trials) -> None:
-    take, _, outcome, _ = trial
+    take, _, outcome, check = trial
     folder.mkdir(parents=True)
     trials.disk.restore(Restore(_image(trial), copy=folder / "data"))
-    trials.histories.write(folder / "history.jsonl", take, outcome.history)
+    trials.histories.write(folder / "history.jsonl", take, outcome.history, check.core[:MAX_CORE_SIZE])
     logs = {f"node{node}.log": log for node, log in outcome.logs} if take.peers else {"node.log": outcome.log}
     if outcome.start:
         logs["faulty-start.log"] = outcome.start.log

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from hashlib import blake2b
 from pathlib import Path
@@ -29,6 +29,7 @@ from telegraft.harness.workloads.built_in_workloads import WORKLOADS
 from telegraft.harness.workloads.checked_workload import CheckedWorkload
 from telegraft.harness.workloads.keyed_workload import progress_key
 from telegraft.harness.workloads.operation_effects import READ_STEPS, OperationEffects, are_steps
+from telegraft.harness.workloads.recorder import CLUSTER, IMAGE_CRASH
 from telegraft.harness.workloads.workload import FINAL_READ, Request
 
 
@@ -91,8 +92,13 @@ class Histories:
                 last_use_ns[key] = uses_ns[earlier - 1]
         return sorted(last_use_ns, key=last_use_ns.__getitem__)
 
-    def write(self, file: Path, take: Take, recovery: bytes) -> None:
+    def write(self, file: Path, take: Take, recovery: bytes, proof: Sequence[int] = ()) -> None:
+        """A record marks the crash. For the report, it names the calls that prove a violation."""
         lines = self._lines[: self.length_at(take)]
+        crash_ns = take.at_ns - self._started_ns
+        crash = {"index": len(lines), "time": crash_ns, "process": CLUSTER, "type": "info", "f": IMAGE_CRASH}
+        lines.append(msgspec.json.encode(crash | {"value": {"proof": proof}}) + b"\n")
+
         later_reads = self._reads_of_later_keys(take)
         final_reads = self._reads_of(self.keys_at(take)) if self._context.params.allows_stale_reads else set()
         for record in map(msgspec.json.decode, recovery.splitlines()):
@@ -103,7 +109,7 @@ class Histories:
             if call in final_reads:
                 record[FINAL] = True
             record["index"] = len(lines)
-            record["time"] += take.at_ns - self._started_ns
+            record["time"] += crash_ns
             lines.append(msgspec.json.encode(record) + b"\n")
         file.write_bytes(b"".join(lines))
 
@@ -130,10 +136,7 @@ class Histories:
         return False
 
     def _reads_of_later_keys(self, take: Take) -> set[bytes]:
-        """A recovery that is shared with a later image reads that one's keys too, and those reads must not count here.
-
-        The control records its first calls only once they have ended, so an image may have a key before the history.
-        """
+        """A recovery that is shared with a later image reads that one's keys too, and those reads must not count."""
         return self._reads_of(self._uses_ns) - self._reads_of([*self.keys_at(take), self._own_key])
 
     def _reads_of(self, keys: Iterable[Any]) -> set[bytes]:

@@ -11,6 +11,7 @@ import msgspec
 
 from linearizability.shared_output.formatting import plural, shortened
 from linearizability.shared_output.html_document import sentence
+from telegraft.harness.saved_runs.relocation import Relocation
 from telegraft.harness.verdict import start_faults
 from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import CrashFinding, CrashOutcome
@@ -99,6 +100,9 @@ class ShownFinding(msgspec.Struct, kw_only=True):
     place_node: int | None = None  # None unless the image is of a cluster
     calls_by_node: dict[int, list[str]] = {}
     down: list[int] = []
+
+    def moved(self, relocation: Relocation) -> ShownFinding:
+        return msgspec.structs.replace(self, image=relocation.path(self.image), start=relocation.command(self.start))
 
     @property
     def heading(self) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Iterator
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from linearizability.history import Operation
 from linearizability.report.sections import copyable
@@ -20,7 +20,6 @@ from telegraft.harness.report.recorded_run import RecordedRun
 from telegraft.harness.verdict.hints import DoublingSuspected, FurtherSearch, ProcessingStopped, SyncSuspected
 from telegraft.harness.verdict.result import FAILED_SYNCS
 from telegraft.harness.verdict.violations import FAILED_RESTART, REJOIN, FailedRestart, MissingJobs
-from telegraft.impl.cli.portable_paths import portable
 
 TRACE_PURPOSE = "This finds the first step that violates the specification, if there is one."
 
@@ -46,14 +45,15 @@ def _section(steps: str) -> str:
 def _further_searches(run: RecordedRun) -> str:
     """Render the commands that search further after a valid run."""
     hints = (hint for hint in run.verdict.coded_hints if isinstance(hint, FurtherSearch))
-    return "".join(f"<li><p>{hint.purpose}:</p>{copyable('', hint.code, hint.command)}</li>" for hint in hints)
+    moved = run.relocation.command
+    return "".join(f"<li><p>{hint.purpose}:</p>{copyable('', hint.code, moved(hint.command))}</li>" for hint in hints)
 
 
 def _copies(run: RecordedRun) -> str:
     """Render the advice for a ``check`` that has failed after doubled requests."""
     if not any(isinstance(hint, DoublingSuspected) for hint in run.verdict.coded_hints):
         return ""
-    log = escaped(str(PurePosixPath(portable(run.verdict.run_dir)) / "client.log"))
+    log = escaped(str(run.relocation.location / "client.log"))
     return (
         f"<li><p>Find the request for the printed record in <code>{log}</code>, which lists every copy. In its "
         "handler, look for a test and an update that no lock or unique constraint holds together.</p></li>"
@@ -62,7 +62,7 @@ def _copies(run: RecordedRun) -> str:
 
 def _stuck_members(run: RecordedRun) -> str:
     """Render where to find the files and the output of each member that cannot rejoin."""
-    folder = PurePosixPath(portable(run.verdict.run_dir)) / "nodes"
+    folder = run.relocation.location / "nodes"
     steps = ""
     for violation in run.verdict.coded_violations:
         if isinstance(violation, FailedRestart) and violation.cannot == REJOIN:
@@ -118,7 +118,7 @@ def _traces(run: RecordedRun) -> str:
     """Render the advice to check the nodes' traces against the specification, if the run has recorded them."""
     if run.params.get("trace") is not True:
         return ""
-    check = shlex.join(["telegraft", "model", "trace", portable(run.verdict.run_dir or "runs/latest")])
+    check = shlex.join(["telegraft", "model", "trace", str(run.relocation.location)])
     return f"<li><p>Validate the recorded traces. {TRACE_PURPOSE}</p>{copyable('', 'trace', check)}</li>"
 
 
@@ -127,7 +127,7 @@ def _jobs(run: RecordedRun) -> str:
     if not isinstance(violation := run.verdict.violation, MissingJobs):
         return ""
     fate = violation.hint
-    folder = PurePosixPath(portable(run.verdict.run_dir)) / "nodes"
+    folder = run.relocation.location / "nodes"
     files = [str(folder / name) for name in fate.logs]
     if isinstance(fate, ProcessingStopped):
         command = copyable("", "logs", shlex.join(["tail", "-n", "40", *files]))
@@ -146,7 +146,7 @@ def _jobs(run: RecordedRun) -> str:
 
 def _logs(run: RecordedRun) -> str:
     """Render the list item that tells the reader where to look in the nodes' logs."""
-    folder = PurePosixPath(portable(run.verdict.run_dir)) / "nodes"
+    folder = run.relocation.location / "nodes"
     text = f"Read the node logs in <code>{escaped(str(folder))}</code>."
     if not run.core or not run.wall_clock.steps:
         return f"<li><p>{text}</p></li>"

@@ -1,4 +1,4 @@
-"""Writes the report of a run: one self-contained HTML file, the same bytes for the same run.
+"""Writes the report of a run: one self-contained HTML file, the same bytes for the same run in the same place.
 
 Each section is a function from ``RecordedRun`` to HTML.
 """
@@ -28,6 +28,8 @@ from telegraft.harness.report.configuration import configuration
 from telegraft.harness.report.crash_findings import cluster_recovery, method_notes, shown_findings, valid_outcome
 from telegraft.harness.report.crash_section import covered_section, crash_section
 from telegraft.harness.report.digest_section import digest_section
+from telegraft.harness.report.evidence_section import code_list, evidence_section
+from telegraft.harness.report.image_history import read_image
 from telegraft.harness.report.next_steps import next_steps
 from telegraft.harness.report.node_logs import node_logs
 from telegraft.harness.report.protocol_steps import protocol_steps
@@ -46,7 +48,6 @@ from telegraft.harness.verdict.counts import (
 from telegraft.harness.verdict.hints import FaultsEndedEarly, FaultsNotTried, MachineBusy, RateLimited, RequestsDoubled
 from telegraft.harness.verdict.remarks import NO_COMMAND
 from telegraft.harness.verdict.result_keys import OperationCounts
-from telegraft.harness.verdict.violations import DIGEST_MISMATCH, FAILED_CHECK, IMPOSSIBLE_STEP
 
 COUNTS_DIFFER = (
     '<p class="warning">The counts in verdict.json differ from those of history.jsonl, which are shown here. '
@@ -73,33 +74,35 @@ def contradiction_text(run_dir: Path) -> str:
 def render(run: RecordedRun) -> str:
     """Render the report as one HTML document."""
     logs = run.log_lengths()
-    has_core = bool(run.core)
+    findings = [finding.moved(run.relocation) for finding in shown_findings(run.verdict, run.folder)]
+    image = read_image(run)
+    drawn = image or run
+    whose = image.introduction() if image else ""
+    has_core = bool(drawn.core)
     main = [
         banner(run),
         contradictions(run),
-        crash_section(
-            shown_findings(run.verdict, run.folder), method_notes(run.verdict, run.params.get("telegraft", ""))
-        ),
+        crash_section(findings, method_notes(run.verdict, run.params.get("telegraft", ""))),
         covered_section(valid_outcome(run.verdict)),
         examples(run),
-        evidence(run),
+        evidence_section(run),
         check_section(run),
         digest_section(run),
         protocol_steps(run),
         node_logs(run),
         next_steps(run),
-        section("timeline", "Timeline", sections.timeline(run, logs, has_core)),
+        section("timeline", "Timeline", whose + sections.timeline(drawn, logs, has_core)),
         section("operations", "Operations", operations(run)),
         "" if _has_only_images(run) else section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
         configuration(run),
         unjudged_files(run),
         run.own_sections(),
-        section("reading", "Legend", sections.legend(run, logs, has_core)),
+        section("reading", "Legend", sections.legend(drawn, logs, has_core)),
         params(run.params),
     ]
     title = f"{run.verdict.verdict} – {run.name} – Telegraft"
     footer = "Generated from the run’s history.jsonl, verdict.json, params.json and node logs."
-    data = pack(run, [op.index for op in run.pictured], logs, run.columns()) | run.script_data()
+    data = pack(drawn, [op.index for op in drawn.pictured], logs, drawn.columns()) | drawn.script_data()
     return sections.page(title, "Telegraft, fault-injection run", run.name, main, footer, data)
 
 
@@ -174,9 +177,10 @@ def banner(run: RecordedRun) -> str:
     if verdict.bug:
         facts.append(("injected bug", verdict.bug))
 
-    replay = sections.copyable("replay", "replay", verdict.replay) if verdict.replay else ""
+    replay = sections.copyable("replay", "replay", run.relocation.command(verdict.replay)) if verdict.replay else ""
     if verdict.adapter and verdict.adapter.go_on:
-        next_run = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
+        go_on = run.relocation.command(verdict.adapter.go_on)
+        next_run = sections.copyable("", "go-on", go_on)  # on a phone captions are hidden
         replay = f"{sections.statement('Next, run with the default faults')}{next_run}{replay}"
     sentences = [run.with_names(text) for text in statements(run)]
     return sections.banner(verdict.verdict, headline(run), sentences, facts, replay, verdict.warnings)
@@ -205,7 +209,7 @@ def statements(run: RecordedRun) -> list[str]:
 def contradictions(run: RecordedRun) -> str:
     """Render the section on the operations that prove the violation, or return "" if the verdict names none."""
     if run.verdict.failed_control and run.verdict.contradiction and not run.core:
-        return section("control", "The calls of the lone client", _code_list(run.verdict.contradiction))
+        return section("control", "The calls of the lone client", code_list(run.verdict.contradiction))
     if not run.core:
         return ""
     details = violation_headline.details(run.verdict)
@@ -221,24 +225,10 @@ def examples(run: RecordedRun) -> str:
     for found in run.verdict.examples:
         indices = set(found.core)
         core = tuple(op for op in run.operations if op.index in indices)
-        example = AnomalyExample(
-            found.anomaly, found.sentence, core, tuple(found.cycle), found.is_allowed, tuple(found.cases)
-        )
+        text = run.with_names(found.sentence)
+        example = AnomalyExample(found.anomaly, text, core, tuple(found.cycle), found.is_allowed, tuple(found.cases))
         drawn.append((example, labeled([_row(run, op, "") for op in core], found.labels)))
     return sections.examples(run, drawn, "Other anomalies" if run.core else "Anomalies", run.verdict.guarantee)
-
-
-def evidence(run: RecordedRun) -> str:
-    """Render the requests outside the history that show the violation, or return "" if the verdict names none."""
-    has_own_section = run.verdict.anomaly in (FAILED_CHECK, DIGEST_MISMATCH, IMPOSSIBLE_STEP)
-    if not run.verdict.evidence or has_own_section:
-        return ""
-    return section("evidence", "Evidence", _code_list(run.verdict.evidence))
-
-
-def _code_list(lines: list[str]) -> str:
-    items = "".join(f"<li><code>{escaped(line)}</code></li>" for line in lines)
-    return f'<ol class="steps">{items}</ol>'
 
 
 def unjudged_files(run: RecordedRun) -> str:

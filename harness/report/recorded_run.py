@@ -24,6 +24,7 @@ from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.shared_output.formatting import shortened, visible
 from telegraft.harness.saved_runs import upgrade
+from telegraft.harness.saved_runs.relocation import Relocation
 from telegraft.harness.saved_runs.saved_verdict import ReportError, read_stored_params, read_verdict
 from telegraft.harness.verdict.result import Result
 
@@ -94,6 +95,7 @@ class RecordedRun(HistoryView):
         wall_clock: WallClock,
     ) -> None:
         self.folder = folder
+        self.relocation = Relocation(verdict.run_dir, folder)
         self.ends = ends
         self.verdict = verdict
         self.params = params
@@ -217,7 +219,7 @@ def read_run(run_dir: Path) -> RecordedRun:
 
     verdict = read_verdict(run_dir)
     params = read_stored_params(run_dir)
-    history, ends, wall_clock = _read_history(run_dir)
+    history, ends, wall_clock = read_history(run_dir)
     name = None if verdict.system else RUN_CLASSES.get(str(params.get("model", "chat")))
     run_class: type[RecordedRun] = resolve_name(name) if name else RecordedRun
     run = run_class(run_dir, history, ends, verdict, params, wall_clock)
@@ -233,7 +235,7 @@ def read_run(run_dir: Path) -> RecordedRun:
     return run
 
 
-def _read_history(run_dir: Path) -> tuple[History, dict[int, Record], WallClock]:
+def read_history(run_dir: Path) -> tuple[History, dict[int, Record], WallClock]:
     """Return a run's history, the completion record of each operation by index, and its wall-clock times."""
     reader = jsonl.Reader(str(run_dir / "history.jsonl"))
     ends = dict[int, Record]()

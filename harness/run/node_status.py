@@ -36,6 +36,7 @@ class StatusObserver(ABC):
         self.views = {node: NodeView() for node in nodes}
         self.leaders: dict[int, set[int]] = {}  # term -> observed leaders
         self._leader: int | None = None
+        self._is_leader_down = False
 
     @abstractmethod
     async def run(self) -> None:
@@ -62,7 +63,14 @@ class StatusObserver(ABC):
         """Record that ``node`` was observed as the leader of ``term``."""
         if term > max(self.leaders, default=-1):
             self._leader = node
+            self._is_leader_down = False
         seen = self.leaders.setdefault(term, set())
         if node not in seen:
             seen.add(node)
             self._recorder.leader(node, term, has_terms=self.has_terms)
+
+    def record_down(self, node: int) -> None:
+        """Take note that the process of ``node`` has ended. Faults aim at it until another leader is observed."""
+        if node == self._leader and not self._is_leader_down:
+            self._is_leader_down = True
+            self._recorder.leader_down(node)

@@ -680,6 +680,8 @@ class Run(ABC, Generic[C]):
         is_killed = state == "down" and not node.has_exited and self._faults_scope  # unlike at the end of the run
         if is_killed and not self._is_in_power_loss(node):
             self._kills_s.append(self.view.now_s)
+        if state == "down" and self.observer:
+            self.observer.record_down(node.node_id)
         self.recorder.ledger.node_changed(node.node_id, state)
         self.restarts.node_changed(node)
 

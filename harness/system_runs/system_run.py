@@ -62,7 +62,7 @@ from telegraft.harness.verdict.checker_process import HistoryCheck
 from telegraft.harness.verdict.decide import Findings
 from telegraft.harness.verdict.hints import FurtherSearch, TimeEnded, TryCrashImages, TryDoubleRequest
 from telegraft.harness.verdict.merge import Comment, merge
-from telegraft.harness.verdict.result_keys import Example, SystemDescription, SystemKeys
+from telegraft.harness.verdict.result_keys import SystemDescription, SystemKeys
 from telegraft.harness.verdict.warnings import AboutHistory
 from telegraft.harness.workloads.adapter_error import call_method, wrong_result
 from telegraft.harness.workloads.add_backlog import Backlog
@@ -131,7 +131,8 @@ class SystemObserver(StatusObserver):
             for node, view in self.views.items():
                 view.responsive = self._cluster.nodes[node].state == "up"
                 view.role = "leader" if node == found else ""
-            if is_node and found != self.leader():
+            is_back = is_node and self._is_leader_down and self.views[found].responsive
+            if is_back or (is_node and found != self.leader()):
                 self.record_leader(found, max(self.leaders, default=0) + 1)
             await trio.sleep(LEADER_POLL_S * self._time_scale)
 
@@ -652,7 +653,6 @@ class SystemRun(Run[SystemCluster]):
             keys.cycle = history.cycle
             keys.cases = history.cases
             keys.labels = history.labels
-            keys.examples = [Example.model_validate(example) for example in history.examples]
 
     def _leader_problem(self) -> str:
         """Return why the adapter never named a leader, or "" if it did or need not."""

@@ -10,11 +10,12 @@ import json
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import redirect_stdout
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 import trio
@@ -33,7 +34,7 @@ GRACE_S = 30.0
 """Time allowed beyond the check's deadline for startup, reading the history and minimizing a violation."""
 
 COUNT_DEADLINE_S = 10.0
-"""The part of ``GRACE_S`` for counting the violations in an invalid history."""
+"""The part of ``GRACE_S`` for counting the violations in an invalid history, and again for finding examples."""
 
 MAX_ERROR_CHARS = 400
 
@@ -221,18 +222,7 @@ def check_history(
         evidence=[call.input for call in result.evidence],
         coverage={name: dict(counts) for name, counts in result.coverage.items()},
         warnings=list(map(str, result.warnings)),
-        examples=[
-            {
-                "anomaly": example.anomaly,
-                "sentence": example.sentence,
-                "core": [operation.index for operation in example.core],
-                "cycle": list(example.cycle),
-                "cases": list(example.cases),
-                "labels": dict(example.labels),
-                "is_allowed": example.is_allowed,
-            }
-            for example in further_examples(result)
-        ],
+        examples=list(map(_example_record, further_examples(result))),
     )
     if result.verdict is Verdict.INVALID:
         from linearizability.report.headline import faults_at
@@ -242,6 +232,9 @@ def check_history(
         history_check.violations = dict(result.anomalies) or count_by_class(
             specification, operations, result, COUNT_DEADLINE_S
         )
+        if not result.examples:
+            further = _counted_examples(specification, operations, list(history_check.violations)[1:])
+            history_check.examples = list(map(_example_record, further))
         if calls := result.core or result.evidence:
             recording = HistoryView(recorded)
             context = faults_at(recording.faults, calls, recording.origin)
@@ -256,6 +249,42 @@ def check_history(
                 if example.core and not example.is_allowed
             ]
     return msgspec.convert(_displayed(msgspec.to_builtins(history_check)), HistoryCheck)
+
+
+@runtime_checkable
+class ShowsViolations(Protocol):
+    def first_violations(self, operations: Sequence[Operation]) -> Mapping[str, AnomalyExample]:
+        """Return an example of each class that the model's ``count_violations`` counts."""
+
+
+def _counted_examples(
+    model: Model[Any], operations: Sequence[Operation], classes: Sequence[str]
+) -> list[AnomalyExample]:
+    """Return an example of each of these classes, or none if that takes longer than their count may."""
+    from linearizability.limits import Exhausted, Limits
+    from linearizability.report.violation_counts import examples_by_class
+
+    if not classes:
+        return []
+    limited = Limits(time.monotonic, COUNT_DEADLINE_S).interruptible(operations)
+    try:
+        if isinstance(model, ShowsViolations):
+            return [example for name, example in model.first_violations(limited).items() if name in classes]
+        return examples_by_class(model, limited, classes)
+    except Exhausted:
+        return []
+
+
+def _example_record(example: AnomalyExample) -> dict[str, object]:
+    return {
+        "anomaly": example.anomaly,
+        "sentence": example.sentence,
+        "core": [operation.index for operation in example.core],
+        "cycle": list(example.cycle),
+        "cases": list(example.cases),
+        "labels": dict(example.labels),
+        "is_allowed": example.is_allowed,
+    }
 
 
 def _displayed(value: Any) -> Any:

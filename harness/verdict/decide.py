@@ -47,6 +47,7 @@ from telegraft.harness.verdict.result import Result
 from telegraft.harness.verdict.result_keys import (
     CheckedCounts,
     CommonKeys,
+    Example,
     Keys,
     Machine,
     OperationCounts,
@@ -355,6 +356,8 @@ def result_of(
     if findings.warnings or params.loses_power:
         warning_keys = SystemKeys(warnings=_sentences(findings.warnings), coded_warnings=findings.warnings)
 
+    if history_check.guarantee or history_check.labels or (history_check.examples and violations):
+        findings.system_keys.examples = [Example.model_validate(example) for example in history_check.examples]
     result = _combined(common, warning_keys, findings.system_keys, findings.power_loss_keys, findings.scenario_keys)
     if violations and _follows_power_loss(violations[0], findings):
         result.suspect_syncs()

@@ -466,7 +466,7 @@ class SystemKeys(Keys):
     labels: dict[int, str] = {}
     """The steps of each transaction in ``core`` that are involved, by index."""
     examples: list[Example] = []
-    """One occurrence of each further class of anomaly."""
+    """One occurrence of each further class of anomaly. Any run can have this key."""
     warnings: list[str] = []
     """Suspicions that do not change the verdict. Any run with power loss has this key."""
     coded_warnings: list[Annotated[Suspicion, *CODED]] = []

@@ -360,6 +360,11 @@ class CrashImage(Violation, code="crash-image"):
         return "a kill" if self.state == "kill" else "a power loss"
 
     @property
+    def crash_text(self) -> str:
+        """What struck, and when."""
+        return f"{self._crash} {self.moment}"
+
+    @property
     def moment(self) -> str:
         """When the crash struck, as a phrase."""
         if not self.action:
@@ -404,7 +409,7 @@ class CrashImage(Violation, code="crash-image"):
     @property
     def claim(self) -> str:
         lost = f" ({self.lost_summary})" if self.lost_summary else ""
-        return f"after {self._crash} {self.moment}{lost}, {self.reason}"
+        return f"after {self.crash_text}{lost}, {self.reason}"
 
     @property
     def opening(self) -> list[str]:

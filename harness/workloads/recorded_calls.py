@@ -8,16 +8,18 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from copy import deepcopy
 from dataclasses import dataclass, field
 from itertools import count
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import trio
 
 from telegraft.harness.params.base import Params
 from telegraft.harness.params.shape import Shape
-from telegraft.harness.workloads.recorder import EndType, Recorder, Value
+from telegraft.harness.workloads.recorder import EndType, Instant, Recorder, Value
 from telegraft.impl.runtime import event_loop
 
 PAUSE_CAP = 4.0
@@ -97,6 +99,16 @@ class Completion:
         return str(self.reply.get("type", ""))
 
 
+class TimedCall(NamedTuple):
+    """A call that is not in the history yet."""
+
+    f: str
+    request: Value
+    completion: Completion
+    began: Instant
+    ended: Instant
+
+
 class Caller(Protocol):
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
         """Execute an operation through ``node``, or any node if None. Failures are returned, not raised."""
@@ -143,19 +155,27 @@ class RecordedCaller:
         parts = whole.value.get("parts") or [Completion(whole.outcome, whole.value | {"request": r}) for r in requests]
         return [self._complete(process, part) for process, part in zip(processes, parts, strict=True)]
 
-    async def call_unrecorded(self, f: str, request: Value, *, node: int, timeout_s: float) -> Completion:
-        return await self._caller.call(f, request, node=node, timeout_s=timeout_s)
+    @contextmanager
+    def tentatively(self) -> Iterator[list[TimedCall]]:
+        """Yield a list for calls of ``call_unrecorded``. Those in it at the end are recorded, with their real times."""
+        calls: list[TimedCall] = []
+        with self._recorder.deferring():
+            yield calls
+            for call in calls:
+                self._complete(self._invoke(call.f, call.request, at=call.began), call.completion, at=call.ended)
 
-    def record(self, f: str, request: Value, completion: Completion) -> None:
-        """Record an earlier call as if it happened now. No call that began after it may be in the history yet."""
-        self._complete(self._invoke(f, request), completion)
+    async def call_unrecorded(self, f: str, request: Value, *, node: int, timeout_s: float) -> TimedCall:
+        began = self._recorder.now()
+        completion = await self._caller.call(f, request, node=node, timeout_s=timeout_s)
+        ended = self._recorder.now()
+        return TimedCall(f, request, deepcopy(completion), began, ended)  # an adapter may change its reply later
 
-    def _invoke(self, f: str, request: Value, *, is_final: bool = False) -> int:
+    def _invoke(self, f: str, request: Value, *, is_final: bool = False, at: Instant | None = None) -> int:
         process = self._idle.pop() if self._idle else next(self._unused)
-        self._recorder.invoke(process, f, request, is_final=is_final)
+        self._recorder.invoke(process, f, request, is_final=is_final, at=at)
         return process
 
-    def _complete(self, process: int, completion: Completion) -> Completion:
-        if self._recorder.complete(process, completion.outcome, completion.value) == process:
+    def _complete(self, process: int, completion: Completion, *, at: Instant | None = None) -> Completion:
+        if self._recorder.complete(process, completion.outcome, completion.value, at=at) == process:
             self._idle.append(process)
         return completion

@@ -14,15 +14,17 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, BinaryIO, Literal, TypeAlias
+from operator import itemgetter
+from typing import Any, BinaryIO, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
 from linearizability.formats.fields import FINAL
-from linearizability.formats.reader import END_OF_RUN
+from linearizability.formats.reader import END_OF_RUN, LEADER_DOWN
 from telegraft.harness.faults.ledger import Effect, FaultLedger
 
 Value: TypeAlias = dict[str, Any]
@@ -32,9 +34,19 @@ Process: TypeAlias = int | str
 NEMESIS = "nemesis"
 CLUSTER = "cluster"
 
+IMAGE_CRASH = "crash"
+"""In the history of a crash image, the observation that separates the run's calls from those of the recovery."""
+
 
 class MalformedHistory(RuntimeError):
     """A call would make the history malformed. This is a bug in the harness, not in the system under test."""
+
+
+class Instant(NamedTuple):
+    """The ``time`` and the ``utc`` of a record."""
+
+    time_ns: int
+    utc: datetime
 
 
 @dataclass
@@ -53,10 +65,7 @@ class Tally:
 
 
 class Recorder:
-    """Writes a run's history to ``stream``. ``lanes`` is the number of clients, and ``clock_ns`` must be monotonic.
-
-    To backdate an event, pass clocks that return its time.
-    """
+    """Writes a run's history to ``stream``. ``lanes`` is the number of clients, and ``clock_ns`` must be monotonic."""
 
     def __init__(
         self,
@@ -72,6 +81,7 @@ class Recorder:
         self.started_ns = clock_ns()
         self.lanes = lanes
         self._next_index = 0
+        self._deferred: list[Value] | None = None
         self._open: dict[int, tuple[str, Value, int]] = {}  # process -> f, request and tick of its pending operation
         self._retired: set[int] = set()
         self.tallies: dict[str, Tally] = {}
@@ -86,6 +96,23 @@ class Recorder:
     def now_ns(self) -> int:
         """Return the nanoseconds since the start of the run."""
         return self._clock_ns() - self.started_ns
+
+    def now(self) -> Instant:
+        return Instant(self.now_ns(), self._wall_clock())
+
+    @contextmanager
+    def deferring(self) -> Iterator[None]:
+        """Hold back all records until the block ends, and then write them in the order of their times.
+
+        Only in such a block may a call be recorded ``at`` an earlier instant, which must lie within the block too.
+        """
+        self._deferred = deferred = []
+        try:
+            yield
+        finally:
+            self._deferred = None
+            for record in sorted(deferred, key=itemgetter("time")):
+                self._append(record)
 
     @property
     def operations_completed(self) -> int:
@@ -119,17 +146,19 @@ class Recorder:
         self.uncounted = Counter({kind: tally.ok for kind, tally in self.tallies.items()})
         self.ledger.updates = 0
 
-    def invoke(self, process: int, f: str, request: Value, *, is_final: bool = False) -> int:
-        """Record that ``process`` is about to call ``f``; returns the record's index. A final read may not be stale."""
+    def invoke(
+        self, process: int, f: str, request: Value, *, is_final: bool = False, at: Instant | None = None
+    ) -> None:
+        """Record that ``process`` is about to call ``f``. A final read may not be stale."""
         if process in self._open:
             raise MalformedHistory(f"process {process} invoked {f} while its {self._open[process][0]} is pending")
         if process in self._retired:
             raise MalformedHistory(f"process {process} continued after an unknown outcome; use {process + self.lanes}")
         self._open[process] = f, request, self.ledger.tick()
         self.tallies.setdefault(f, Tally()).pending += 1
-        return self._write(process, "invoke", f, request, is_final=is_final)
+        self._write(process, "invoke", f, request, is_final=is_final, at=at)
 
-    def complete(self, process: int, outcome: EndType, value: Value) -> int:
+    def complete(self, process: int, outcome: EndType, value: Value, *, at: Instant | None = None) -> int:
         """Record an operation's outcome. Return the client's process number, a new one if the outcome is unknown."""
         if process not in self._open:
             raise MalformedHistory(f"process {process} completed an operation that it never invoked")
@@ -150,7 +179,7 @@ class Recorder:
             tally.unknown += 1
         if outcome != "ok":
             self.last_errors[f] = str(value.get("detail") or value.get("error") or "no answer")
-        self._write(process, outcome, f, value)
+        self._write(process, outcome, f, value, at=at)
         if outcome != "info":
             return process
         self._retired.add(process)
@@ -163,37 +192,48 @@ class Recorder:
         self._retired.add(process)
         return process + self.lanes
 
-    def nemesis(self, family: str, value: Value) -> int:
+    def nemesis(self, family: str, value: Value) -> None:
         """Record the start or the end of a fault."""
-        return self._write(NEMESIS, "info", family, value)
+        self._write(NEMESIS, "info", family, value)
 
-    def end(self) -> int:
+    def end(self) -> None:
         """Record that the run is over, so that a program that follows the history stops waiting."""
-        return self.observe(END_OF_RUN, {})
+        self.observe(END_OF_RUN, {})
 
-    def leader(self, node: int, term: int, *, has_terms: bool = True) -> int:
+    def leader(self, node: int, term: int, *, has_terms: bool = True) -> None:
         """Record that ``node`` was observed as the leader of ``term``, which without ``has_terms`` is only a count."""
         mark = {} if has_terms else {"has_terms": False}
-        return self.observe("leader", {"node": node, "term": term, **mark})
+        self.observe("leader", {"node": node, "term": term, **mark})
 
-    def observe(self, name: str, value: Value) -> int:
+    def leader_down(self, node: int) -> None:
+        """Record that the process of the last observed leader has ended."""
+        self.observe(LEADER_DOWN, {"node": node})
+
+    def observe(self, name: str, value: Value) -> None:
         """Record something about the run that is neither an operation nor a fault."""
-        return self._write(CLUSTER, "info", name, value)
+        self._write(CLUSTER, "info", name, value)
 
-    def _write(self, process: Process, kind: str, f: str, value: Value, *, is_final: bool = False) -> int:
-        index = self._next_index
-        self._next_index += 1
+    def _write(
+        self, process: Process, kind: str, f: str, value: Value, *, is_final: bool = False, at: Instant | None = None
+    ) -> None:
         record = {
-            "index": index,
-            "time": self.now_ns(),
+            "index": None,  # the first key of a line, known once the record has its place
+            "time": at.time_ns if at else self.now_ns(),
             "process": process,
             "type": kind,
             "f": f,
             "value": value,
-            "utc": self._wall_clock(),  # "2026-08-01T12:00:00.000000Z"
+            "utc": at.utc if at else self._wall_clock(),  # "2026-08-01T12:00:00.000000Z"
         }
         if is_final:
             record[FINAL] = True
+        if self._deferred is None:
+            self._append(record)
+        else:
+            self._deferred.append(record)
+
+    def _append(self, record: Value) -> None:
+        record["index"] = self._next_index
+        self._next_index += 1
         self._stream.write(msgspec.json.encode(record) + b"\n")
         self._stream.flush()
-        return index

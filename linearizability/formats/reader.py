@@ -74,6 +74,9 @@ CLUSTER = "cluster"
 
 END_OF_RUN = "end-of-run"
 
+LEADER_DOWN = "leader-down"
+"""The observation that the process of the last observed leader has ended."""
+
 TRANSACTION = "txn"
 
 REQUIRED_KEYS = ("process", "type", "f")

@@ -7,7 +7,7 @@ Jepsen's records have no phase, and each appears twice: as the call and as its r
 first ``start`` or ``start-NAME`` to the last of the ``stop`` or ``stop-NAME`` records that follow it. Any other record
 without a phase is an instant. So is a start that is never stopped, which may be the restart of a killed node.
 
-A leader observation holds until one with a different node or term.
+A leader observation holds until one with a different node or term, or until that node goes down.
 """
 
 from __future__ import annotations
@@ -114,10 +114,13 @@ class FaultPairing:
 
 
 def leaderships(observations: Iterable[tuple[int, str, int | None]], history_end: int) -> tuple[Leadership, ...]:
-    """Merge chronological leader observations ``(time, node, term)`` into one interval per leader and term."""
+    """Merge chronological leader observations ``(time, node, term)`` into one interval per leader and term.
+
+    An empty node means that the leader has gone down.
+    """
     changes: list[tuple[int, str, int | None]] = []
     for at, node, term in observations:
         if not changes or changes[-1][1:] != (node, term):
             changes.append((at, node, term))
     marks = [*changes, (history_end, "", 0)]
-    return tuple(Leadership(node, term, start, end) for (start, node, term), (end, _, _) in pairwise(marks))
+    return tuple(Leadership(node, term, start, end) for (start, node, term), (end, _, _) in pairwise(marks) if node)

@@ -18,6 +18,7 @@ from json.encoder import encode_basestring
 from pathlib import Path
 from typing import Any
 
+from linearizability.formats.reader import LEADER_DOWN
 from linearizability.history import UNKNOWN, History, Operation, Outcome, Process
 from linearizability.model import INITIAL
 from linearizability.report.fault_intervals import Fault, FaultPairing, Leadership, leaderships
@@ -195,6 +196,8 @@ class HistoryView:
                 node = value.get("node")
                 term = value["term"] if value.get("has_terms", True) else None
                 seen += [] if node is None else [(self.ticks(record.time), str(node), term)]
+            elif record.f == LEADER_DOWN:
+                seen.append((self.ticks(record.time), "", None))
         return leaderships(seen, self.ticks(self.end))
 
     @cached_property

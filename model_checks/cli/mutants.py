@@ -15,7 +15,7 @@ from telegraft.impl.cli.options import JsonOption
 from telegraft.model_checks import profiles
 from telegraft.model_checks.cli.common import CommandError, write_file
 from telegraft.model_checks.counterexamples.annotated_trace import Trace, build_trace
-from telegraft.model_checks.counterexamples.page import render
+from telegraft.model_checks.counterexamples.page import render_without_path
 from telegraft.model_checks.counterexamples.text import as_text
 from telegraft.model_checks.explorer.explore import explore
 from telegraft.model_checks.explorer.result import Path, Result
@@ -72,7 +72,7 @@ def mutants_command(
         print(f"{bug.name:<46} {bug.profile:<20} {outcome:<34} {steps or '-':>5} {seconds:>6.1f}", file=out, flush=True)
 
         if result.path is not None and (show_trace or page is not None):
-            _show(trace_of(bug, result.path), out, as_trace=show_trace, page=page)
+            _show(bug.name, trace_of(bug, result.path), out, as_trace=show_trace, page=page)
 
     missed = [row["name"] for row in rows if not row["caught"]]
     print(f"{len(rows) - len(missed)} of {len(rows)} caught", file=out)
@@ -88,11 +88,11 @@ def _matching_bugs(parts: list[str]) -> list[SpecificationBug]:
     return bugs
 
 
-def _show(trace: Trace, out: TextIO, *, as_trace: bool, page: File | None) -> None:
+def _show(name: str, trace: Trace, out: TextIO, *, as_trace: bool, page: File | None) -> None:
     if as_trace:
         print(f"\n{as_text(trace)}", file=out, flush=True)
     if page is not None:
-        if problem := write_file(page, render(trace, None)):
+        if problem := write_file(page, render_without_path(trace, ["mutants", "--name", name, "--trace"])):
             raise CommandError(problem)
         print(f"The page is in {page}.", file=out)
 

@@ -12,6 +12,7 @@ from linearizability.shared_output.ci_report import CheckResult
 from linearizability.shared_output.closing_lines import with_closing_lines
 from linearizability.shared_output.formatting import visible
 from linearizability.verdict import ExitCode, Verdict
+from telegraft.impl.cli.portable_paths import portable
 from telegraft.impl.runtime.output import print_error
 from telegraft.model_checks.ci_options import would_overwrite_input
 from telegraft.model_checks.cli.common import CiReports, CommandError, status_line, write_file
@@ -20,7 +21,7 @@ from telegraft.model_checks.conformance.program_logs import report
 from telegraft.model_checks.conformance.program_logs.log_folders import find_logs
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.validation import LogResult, audited, validate, with_unchecked
-from telegraft.model_checks.counterexamples.page import render
+from telegraft.model_checks.counterexamples.page import render_without_path
 from telegraft.model_checks.counterexamples.text import path_lines
 from telegraft.model_checks.model_source import load_model
 
@@ -40,7 +41,10 @@ def check_logs(
         checks = {result.file: _check_result(model, result, ci) for result in results}
         page_problem = ""
         if page is not None:
-            page_problem = write_file(page, render(report.overall_trace(model, results, skipped), None))
+            arguments = ["trace", *map(portable, files), "--model", portable(source)]
+            arguments += [] if constants is None else ["--constants", constants]
+            trace = report.overall_trace(model, results, skipped)
+            page_problem = write_file(page, render_without_path(trace, arguments))
 
     coverage = report.coverage_lines(model, results)
     warnings = report.warning_lines(results, skipped)

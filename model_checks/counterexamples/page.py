@@ -6,6 +6,8 @@ specification is escaped.
 
 from __future__ import annotations
 
+import json
+import shlex
 from collections.abc import Iterable, Sequence
 from string import Template
 from typing import Any
@@ -48,8 +50,22 @@ def style() -> str:
     return html_document.stylesheet("trace.css", __package__) + sequence_diagram.style()
 
 
-def render(trace: Trace, path_file: str | None) -> str:
-    """Return the HTML page of a trace, embedding the replayable ``path_file`` if there is one."""
+def script() -> str:
+    return asset("trace.js") + html_document.asset("copy.js")
+
+
+def render(trace: Trace, path_file: str) -> str:
+    """Return the HTML page of a trace, with its ``path_file`` and the command that replays it."""
+    details = f"<details><summary>The path as a file</summary><pre>{block(path_file)}</pre></details>"
+    return _page(trace, replay_command(path_file), details)
+
+
+def render_without_path(trace: Trace, arguments: Sequence[str]) -> str:
+    """Return the page of a trace that no path file can replay. ``telegraft model`` finds it with these arguments."""
+    return _page(trace, shlex.join(["telegraft", "model", *arguments]), "")
+
+
+def _page(trace: Trace, command: str, file_html: str) -> str:
     main = Template(asset("trace.html")).substitute(
         banner=banner(trace),
         constants=constants(trace),
@@ -59,11 +75,12 @@ def render(trace: Trace, path_file: str | None) -> str:
         opens_at=opening_step(trace),
         statuses=status_table(trace.statuses),
         text=block(as_text(trace)),
-        file=path_file_section(path_file) if path_file is not None else "",
+        command=block(command),
+        file=file_html,
     )
     title = f"{opening(trace)[0]} – {trace.name} – Telegraft"
     brand = f"Telegraft, a behavior of {trace.name}"
-    return document(title, brand, main, footer=how_to_read(trace), style=style(), script=asset("trace.js"))
+    return document(title, brand, main, footer=how_to_read(trace), style=style(), script=script())
 
 
 def how_to_read(trace: Trace) -> str:
@@ -73,10 +90,12 @@ def how_to_read(trace: Trace) -> str:
     return " ".join(text for text, is_there in is_drawn.items() if is_there)
 
 
-def path_file_section(path_file: str) -> str:
-    option = " --model MODEL.py" if f'"specification": "{MODEL_FILE}"' in path_file else ""
-    summary = f"The path as a file: save it and run it again with <code>telegraft model replay FILE{option}</code>"
-    return f"<details><summary>{summary}</summary><pre>{block(path_file)}</pre></details>"
+def replay_command(path_file: str) -> str:
+    """Return a shell command that contains the path, so that it works wherever the page is sent."""
+    record = json.loads(path_file)
+    option = ["--model", record["profile"]] if record.get("specification") == MODEL_FILE else []
+    command = shlex.join(["telegraft", "model", "replay", "/dev/stdin", *option])
+    return f"{command} <<'END'\n{json.dumps(record)}\nEND\n"
 
 
 def banner(trace: Trace) -> str:

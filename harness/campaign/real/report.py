@@ -19,6 +19,7 @@ from telegraft.harness.campaign.real.unknown_seeds import grouped
 from telegraft.harness.params.shape import format_parts
 from telegraft.harness.report.crash_findings import covered_lines, finding_lines, wrapped
 from telegraft.harness.report.crash_section import covered_section, crash_section
+from telegraft.harness.saved_runs.relocation import Relocation
 from telegraft.harness.verdict.counts import restart_counts
 from telegraft.harness.verdict.result_keys import CrashOutcome
 from telegraft.impl.cli.portable_paths import portable
@@ -120,14 +121,27 @@ def _list(items: list[str]) -> str:
     return html and f'<ul class="reason">{html}</ul>'
 
 
+def _outcomes(summary: Summary) -> dict[int, str]:
+    """Say how each of the runs that are kept has ended."""
+    outcomes = dict.fromkeys(summary.folders, "valid")
+    outcomes |= {lost.seed: "unknown" for lost in summary.without_result}
+    outcomes |= dict.fromkeys(summary.incomplete, "incomplete")
+    outcomes |= dict.fromkeys(summary.unfinished, "did not finish")
+    return outcomes | {failure.seed: f"✗ failed ({failure.property})" for failure in summary.failures}
+
+
 def write_report(folder: Path) -> Path:
     """Write a campaign's report.html from its verdict.json, and return its path. Raises ``NotARunFolder``."""
     summary = load_summary(folder, Summary)
+    summary.move(Relocation(summary.run_dir, folder))
     html = crash_section(summary.crash_findings, summary.crash_method) + covered_section(_covered_calls(summary))
 
     def link(text: str, run_dir: str) -> str:
         target = os.path.relpath(Path(run_dir, "report.html"), summary.run_dir)
         return f'<a href="{quote(target)}">{escaped(text)}</a>' if run_dir and (folder / target).exists() else ""
+
+    def seed_link(text: str, seed: int) -> str:
+        return link(text, summary.folders.get(seed, "")) or escaped(text)
 
     if example := summary.counterexample:
         body = f'<p class="reason">{escaped(example.shrinking)}</p>'
@@ -154,19 +168,22 @@ def write_report(folder: Path) -> Path:
 
     if lost := summary.without_result:
         body = "".join(
-            f'<p class="reason"><b>{seeds.capitalize()}:</b> {escaped(run.reason)}</p>'
+            f'<p class="reason"><b>{seed_link(seeds.capitalize(), run.seed)}:</b> {escaped(run.reason)}</p>'
             for seeds, run in _unknown_by_reason(summary)
         )
         if control := summary.unknown_control:
             body += f'<p class="reason">{escaped(control[0])}</p>{_list(control[1:])}'
         html += section("unknown", f"Unknown: {plural(len(lost), 'seed')}", body)
-    if links := list(filter(None, (link(f"seed {seed}", run_dir) for seed, run_dir in summary.folders.items()))):
-        html += section("runs", "Reports of single runs", f"<p>{', '.join(links)}</p>")
+    outcomes = _outcomes(summary)
+    links = {seed: link(f"seed {seed}", run_dir) for seed, run_dir in sorted(summary.folders.items())}
+    if items := [f"<li>{anchor}: {escaped(outcomes[seed])}</li>" for seed, anchor in links.items() if anchor]:
+        html += section("runs", "Reports of single runs", f"<ul>{''.join(items)}</ul>")
 
     brand = f"campaign on {Path(summary.system).name}"
     facts = [("restarts", restart_counts(summary.restarts))] if summary.restarts else []
+    time = ("time", summary.duration_s)
     page = report.render(
-        summary, "campaign", brand, ("time", summary.duration_s), html, warnings=summary.warnings, more_facts=facts
+        summary, "campaign", brand, time, html, warnings=summary.warnings, more_facts=facts, link=seed_link
     )
     write_atomically(folder / "report.html", page)
     return folder / "report.html"

@@ -12,6 +12,7 @@ from telegraft.harness.campaign.real.family_table import FamilyResult
 from telegraft.harness.campaign.real.run_warnings import RunWarning
 from telegraft.harness.faults.families.kill import Kill
 from telegraft.harness.report.crash_findings import ShownFinding
+from telegraft.harness.saved_runs.relocation import Relocation
 from telegraft.harness.verdict import start_faults
 from telegraft.harness.verdict.counts import crashes, with_outcomes
 from telegraft.harness.verdict.result_keys import StartFaults
@@ -102,6 +103,16 @@ class Summary(BaseSummary, kw_only=True):
     @property
     def faults_tested(self) -> int:
         return self.fault_outcomes.get("tested", self.faults)
+
+    def move(self, relocation: Relocation) -> None:
+        super().move(relocation)
+        self.crash_findings = [finding.moved(relocation) for finding in self.crash_findings]
+        self.other_families = list(map(relocation.command, self.other_families))
+        if example := self.counterexample:
+            example.schedule = relocation.path(example.schedule)
+            example.replay = relocation.command(example.replay)
+            example.retest = relocation.command(example.retest)
+            example.shrink = relocation.command(example.shrink)
 
     def describe_survived(self) -> str:
         if self.families and self.has_crash_images:

@@ -17,7 +17,8 @@ from linearizability.limits import Exhausted, gc_paused, ticking
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation
 from linearizability.model import WHOLE
 from linearizability.subclass_overrides import built_in
-from telegraft.harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES
+from linearizability.verdict import AnomalyExample
+from telegraft.harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES, log_name
 from telegraft.harness.chat.oracle.conflicts import conflicts_of
 from telegraft.harness.chat.oracle.decision import decide, possible_rules
 from telegraft.harness.chat.oracle.evidence import NO_POSITION, Evidence, reports_whole_length
@@ -81,6 +82,16 @@ class ChatModel(Model[State]):
         """Return a lower bound on the number of violations of each class."""
         tick = getattr(operations, "tick", lambda: None)
         return Counter(conflict.name for conflict in conflicts_of(Evidence(validated(operations), tick)))
+
+    def first_violations(self, operations: Sequence[Operation]) -> Mapping[str, AnomalyExample]:
+        """Return the first conflict of each class that ``count_violations`` counts."""
+        tick = getattr(operations, "tick", lambda: None)
+        first: dict[str, AnomalyExample] = {}
+        for conflict in conflicts_of(Evidence(validated(operations), tick)):
+            core = tuple(call.operation for call in conflict.calls)
+            text = f"in {log_name(conflict.log)}: {conflict.text}"
+            first.setdefault(conflict.name, AnomalyExample(conflict.name, text, core))
+        return first
 
     def observes(self, input: Any, output: Any) -> bool:
         return True  # the reply to an update has its position in a log

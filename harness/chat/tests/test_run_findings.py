@@ -2,10 +2,13 @@
 
 import sqlite3
 from functools import reduce
+from pathlib import Path
+from random import Random
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+import trio
 
 from telegraft.harness.chat.oracle.commands import COMMANDS
 from telegraft.harness.chat.params import ChatParams, PluginParams
@@ -14,9 +17,14 @@ from telegraft.harness.chat.replay.coverage import ADMINISTRATIVE, Coverage
 from telegraft.harness.chat.run import MIN_DELIVERED, ChatRun
 from telegraft.harness.chat.workloads.chat import KINDS
 from telegraft.harness.chat.workloads.scenarios import ADMIN
+from telegraft.harness.chat.workloads.sessions import Event as SessionEvent
+from telegraft.harness.chat.workloads.subscribers import Subscriber, Subscribers
+from telegraft.harness.chat.workloads.subscription import Page
 from telegraft.harness.one_run import run_clients, run_phases
+from telegraft.harness.report.page import write_report
 from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run, unmet
 from telegraft.harness.verdict.checker_process import HistoryCheck
+from telegraft.impl.chat.commands import Event, Message
 from telegraft.impl.cli.doctor.plugin_determinism import Comparison
 from telegraft.impl.client.operator import OperatorError
 
@@ -31,7 +39,11 @@ def chat_run(tmp_path, changes=None, *, sessions=True, secured=True):
     users.visitors = SimpleNamespace(violation="")
     users.scenarios = SimpleNamespace(files_read={1})
     users.subscribers = SimpleNamespace(
-        violation="", received_by={"events": MIN_DELIVERED}, sessions_ended=int(sessions), unread_chats=set()
+        violation="",
+        evidence=[],
+        received_by={"events": MIN_DELIVERED},
+        sessions_ended=int(sessions),
+        unread_chats=set(),
     )
     for path, value in (changes or {}).items():
         *owners, name = path.split(".")
@@ -59,6 +71,34 @@ def test_a_run_needs_only_the_checks_that_its_options_enable(sessions, secured, 
 def test_a_violation_that_any_check_finds_makes_the_run_invalid(source, anomaly, tmp_path):
     exit_code, record = concluded(chat_run(tmp_path, {source: "it went wrong"}))
     assert (exit_code, record["reason"], record["violations"]) == (1, "it went wrong", {anomaly: 1})
+    assert "It went wrong." in evidence_on_page(record)
+
+
+def evidence_on_page(record):
+    return write_report(Path(record["run_dir"])).read_text().partition('id="evidence"')[2].partition("</section>")[0]
+
+
+async def test_the_page_has_the_evidence_of_each_side_check(tmp_path, autojump_clock):
+    log = [Message(1, 10, "create", 2, "t1", "chat"), Message(2, 11, "text", 2, "t2", "hello")]
+    subscriber = Subscriber(SimpleNamespace(user_id=2), Random(0), ["a", "b"])
+    for url, transport, messages in (("a", "events", log), ("b", "sync", log[1:])):
+        await trio.sleep(1)
+        subscription = SimpleNamespace(url=url, transport=transport, since=0, credits=1)
+        subscriber.subscriptions.append(subscription)
+        subscriber._record(subscription, Page(tuple(Event(9, message) for message in messages), 11))
+
+    run = chat_run(tmp_path)
+    run.users.subscribers = Subscribers([subscriber])
+    run.users.subscribers._find_violation({9: log})
+    run.users.sessions.events += [SessionEvent("ended", 5, 1, 2, node=1), SessionEvent("used", 5, 3, 4, node=2)]
+    _, record = concluded(run)
+
+    assert list(record["violations"]) == ["authentication-bypass", "wrong-delivery"]
+    evidence = evidence_on_page(record)
+    assert "at 2.000 s, node 1 acknowledged the end of session 5" in evidence
+    assert "at 4.000 s, node 2 accepted it" in evidence
+    assert "at 1.000 s, subscription 1 (/v1/events through node 1, since 0) brought messages 1, 2 of" in evidence
+    assert "at 2.000 s, subscription 2 (/v1/sync through node 2, since 0) brought message 2 of" in evidence
 
 
 @pytest.mark.parametrize(

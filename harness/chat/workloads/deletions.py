@@ -19,6 +19,7 @@ from typing import Protocol, TypeAlias
 import trio
 
 from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller
+from telegraft.harness.chat.workloads.sightings import Sighting
 from telegraft.impl.chat.commands import CatchUp, Missed
 from telegraft.impl.client.client import Client
 
@@ -51,6 +52,7 @@ class DeletionLog:
     probes: int = 0
     violation: str = ""
     """Describes the first probe that found deleted data; empty if none did."""
+    evidence: list[Sighting] = field(default_factory=list)
 
 
 class Deletions:
@@ -72,12 +74,17 @@ class Deletions:
         await client.read(chat)  # so that a node has it in its cache
         node, client = self._on_random_node(owner)
         await client.delete_chat(chat)
+        deletion = Sighting(trio.current_time(), f"node {node} acknowledged the deletion of chat {chat}")
 
         async def catch_up(client: Client) -> None:
+            request = Sighting(trio.current_time(), f"user {owner} asked for all missed messages")
             missed = await client.execute(CatchUp(owner, 0, 0))
-            if isinstance(missed, Missed) and any(event.chat_id == chat for event in missed.events):
-                violation = f"chat {chat} was delivered after node {node} had acknowledged its deletion"
-                self._log.violation = self._log.violation or violation
+            events = missed.events if isinstance(missed, Missed) else ()
+            seqs = [str(event.message.seq) for event in events if event.chat_id == chat]
+            if seqs and not self._log.violation:
+                reply = Sighting(trio.current_time(), f"the reply had these messages of that chat: {', '.join(seqs)}")
+                self._log.violation = f"chat {chat} was delivered after node {node} had acknowledged its deletion"
+                self._log.evidence = [deletion, request, reply]
 
         await self._probe(
             lambda probed: probed.as_user(owner).read(chat), lambda probed: probed.as_user(owner).chats(), catch_up

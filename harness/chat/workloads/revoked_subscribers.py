@@ -25,7 +25,6 @@ from telegraft.harness.chat.workloads.subscribers import (
     POLL_PAUSE_S,
     Subscriber,
     connect_to,
-    describe_delivery,
 )
 from telegraft.harness.chat.workloads.subscription import Observer, SubscriptionEnded
 from telegraft.harness.chat.workloads.visitors import Visitor
@@ -136,9 +135,8 @@ class SessionSubscriber(Subscriber):
             late = next(
                 (event for event in self.received[received_before:] if event.message.message_id > newest_id), None
             )
-            if late is not None and not self.violation:
-                delivery = describe_delivery(self.user_id, late)
-                self.violation = f"{delivery} in a session that had ended before the message was posted"
+            if late is not None:
+                self.forbid(late, "in a session that had ended before the message was posted")
 
     async def _subscribe_forever(self, transport: str) -> None:
         """Subscribe until canceled, retrying after errors and rejections."""

@@ -24,6 +24,7 @@ import trio
 
 from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller, failed
 from telegraft.harness.chat.workloads.deletions import DeletionLog, Deletions
+from telegraft.harness.chat.workloads.sightings import Sighting
 from telegraft.harness.workloads.recorded_calls import Completion, RecordedCaller, SetUpFailed
 from telegraft.harness.workloads.recorder import Value
 from telegraft.impl.client.client import Client
@@ -136,16 +137,34 @@ class SessionLog:
         if self.accepted_without_token:
             return self.accepted_without_token
 
+        if not (late := self._first_late_use()):
+            return ""
+        end, use = late
+        late_ms = (use.began_s - end.answered_s) * 1000
+        return (
+            f"session {use.session_id} was used through node {use.node} {late_ms:.0f} ms after node {end.node} "
+            "had acknowledged its end"
+        )
+
+    def evidence(self) -> list[Sighting]:
+        """Return the requests and replies that show the use of an ended session."""
+        if self.accepted_without_token or not (late := self._first_late_use()):
+            return []
+        end, use = late
+        return [
+            Sighting(end.answered_s, f"node {end.node} acknowledged the end of session {end.session_id}"),
+            Sighting(use.began_s, f"a request with that session was sent to node {use.node}"),
+            Sighting(use.answered_s, f"node {use.node} accepted it"),
+        ]
+
+    def _first_late_use(self) -> tuple[Event, Event] | None:
+        """Return the end of a session, and a use that began after it."""
         ends = {event.session_id: event for event in self.events if event.what == "ended"}
         for use in self.events:
             end = ends.get(use.session_id)
             if use.what == "used" and end is not None and use.began_s > end.answered_s:
-                late_ms = (use.began_s - end.answered_s) * 1000
-                return (
-                    f"session {use.session_id} was used through node {use.node} {late_ms:.0f} ms after node {end.node} "
-                    "had acknowledged its end"
-                )
-        return ""
+                return end, use
+        return None
 
     def write(self, path: Path) -> None:
         """Write the events as JSON Lines."""

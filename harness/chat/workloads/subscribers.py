@@ -3,8 +3,8 @@
 A ``Subscriber`` follows the chats of one user. It keeps reconnecting to any node, rotating through server-sent events,
 long polling and a WebSocket with few credits. Its ``Behavior`` says where it resumes and how slowly it reads.
 
-After all faults heal, ``delivery_error`` checks that no message was lost, duplicated, reordered, altered or delivered
-to a non-member. A user who left a chat while disconnected receives only the departure
+After all faults heal, ``first_wrong_delivery`` checks that no message was lost, duplicated, reordered, altered or
+delivered to a non-member. A user who left a chat while disconnected receives only the departure
 (``telegraft.spec.chat.subscriptions``).
 """
 
@@ -25,7 +25,9 @@ from typing import Final, NamedTuple
 import msgspec
 import trio
 
+from linearizability.shared_output.formatting import plural
 from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS
+from telegraft.harness.chat.workloads.sightings import Sighting
 from telegraft.harness.chat.workloads.subscription import Notice, Observer, Page, Subscription, ignore
 from telegraft.harness.chat.workloads.websocket_client import SocketClosed
 from telegraft.harness.workloads.subscriber_behavior import Behavior
@@ -56,6 +58,9 @@ DELETABLE_KINDS: Final = ("text", "reply", "edit", "react")
 CATCH_UP_S: Final = 20.0
 """Timeout for all subscribers to catch up after the faults heal."""
 
+PAGES_SHOWN: Final = 8
+"""The most deliveries in the evidence for a wrong one."""
+
 CONNECTION_ERRORS: Final = (NotDone, SocketClosed, OSError, trio.BrokenResourceError)
 """The exceptions that indicate a lost subscription."""
 
@@ -73,6 +78,19 @@ async def connect_to(url: str, tls: ssl.SSLContext | None = None) -> trio.abc.St
     return trio.SSLStream(stream, tls, server_hostname=host, https_compatible=True)
 
 
+class Delivery(NamedTuple):
+    """A page with messages, and when and how it arrived."""
+
+    at_s: float
+    subscription: Subscription
+    page: Page
+
+
+class WrongDelivery(NamedTuple):
+    text: str
+    event: Event
+
+
 @dataclass
 class Subscriber:
     """One user's subscriber and the messages it received."""
@@ -87,7 +105,8 @@ class Subscriber:
     subscriptions: list[Subscription] = field(default_factory=list)
     received: list[Event] = field(default_factory=list)
     received_by: Counter[str] = field(default_factory=Counter)  # the number of messages, by transport
-    violation: str = ""  # the first message that was delivered when it should not have been, such as without a credit
+    deliveries: list[Delivery] = field(default_factory=list)
+    forbidden: WrongDelivery | None = None  # the first that should not have happened then, such as without a credit
     sessions_ended: int = 0  # during a subscription
     position: int = 0  # the last one that a node reported
     only_chat: int = 0
@@ -188,8 +207,13 @@ class Subscriber:
             self.position = notice.position
             self.received += notice.events
             self.received_by[subscription.transport] += len(notice.events)
-            if subscription.credits < 0 and not self.violation:
-                self.violation = f"{describe_delivery(self.user_id, notice.events[-1])} without a credit for it"
+            if notice.events:
+                self.deliveries.append(Delivery(trio.current_time(), subscription, notice))
+            if subscription.credits < 0:
+                self.forbid(notice.events[-1], "without a credit for it")
+
+    def forbid(self, event: Event, why: str) -> None:
+        self.forbidden = self.forbidden or WrongDelivery(f"{describe_delivery(self.user_id, event)} {why}", event)
 
     def settle(self) -> None:
         """Stop stalling and changing chats, for the final checks."""
@@ -204,10 +228,9 @@ class Subscriber:
         for subscription in self.subscriptions:
             subscription.events = [event for event in subscription.events if event.chat_id not in chats]
 
-    def first_error(self, logs: Logs) -> str:
-        """Describe the first wrong delivery, or return an empty string."""
+    def first_error(self, logs: Logs) -> WrongDelivery | None:
         if self.behavior.start == "last":
-            return delivery_error(self.received, self.user_id, logs) or self.violation
+            return first_wrong_delivery(self.received, self.user_id, logs) or self.forbidden
 
         # Its subscriptions overlap or leave gaps, so each is checked by itself.
         for subscription in self.subscriptions:
@@ -216,10 +239,43 @@ class Subscriber:
             since = subscription.since
             if since is None:
                 since = subscription.events[0].message.message_id - 1
-            error = delivery_error(subscription.events, self.user_id, logs, since)
+            error = first_wrong_delivery(subscription.events, self.user_id, logs, since)
             if error:
                 return error
-        return self.violation
+        return self.forbidden
+
+    def evidence(self, wrong: Event, logs: Logs) -> list[Sighting]:
+        """Return the delivery of this event, the two before it, and the earlier ones of the same message or chat."""
+        last = next((n for n, each in enumerate(self.deliveries) if any(e is wrong for e in each.page.events)), None)
+        if last is None:
+            return []
+        seqs: dict[int, list[int]] = {}
+        for number, delivery in enumerate(self.deliveries[: last + 1]):
+            if of_chat := [event.message.seq for event in delivery.page.events if event.chat_id == wrong.chat_id]:
+                seqs[number] = of_chat
+        repeats = [number for number in seqs if wrong.message.seq in seqs[number]]
+        shown = sorted({*repeats, *list(seqs)[-2:], *range(max(last - 2, 0), last)})[-PAGES_SHOWN:]
+        sightings = [self._sighting(self.deliveries[number], wrong.chat_id) for number in shown]
+
+        log = logs.get(wrong.chat_id, ())
+        if not _is_in_log(wrong.message, log):
+            logged = next((message for message in log if message.seq == wrong.message.seq), "no such message")
+            text = f"it brought {wrong.message}, and the log has {logged}"
+            sightings.append(Sighting(self.deliveries[last].at_s, text))
+        return sightings
+
+    def _sighting(self, delivery: Delivery, chat_id: int) -> Sighting:
+        at_s, subscription, page = delivery
+        url = subscription.url
+        node = f"node {self.urls.index(url) + 1}" if url else "the client library"
+        since = "now" if subscription.since is None else subscription.since
+        number = self.subscriptions.index(subscription) + 1
+        seqs = [str(event.message.seq) for event in page.events if event.chat_id == chat_id]
+        brought = [f"{'message' if len(seqs) == 1 else 'messages'} {', '.join(seqs)} of chat {chat_id}"] if seqs else []
+        if others := len(page.events) - len(seqs):
+            brought.append(f"{plural(others, 'message')} of other chats")
+        source = f"subscription {number} (/v1/{subscription.transport} through {node}, since {since})"
+        return Sighting(at_s, f"{source} brought {' and '.join(brought)}, up to position {page.position}")
 
 
 class Subscribers:
@@ -235,6 +291,7 @@ class Subscribers:
         """The chats whose deliveries were not compared, because a guest deleted them or ended a membership."""
         self.violation = ""
         """Describes the first delivery violation; empty if there is none."""
+        self.evidence: list[Sighting] = []
 
     @property
     def received_by(self) -> dict[str, int]:
@@ -289,11 +346,17 @@ class Subscribers:
                 missing = missing or "the logs of all chats were not read again"
 
         if logs:
-            errors = (subscriber.first_error(logs) for subscriber in self._compared)
-            self.violation = next(filter(None, errors), "")
+            self._find_violation(logs)
         if missing:
             return f"{missing} within {CATCH_UP_S:g} s after all faults healed"
         return ""
+
+    def _find_violation(self, logs: Logs) -> None:
+        for subscriber in self._compared:
+            if wrong := subscriber.first_error(logs):
+                self.violation = wrong.text
+                self.evidence = subscriber.evidence(wrong.event, logs)
+                return
 
     async def _read_final_logs(self, members: Mapping[int, Client]) -> Logs:
         """Stop the subscribers, and only then read the logs, so that these have every message that a guest has sent."""
@@ -392,9 +455,10 @@ def _is_in_log(message: Message, log: Sequence[Message]) -> bool:
     return logged == msgspec.structs.replace(message, text=text, files=(), bot=label)
 
 
-def delivery_error(received: Sequence[Event], user_id: int, logs: Logs, position: int = 0) -> str:
-    """Describe the first wrong delivery after ``position``, or return "". Messages that have not arrived yet are not
-    errors."""
+def first_wrong_delivery(
+    received: Sequence[Event], user_id: int, logs: Logs, position: int = 0
+) -> WrongDelivery | None:
+    """Return the first one after ``position``. Messages that have not arrived yet are not errors."""
     intervals = {chat_id: memberships_of(user_id, log) for chat_id, log in logs.items()}
     newest = {chat_id: bisect_right(log, position, key=attrgetter("message_id")) for chat_id, log in logs.items()}
 
@@ -403,20 +467,20 @@ def delivery_error(received: Sequence[Event], user_id: int, logs: Logs, position
         message = event.message
         delivery = describe_delivery(user_id, event)
         if not _is_in_log(message, logs.get(chat_id, ())):
-            return f"{delivery}, which does not match the log"
+            return WrongDelivery(f"{delivery}, which does not match the log", event)
         if message.message_id <= position:
-            return f"{delivery} twice or out of order"
+            return WrongDelivery(f"{delivery} twice or out of order", event)
 
         interval = next((span for span in intervals[chat_id] if span.first <= message.seq <= span.last), None)
         if interval is None:
-            return f"{delivery}, which was posted while the user was not a member"
+            return WrongDelivery(f"{delivery}, which was posted while the user was not a member", event)
 
         # A user who left while disconnected receives only the departure, so a gap may precede that.
         before = newest.get(chat_id, 0)
         is_departure = interval.is_over and message.seq == interval.last
         if message.seq != max(before + 1, interval.first) and not is_departure:
-            return f"{delivery} after message {before}: those in between were lost"
+            return WrongDelivery(f"{delivery} after message {before}: those in between were lost", event)
 
         newest[chat_id] = message.seq
         position = message.message_id
-    return ""
+    return None

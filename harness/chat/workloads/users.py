@@ -22,6 +22,7 @@ from telegraft.harness.chat.workloads.read_markers import MarkerCaller, MarkerLo
 from telegraft.harness.chat.workloads.revoked_subscribers import subscribers_of
 from telegraft.harness.chat.workloads.scenarios import SCENARIOS, STEP_PAUSE_S, Scenarios
 from telegraft.harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
+from telegraft.harness.chat.workloads.sightings import Sighting
 from telegraft.harness.chat.workloads.subscribers import Subscribers
 from telegraft.harness.chat.workloads.subscription import Observer, ignore
 from telegraft.harness.chat.workloads.visitors import Visitors
@@ -235,4 +236,12 @@ class ChatUsers:
             "read-after-deletion": self.deletions.violation,
             "wrong-delivery": self.subscribers.violation,
             "wrong-response": "" if self.visitors is None else self.visitors.violation,
+        }
+
+    def evidence(self) -> dict[str, list[Sighting]]:
+        """Return what led to those ``violations`` whose sentence does not quote all that was seen."""
+        return {
+            "authentication-bypass": self.sessions.evidence(),
+            "read-after-deletion": self.deletions.evidence,
+            "wrong-delivery": self.subscribers.evidence,
         }

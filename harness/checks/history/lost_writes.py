@@ -32,6 +32,7 @@ from telegraft.harness.verdict.hints import JobsNotArrived, ProcessingStopped
 from telegraft.harness.verdict.merge import NEVER_LOSSES, UNSETTLED, Comment
 from telegraft.harness.verdict.result_keys import SystemKeys
 from telegraft.harness.verdict.violations import LOST_WRITE, Loss, LostWrites, MissingJobs, node_name
+from telegraft.harness.workloads.recorder import IMAGE_CRASH
 from telegraft.harness.workloads.workload import FINAL_READ
 
 SAME_EPISODE_S = 2.0
@@ -79,12 +80,18 @@ class Episode(NamedTuple):
 
 
 def lost_writes(history: Path, when: str = "") -> LostWrites | None:
-    """Describe the acknowledged writes that a set or a queue has lost, on any node. ``when`` follows "missing"."""
+    """Describe the acknowledged writes that a set or a queue has lost, on any node. ``when`` follows "missing".
+
+    The crash of an image cannot erase the writes that test its recovery, so those count only if they are lost.
+    """
     recorded = jsonl.read(history)
     nodes = _answering_nodes(history, recorded.operations)
     writes = _acknowledged(recorded.operations)
     if not (lost := _losses(recorded.operations, nodes)):
         return None
+
+    crash_ns = next((record.time for record in recorded.observations if record.f == IMAGE_CRASH), math.inf)
+    at_risk = {write.index for write in writes if write.call < crash_ns} | {loss.operation.index for loss in lost}
 
     episode = _worst_episode(lost, recorded.operations, nodes)
     recording = HistoryView(recorded)
@@ -100,7 +107,7 @@ def lost_writes(history: Path, when: str = "") -> LostWrites | None:
         at_s=min(window.missed, recording.origin + recording.end) / 1e9,
         faults=[*during, *(fault.description for fault in later)],
         missing=len(lost),
-        acknowledged=len(writes),
+        acknowledged=len(at_risk),
         operation=writes[0].input[0],
         together=len(together),
         span_s=[together[0].at_s, together[-1].at_s],

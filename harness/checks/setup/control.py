@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Iterator
-from copy import deepcopy
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -29,7 +28,7 @@ from telegraft.harness.verdict.merge import Comment
 from telegraft.harness.verdict.result_keys import SystemKeys
 from telegraft.harness.workloads.built_in_workloads import KEYS, WORKLOADS, ListAppend, Mix
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
-from telegraft.harness.workloads.recorded_calls import Completion
+from telegraft.harness.workloads.recorded_calls import Completion, TimedCall
 from telegraft.harness.workloads.workload import Request, Workload
 
 
@@ -204,16 +203,23 @@ class LoneClient:
         """
         if not isinstance(self._workload, Mix | ListAppend):  # a bank's accounts are the user's
             return False
+        with self._lane.caller.tentatively() as calls:
+            is_ignored = await self._probe_other_key(calls)
+            if is_ignored:
+                calls.clear()
+        return is_ignored
+
+    async def _probe_other_key(self, calls: list[TimedCall]) -> bool:
+        """Add each call to ``calls``, and return whether all updates were acknowledged and none has shown."""
         lane = self._lane
         [key] = KeyPool(first_generation=lane.client.pool.first_generation - 1).first_keys(1)
-        calls: list[tuple[Request, Completion]] = []
 
         async def call(request: Request) -> Completion:
             lane.client.operations += 1
             timeout_s = self._clients.timeout_s
-            done = await lane.caller.call_unrecorded(request.f, request.recorded, node=self._node, timeout_s=timeout_s)
-            done = deepcopy(done)  # an adapter may return a collection that it changes later
-            calls.append((request, done))
+            timed = await lane.caller.call_unrecorded(request.f, request.recorded, node=self._node, timeout_s=timeout_s)
+            calls.append(timed)
+            done = timed.completion
             lane.is_unknown = done.outcome == "info"
             self._failures = 0 if done.outcome == "ok" else self._failures + 1
             return done
@@ -222,16 +228,11 @@ class LoneClient:
         before = await call(read)
         for _ in range(PROBES):
             if lane.is_unknown or (await call(self._workload.update_request(lane.client, key))).outcome != "ok":
-                break
+                return False
             after = await call(read)
             if after.outcome == "ok" and after.reply != before.reply:
-                break
-        else:
-            return True
-
-        for request, done in calls:
-            lane.caller.record(request.f, request.recorded, done)
-        return False
+                return False
+        return True
 
     async def read_all_keys(self) -> None:
         """Include those of the first updates, since other checks look for a pattern in the whole history."""

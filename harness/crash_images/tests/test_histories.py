@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from telegraft.harness.checks.history.lost_writes import lost_writes
 from telegraft.harness.crash_images.histories import Histories
 from telegraft.harness.crash_images.tests.stand_ins import prepared, take
 from telegraft.harness.params.base import Checker
@@ -63,3 +64,20 @@ async def test_an_image_without_its_appends_is_invalid_at_any_level(level, tmp_p
 
     assert (await checked([1])).verdict == "valid"
     assert (await checked([])).verdict == "invalid"
+
+
+@pytest.mark.parametrize(("kept", "count"), [([9], "2 of 2"), ([], "3 of 3")])
+def test_the_write_of_a_recovery_counts_only_if_it_is_lost(kept, count, tmp_path):
+    context = prepared(tmp_path, []).context
+    context.workload = WORKLOADS["set"]
+    context.run.folder.history.write_text(call("add", "k", at_ns=10, value=1) + call("add", "k", at_ns=20, value=2))
+    histories = Histories(context, CheckedWorkload(context.workload))
+    recovery = call("read", "k", at_ns=1, reply=[]) + call("add", PROGRESS_KEY, at_ns=2, value=9)
+    recovery += call("read", PROGRESS_KEY, at_ns=3, reply=kept)
+
+    file = tmp_path / "joined"
+    histories.write(file, take(at_ns=30), recovery.encode(), [0, 5])
+    records = [json.loads(line) | {"index": index} for index, line in enumerate(file.read_text().splitlines())]
+    assert (records[4]["f"], records[4]["time"], records[4]["value"]) == ("crash", 30, {"proof": [0, 5]})
+    file.write_text("".join(f"{json.dumps(record)}\n" for record in records))
+    assert lost_writes(file).summary.startswith(f"{count} acknowledged adds are missing")

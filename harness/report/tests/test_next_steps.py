@@ -55,7 +55,7 @@ def test_recorded_traces_are_validated_without_a_new_run(tmp_path: Path) -> None
     (tmp_path / "params.json").write_text(json.dumps({"clients": 2, "trace": True}))
     found = commands(write_report(tmp_path).read_text())
     assert "again" not in found
-    assert found["trace"] == f"telegraft model trace {RUN_DIR}"
+    assert found["trace"] == f"telegraft model trace {tmp_path}"
 
 
 def test_a_command_without_tracing_is_not_given_the_option(tmp_path: Path) -> None:
@@ -64,9 +64,9 @@ def test_a_command_without_tracing_is_not_given_the_option(tmp_path: Path) -> No
 
 def test_operations_are_found_in_the_logs_by_the_time_of_day(tmp_path: Path) -> None:
     page = violation(tmp_path)
-    assert f"<code>{RUN_DIR}/nodes</code>" in page
+    assert f"<code>{tmp_path}/nodes</code>" in page
     assert "<code>2026-01-01T12:00:13.500000Z</code> to <code>2026-01-01T12:00:13.600000Z</code>" in page
-    assert commands(page)["logs"] == f"grep 2026-01-01T12:00: {RUN_DIR}/nodes/*.log"
+    assert commands(page)["logs"] == f"grep 2026-01-01T12:00: {tmp_path}/nodes/*.log"
     assert data_of(page)["utc"] == [[10_000_000, 1767268800000]]
 
 
@@ -80,7 +80,7 @@ def test_operations_are_found_in_the_logs_by_the_time_of_day(tmp_path: Path) -> 
 )
 def test_log_search_uses_the_timestamp_format_of_the_logs(line: str, text: str, tmp_path: Path) -> None:
     page = violation(tmp_path, logs={"1.log": "", "2.log": f"started\n{line}\n"})
-    assert commands(page)["logs"] == f"grep {text} {RUN_DIR}/nodes/*.log"
+    assert commands(page)["logs"] == f"grep {text} {tmp_path}/nodes/*.log"
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_logs_without_matching_times_get_search_hints(log: str, tmp_path: Path) 
     page = violation(tmp_path, logs={"1.log": log, "2.log": log})
     assert "logs" not in commands(page)
     steps = page[page.index("Next steps") : page.index('<section id="operations"')]
-    assert f"<code>{RUN_DIR}/nodes</code>" in steps
+    assert f"<code>{tmp_path}/nodes</code>" in steps
     assert "12:00:00 UTC" in steps
     assert "sends “x” to" in steps
     assert "answered by node 2: <code>2.log</code>, and its data in <code>2/</code>" in steps
@@ -106,7 +106,7 @@ def test_logs_without_matching_times_get_search_hints(log: str, tmp_path: Path) 
 
 def test_a_recording_without_wall_clock_times_is_rendered(tmp_path: Path) -> None:
     page = violation(tmp_path, utc=False)
-    assert f"<code>{RUN_DIR}/nodes</code>" in page
+    assert f"<code>{tmp_path}/nodes</code>" in page
     assert "logs" not in commands(page)
     assert data_of(page)["utc"] == []
 

@@ -76,11 +76,11 @@ def test_a_linearizable_history_is_not_blamed_for_another_violation(tmp_path):
     assert "The program is not deterministic." in text
 
 
-def test_the_same_input_gives_the_same_bytes_in_any_folder(tmp_path: Path) -> None:
+def test_the_same_input_gives_the_same_bytes_apart_from_its_path(tmp_path: Path) -> None:
     folder = everything(tmp_path / "run", "invalid")
     first = write_report(folder).read_bytes()
     shutil.copytree(folder, tmp_path / "copy")
-    assert write_report(tmp_path / "copy").read_bytes() == first
+    assert write_report(tmp_path / "copy").read_bytes() == first.replace(bytes(folder), bytes(tmp_path / "copy"))
     assert write_report(folder).read_bytes() == first
     assert sorted(path.name for path in folder.iterdir()) == [
         "history.jsonl",

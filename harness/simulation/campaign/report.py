@@ -5,6 +5,8 @@ from __future__ import annotations
 from itertools import groupby
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from linearizability.report import sections
 from linearizability.shared_output.formatting import escaped
 from linearizability.shared_output.html_document import (
@@ -15,6 +17,7 @@ from linearizability.shared_output.html_document import (
 )
 from telegraft.harness.campaign import report
 from telegraft.harness.campaign.campaign_verdict import load_summary
+from telegraft.harness.saved_runs.relocation import Relocation
 from telegraft.harness.simulation.campaign.campaign import Summary
 from telegraft.harness.simulation.campaign.counterexample import Counterexample, as_html
 from telegraft.harness.simulation.code_coverage import CodeCoverage, Gap
@@ -23,7 +26,12 @@ from telegraft.model_checks.counterexamples import sequence_diagram
 
 def write_report(folder: Path) -> Path:
     """Write a campaign's report.html from its verdict.json, and return its path. Raises ``NotARunFolder``."""
-    write_atomically(folder / "report.html", render(load_summary(folder, Summary)))
+    summary = load_summary(folder, Summary)
+    relocation = Relocation(summary.run_dir, folder)
+    summary.move(relocation)
+    if example := summary.counterexample:
+        summary.counterexample = replace(example, replay=relocation.command(example.replay))
+    write_atomically(folder / "report.html", render(summary))
     return folder / "report.html"
 
 

@@ -147,3 +147,10 @@ def test_a_run_gets_no_advice_about_an_option_of_the_command(tmp_path):
     found = checked(tmp_path, [("jump", 1, "ok", None)])
     assert (found.is_unreadable, found.reason) == (True, f"{found.summary}. {found.details}")
     assert "--partition" not in found.reason
+
+
+def test_each_counted_class_has_an_example(tmp_path):
+    calls = [("write", 1, "ok", None), ("write", 2, "ok", None), ("read", None, "ok", 1), ("read", None, "ok", 2)]
+    found = checked(tmp_path, [*calls, ("read", None, "ok", 5)])
+    assert len(found.violations) == 2
+    assert [example["anomaly"] for example in found.examples] == list(found.violations)[1:]

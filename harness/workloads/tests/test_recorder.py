@@ -118,3 +118,16 @@ def test_the_end_of_a_run_is_marked_for_followers_of_the_history() -> None:
         reader.take(number, line)
     assert reader.is_over
     assert [op.outcome for op in reader.history().operations] == ["pending"]
+
+
+def test_an_earlier_call_is_recorded_before_what_was_observed_during_it() -> None:
+    stream = io.BytesIO()
+    recorder = Recorder(stream, lanes=1, clock_ns=Clock())
+    with recorder.deferring():
+        began = recorder.now()
+        recorder.leader(1, 1)
+        ended = recorder.now()
+        recorder.invoke(0, "read", {}, at=began)
+        recorder.complete(0, "ok", {}, at=ended)
+    written = map(json.loads, stream.getvalue().splitlines())
+    assert [(record["index"], record["type"]) for record in written] == [(0, "invoke"), (1, "info"), (2, "ok")]

@@ -76,7 +76,7 @@ def create_app(browser: StateBrowser) -> Starlette:
         model = browser.model
         trace = build_trace(model.specification, model.constants, path, model.profile)
         response = html(trace_page.render(trace, dumps(model, path)))
-        policy = html_document.policy(trace_page.asset("trace.js"))
+        policy = html_document.policy(trace_page.script())
         response.headers["content-security-policy"] = f"{policy}; frame-ancestors 'none'"
         return response
 

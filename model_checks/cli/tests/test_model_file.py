@@ -13,6 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.cli.tests.page_command import run_command_of
 
 TANK = """
 from dataclasses import dataclass
@@ -246,3 +247,9 @@ def test_goal_that_only_the_shown_path_misses_is_not_called_unreached(level):
     assert result.exit_code == 0
     assert "reached: full" in result.stdout
     assert "not reached" not in result.stdout + Path("page.html").read_text()
+
+
+def test_the_command_on_the_page_replays_the_counterexample_without_a_saved_path():
+    check(TANK, "--constants 'Size(liters=3)' --html page.html")
+    replayed = run_command_of("page.html")
+    assert (replayed.returncode, "Violated: no <overflow>" in replayed.stdout) == (1, True), replayed.stderr

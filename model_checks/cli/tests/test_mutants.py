@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from typer.testing import CliRunner, Result
 
 from telegraft.model_checks.cli import model_app
 from telegraft.model_checks.cli.mutants import check_mutant
+from telegraft.model_checks.cli.tests.page_command import command_of
 from telegraft.model_checks.mutants.specification import SPECIFICATION_BUGS
 from telegraft.model_checks.profiles import PROFILES
 from telegraft.spec import raft
@@ -72,6 +74,7 @@ def test_the_trace_is_built_with_the_bug_injected(tmp_path: Path) -> None:
     written = page.read_text("utf-8")
     assert "violates election safety" in written
     assert "model replay" not in written  # the rules as they are have no such behavior
+    assert "Violated: election safety" in run(*shlex.split(command_of(page))[3:]).stdout
 
 
 def test_invalid_options_exit_with_2() -> None:

@@ -13,6 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from telegraft.model_checks.cli import model_app
+from telegraft.model_checks.cli.tests.page_command import command_of
 from telegraft.model_checks.conformance.program_logs.model import LogModel
 from telegraft.model_checks.conformance.program_logs.validation import validate
 from telegraft.model_checks.model_source import load_model
@@ -532,3 +533,9 @@ def test_exception_that_the_log_does_not_reach_is_still_reported():
     result = trace('{"action": "Next"}', addition=DEEP.format("count == 2: raise ValueError('full')"))
     assert result.exit_code == 3
     assert "ValueError: full" in result.output
+
+
+def test_the_command_on_the_page_checks_the_log_again():
+    result = trace(FILL + FILL, "--constants 1 --html page.html")
+    again = CliRunner().invoke(model_app, shlex.split(command_of("page.html"))[2:])
+    assert (again.exit_code, again.stdout.splitlines()[0]) == (1, result.stdout.splitlines()[0])

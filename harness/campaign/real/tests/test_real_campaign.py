@@ -1,5 +1,6 @@
 """The search and the shrinking of campaigns of real runs, on a fake runner."""
 
+from html import unescape
 from pathlib import Path
 
 import pytest
@@ -206,3 +207,19 @@ def test_light_runs_share_a_core_unless_the_jobs_were_given(cpu_s, adapts, jobs)
 def test_a_valid_campaign_names_the_faults_that_it_did_not_try(tmp_path):
     summary = FakeSystem(lambda plan, rng: "valid").campaign(tmp_path, SEED)
     assert summary.reason.startswith("1 seed passed. Faults that were not tried: power-loss.")
+
+
+def test_the_report_of_a_moved_campaign_has_its_new_path_and_links_to_the_failed_seeds(tmp_path):
+    system = FakeSystem(lambda plan, rng: ("lost-write", CULPRIT) if plan.params.seed == 2 else "valid")
+    summary = system.campaign(tmp_path, range(1, 3), shrink_s=900, keep_going=True)
+    for folder in summary.folders.values():
+        Path(folder, "report.html").touch()
+    moved = Path(summary.run_dir).move(tmp_path / "sent to me")
+
+    page = unescape(write_report(moved).read_text())
+    assert summary.run_dir not in page
+    assert f"telegraft harness replay '{moved}/" in page
+    first, second = (Path(summary.folders[seed]).relative_to(summary.run_dir) / "report.html" for seed in (1, 2))
+    assert f'<a href="{second}">Seed 2</a>:' in page
+    assert f'<a href="{first}">seed 1</a>: valid' in page
+    assert f'<a href="{second}">seed 2</a>: ✗ failed (lost-write)' in page

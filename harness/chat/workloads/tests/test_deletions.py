@@ -80,3 +80,4 @@ async def test_delivery_from_a_deleted_chat_is_a_violation(service, monkeypatch,
     monkeypatch.setitem(dispatch.HANDLERS, DeleteChat, lambda *_: Done())
     chat, _ = await deleted(service)
     assert "had acknowledged its deletion" in chat.violation
+    assert "the reply had these messages of that chat" in chat.evidence[-1].text

@@ -10,7 +10,7 @@ import trio
 
 from telegraft.dev.seed_search import seeds_from
 from telegraft.harness.chat.workloads.revoked_subscribers import SessionSubscriber
-from telegraft.harness.chat.workloads.subscribers import Subscriber, Subscribers, delivery_error, missing_delivery
+from telegraft.harness.chat.workloads.subscribers import Subscriber, Subscribers, first_wrong_delivery, missing_delivery
 from telegraft.impl.api.tests.subscription_server import subscription_server
 from telegraft.impl.chat.commands import (
     CreateUser,
@@ -54,6 +54,14 @@ LOG = [
     Message(7, 16, "join", 2, "t4", ""),
     Message(8, 17, "text", 1, "t4", "d"),
 ]
+
+
+def text_of(wrong):
+    return wrong.text if wrong else ""
+
+
+def delivery_error(*arguments):
+    return text_of(first_wrong_delivery(*arguments))
 
 
 @pytest.mark.parametrize(
@@ -311,7 +319,7 @@ async def on_a_socket(seconds):
         listening = Subscriber(client, Random(1), ["http://node"], connect=connect_to)
         with trio.move_on_after(seconds):
             await listening.subscribe("socket")
-        return [event.message.text for event in listening.received], listening.violation
+        return [event.message.text for event in listening.received], text_of(listening.forbidden)
 
 
 async def test_websocket_delivers_no_message_without_a_credit(autojump_clock):
@@ -361,7 +369,7 @@ async def in_sessions(seed):
             nursery.cancel_scope.cancel()
         logs = {service.chat: await service.log()}
         assert listening.sessions_ended > 1
-        return listening.violation, delivery_error(listening.received, service.bob, logs) or missing_delivery(
+        return text_of(listening.forbidden), delivery_error(listening.received, service.bob, logs) or missing_delivery(
             listening.received, service.bob, logs
         )
 

@@ -30,6 +30,7 @@ from telegraft.harness.verdict.checker_process import check_history
 from telegraft.harness.verdict.decide import sanity_rows
 from telegraft.harness.workloads.built_in_workloads import WORKLOADS
 from telegraft.harness.workloads.keyed_workload import KeyedWorkload
+from telegraft.harness.workloads.recorder import Recorder
 
 
 async def controlled(folder, system, leader=None, options=(), first_updates=False, **params):
@@ -305,3 +306,11 @@ async def test_checks_still_observe_the_nodes_after_a_failed_control(tmp_path):
     async with run._keyed_clients(SimpleNamespace(sites=SITES), run.params) as clients:
         await clients.final_reads()
     observer.at_early_end.assert_awaited_once()
+
+
+async def test_every_call_is_recorded_with_its_real_interval(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setattr(Recorder, "now_ns", lambda self: round(trio.current_time() * 1e9))
+    system = MemoryStore("set", delay_s=0.01)
+    check, _ = await controlled(tmp_path, system)
+    times = [json.loads(line)["time"] for line in check.run.folder.history.read_text().splitlines()]
+    assert {round((end - begin) / 1e6) for begin, end in zip(times[::2], times[1::2], strict=True)} == {10}

@@ -1,0 +1,65 @@
+"""Renders the report section with the evidence for each violation that no other section shows."""
+
+from __future__ import annotations
+
+from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.html_document import note, section, sentence
+from telegraft.harness.cluster.topology import short_name
+from telegraft.harness.report.recorded_run import RecordedRun
+from telegraft.harness.verdict.found_violations import proof_in
+from telegraft.harness.verdict.violations import (
+    DIGEST_MISMATCH,
+    FAILED_CHECK,
+    IMPOSSIBLE_STEP,
+    CrashImage,
+    InvalidHistory,
+    Loss,
+    TwoLeaders,
+    Violation,
+)
+
+FILES = {"wrong-delivery": "listeners.jsonl", "authentication-bypass": "sessions.jsonl"}
+"""The file of a run that has all the observations of a check, by the anomaly that it finds."""
+
+
+def evidence_section(run: RecordedRun) -> str:
+    """Return "" if other sections show all violations."""
+    violations = run.verdict.coded_violations if run.verdict.verdict == "invalid" else []
+    html = "".join(_entry(run, violation) for violation in violations if not _has_own_section(run, violation))
+    return html and section("evidence", "Evidence", html)
+
+
+def code_list(lines: list[str]) -> str:
+    items = "".join(f"<li><code>{escaped(line)}</code></li>" for line in lines)
+    return items and f'<ol class="steps">{items}</ol>'
+
+
+def _has_own_section(run: RecordedRun, violation: Violation) -> bool:
+    if isinstance(violation, InvalidHistory):
+        return not _lines(run, violation)  # which are requests outside the history
+    if isinstance(violation, Loss | CrashImage):
+        return True
+    return violation.anomaly in (FAILED_CHECK, DIGEST_MISMATCH, IMPOSSIBLE_STEP)
+
+
+def _entry(run: RecordedRun, violation: Violation) -> str:
+    html = f"<h3>{escaped(sentence(violation.title).removesuffix('.'))}</h3>"
+    html += f'<p class="reason">{escaped(sentence(run.with_names(violation.summary)))}</p>'
+    html += code_list(list(map(run.with_names, _lines(run, violation))))
+
+    file = FILES.get(violation.anomaly)
+    if file is None and violation.node is not None:
+        file = f"nodes/{short_name(violation.node, run.verdict.node_names)}.log"
+    if file and (run.folder / file).is_file():
+        html += note(f"The full record is in {run.relocation.location / file}.")
+    return html
+
+
+def _lines(run: RecordedRun, violation: Violation) -> list[str]:
+    if not isinstance(violation, TwoLeaders):
+        return run.verdict.evidence if violation is proof_in(run.verdict.coded_violations) else violation.evidence
+    return [
+        f"at {run.clock.instant(leader.start)}, node {leader.node} reported that it led term {leader.term}"
+        for leader in run.leaders
+        if leader.term == violation.term
+    ]
