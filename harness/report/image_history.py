@@ -68,4 +68,4 @@ def read_image(run: RecordedRun) -> ImageHistory | None:
     except ReportError:  # the folder was copied without it
         return None
     crash = next((record for record in history.observations if record.f == IMAGE_CRASH), None)
-    return crash and ImageHistory(run, findings[0], crash, history, ends, wall_clock)
+    return ImageHistory(run, findings[0], crash, history, ends, wall_clock) if crash else None

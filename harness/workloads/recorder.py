@@ -106,7 +106,8 @@ class Recorder:
 
         Only in such a block may a call be recorded ``at`` an earlier instant, which must lie within the block too.
         """
-        self._deferred = deferred = []
+        deferred: list[Value] = []
+        self._deferred = deferred
         try:
             yield
         finally:

@@ -81,11 +81,12 @@ def evidence_on_page(record):
 async def test_the_page_has_the_evidence_of_each_side_check(tmp_path, autojump_clock):
     log = [Message(1, 10, "create", 2, "t1", "chat"), Message(2, 11, "text", 2, "t2", "hello")]
     subscriber = Subscriber(SimpleNamespace(user_id=2), Random(0), ["a", "b"])
-    for url, transport, messages in (("a", "events", log), ("b", "sync", log[1:])):
+    pages = [("a", "events", log, 11), ("b", "sync", [], 10), ("b", "sync", log[1:], 11)]
+    for url, transport, messages, position in pages:
         await trio.sleep(1)
         subscription = SimpleNamespace(url=url, transport=transport, since=0, credits=1)
         subscriber.subscriptions.append(subscription)
-        subscriber._record(subscription, Page(tuple(Event(9, message) for message in messages), 11))
+        subscriber._record(subscription, Page(tuple(Event(9, message) for message in messages), position))
 
     run = chat_run(tmp_path)
     run.users.subscribers = Subscribers([subscriber])
@@ -98,7 +99,8 @@ async def test_the_page_has_the_evidence_of_each_side_check(tmp_path, autojump_c
     assert "at 2.000 s, node 1 acknowledged the end of session 5" in evidence
     assert "at 4.000 s, node 2 accepted it" in evidence
     assert "at 1.000 s, subscription 1 (/v1/events through node 1, since 0) brought messages 1, 2 of" in evidence
-    assert "at 2.000 s, subscription 2 (/v1/sync through node 2, since 0) brought message 2 of" in evidence
+    assert "subscription 2 (/v1/sync through node 2, since 0) brought no message, back to position 10" in evidence
+    assert "at 3.000 s, subscription 3 (/v1/sync through node 2, since 0) brought message 2 of" in evidence
 
 
 @pytest.mark.parametrize(

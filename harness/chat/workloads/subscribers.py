@@ -79,11 +79,12 @@ async def connect_to(url: str, tls: ssl.SSLContext | None = None) -> trio.abc.St
 
 
 class Delivery(NamedTuple):
-    """A page with messages, and when and how it arrived."""
+    """A page that has messages or lowers the subscriber's position, and when and how it arrived."""
 
     at_s: float
     subscription: Subscription
     page: Page
+    goes_back: bool
 
 
 class WrongDelivery(NamedTuple):
@@ -204,11 +205,12 @@ class Subscriber:
     def _record(self, subscription: Subscription, notice: Notice) -> None:
         self.observe(subscription, notice)
         if isinstance(notice, Page):
+            goes_back = notice.position < self.position
+            if notice.events or goes_back:
+                self.deliveries.append(Delivery(trio.current_time(), subscription, notice, goes_back))
             self.position = notice.position
             self.received += notice.events
             self.received_by[subscription.transport] += len(notice.events)
-            if notice.events:
-                self.deliveries.append(Delivery(trio.current_time(), subscription, notice))
             if subscription.credits < 0:
                 self.forbid(notice.events[-1], "without a credit for it")
 
@@ -245,7 +247,7 @@ class Subscriber:
         return self.forbidden
 
     def evidence(self, wrong: Event, logs: Logs) -> list[Sighting]:
-        """Return the delivery of this event, the two before it, and the earlier ones of the same message or chat."""
+        """Return this event's delivery, its earlier ones, the last one of its chat, and the last step back."""
         last = next((n for n, each in enumerate(self.deliveries) if any(e is wrong for e in each.page.events)), None)
         if last is None:
             return []
@@ -254,7 +256,8 @@ class Subscriber:
             if of_chat := [event.message.seq for event in delivery.page.events if event.chat_id == wrong.chat_id]:
                 seqs[number] = of_chat
         repeats = [number for number in seqs if wrong.message.seq in seqs[number]]
-        shown = sorted({*repeats, *list(seqs)[-2:], *range(max(last - 2, 0), last)})[-PAGES_SHOWN:]
+        steps_back = [number for number in range(last) if self.deliveries[number].goes_back]
+        shown = sorted({*repeats, *list(seqs)[-2:], *steps_back[-1:]})[-PAGES_SHOWN:]
         sightings = [self._sighting(self.deliveries[number], wrong.chat_id) for number in shown]
 
         log = logs.get(wrong.chat_id, ())
@@ -265,7 +268,7 @@ class Subscriber:
         return sightings
 
     def _sighting(self, delivery: Delivery, chat_id: int) -> Sighting:
-        at_s, subscription, page = delivery
+        at_s, subscription, page, goes_back = delivery
         url = subscription.url
         node = f"node {self.urls.index(url) + 1}" if url else "the client library"
         since = "now" if subscription.since is None else subscription.since
@@ -275,7 +278,8 @@ class Subscriber:
         if others := len(page.events) - len(seqs):
             brought.append(f"{plural(others, 'message')} of other chats")
         source = f"subscription {number} (/v1/{subscription.transport} through {node}, since {since})"
-        return Sighting(at_s, f"{source} brought {' and '.join(brought)}, up to position {page.position}")
+        position = f"{'back' if goes_back else 'up'} to position {page.position}"
+        return Sighting(at_s, f"{source} brought {' and '.join(brought) or 'no message'}, {position}")
 
 
 class Subscribers:

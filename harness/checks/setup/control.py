@@ -225,6 +225,7 @@ class LoneClient:
             return done
 
         read = self._workload.read_request(key)
+        assert read is not None
         before = await call(read)
         for _ in range(PROBES):
             if lane.is_unknown or (await call(self._workload.update_request(lane.client, key))).outcome != "ok":
