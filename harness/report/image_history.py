@@ -8,7 +8,7 @@ from functools import cached_property
 
 from linearizability.history import History, Record
 from linearizability.report.fault_intervals import Fault
-from linearizability.shared_output.html_document import note, sentence
+from linearizability.shared_output.html_document import note
 from telegraft.harness.report.crash_findings import findings_of
 from telegraft.harness.report.recorded_run import RecordedRun, WallClock, read_history
 from telegraft.harness.saved_runs.saved_verdict import ReportError
@@ -53,8 +53,7 @@ class ImageHistory(RecordedRun):
         at = self.clock.instant(self.ticks(self._crash.time))
         return note(
             f"This is {self._finding.folder}/history.jsonl: the run until the crash at {at}, and then the calls to the "
-            f"recovered image. Those were made later, and are moved here with their real durations. "
-            f"{sentence(f'the crash is {self._finding.violation.crash_text}')}"
+            "recovered image. Those were made later, and are moved here with their real durations."
         )
 
 

@@ -19,7 +19,7 @@ from telegraft.harness.chat.workloads.chat import KINDS
 from telegraft.harness.chat.workloads.scenarios import ADMIN
 from telegraft.harness.chat.workloads.sessions import Event as SessionEvent
 from telegraft.harness.chat.workloads.subscribers import Subscriber, Subscribers
-from telegraft.harness.chat.workloads.subscription import Page
+from telegraft.harness.chat.workloads.subscription import Page, Subscription, ignore
 from telegraft.harness.one_run import run_clients, run_phases
 from telegraft.harness.report.page import write_report
 from telegraft.harness.run.tests.conclusion import codes, concluded, idle_run, unmet
@@ -84,7 +84,7 @@ async def test_the_page_has_the_evidence_of_each_side_check(tmp_path, autojump_c
     pages = [("a", "events", log, 11), ("b", "sync", [], 10), ("b", "sync", log[1:], 11)]
     for url, transport, messages, position in pages:
         await trio.sleep(1)
-        subscription = SimpleNamespace(url=url, transport=transport, since=0, credits=1)
+        subscription = Subscription(subscriber.client, transport, url, 0, Random(0), ignore)
         subscriber.subscriptions.append(subscription)
         subscriber._record(subscription, Page(tuple(Event(9, message) for message in messages), position))
 

@@ -1,13 +1,16 @@
 """A run's page shows its crash, the end of a leader and all evidence, and its commands have the folder's path."""
 
+import io
 import json
 import re
 import subprocess
 from html import unescape
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
+import trio
 
 from linearizability.report.tests.fixtures import checked, data_of
 from telegraft.harness.chat.params import ChatParams
@@ -16,6 +19,8 @@ from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.fixtures import MS, History
 from telegraft.harness.run.tests.conclusion import concluded, idle_run
 from telegraft.harness.saved_runs.relocation import Relocation
+from telegraft.harness.system_runs.system_run import SystemObserver
+from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.verdict.checker_process import check_history
 from telegraft.harness.workloads.recorder import Recorder
 
@@ -124,3 +129,26 @@ def test_each_class_that_the_banner_of_a_chat_run_counts_is_drawn(tmp_path):
     assert further
     assert [example["anomaly"] for example in record["examples"]] == further
     assert 'id="example-1-core-' in write_report(run.folder.path).read_text()
+
+
+async def test_a_leader_without_terms_has_a_new_strip_after_its_restart(autojump_clock):
+    node = SimpleNamespace(state="up")
+    stream = io.BytesIO()
+    run = SimpleNamespace(
+        recorder=Recorder(stream, lanes=1), time_scale=1, params=SimpleNamespace(operation_timeout_s=1)
+    )
+    system = Table("set")
+    system.leader = AsyncMock(return_value=1)  # as its peers may say while it is down
+    observer = SystemObserver(SimpleNamespace(node_ids=[1], nodes={1: node}, sites={}), system, run)
+
+    async def recorded():
+        with trio.move_on_after(5):
+            await observer.run()
+        return [json.loads(line)["f"] for line in stream.getvalue().splitlines()]
+
+    await recorded()
+    node.state = "down"
+    observer.record_down(1)
+    assert await recorded() == ["leader", "leader-down"]
+    node.state = "up"
+    assert await recorded() == ["leader", "leader-down", "leader"]

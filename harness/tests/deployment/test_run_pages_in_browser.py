@@ -1,5 +1,6 @@
 """The links, the timeline and the copy buttons in the pages of runs, campaigns and counterexamples."""
 
+import shlex
 from pathlib import Path
 
 import pytest
@@ -9,12 +10,15 @@ from telegraft.harness.campaign.real import report as campaign_report
 from telegraft.harness.campaign.real.tests.fake_system import FakeSystem
 from telegraft.harness.report.page import write_report
 from telegraft.harness.report.tests.test_true_pages import run_with_image
+from telegraft.harness.tests.command_process import telegraft
 from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.impl.cli.app import build
 from telegraft.model_checks.cli.tests.page_command import command_of
 from telegraft.model_checks.cli.tests.test_model_file import TANK
 
 pytestmark = pytest.mark.deploy
+
+DBM = shlex.quote(str(Path(__file__).resolve().parents[3] / "docs/examples/stores/dbm.toml"))
 
 
 @pytest.fixture(scope="module")
@@ -58,3 +62,24 @@ def test_the_button_of_a_counterexample_copies_its_command(page, tmp_path):
     page.click("[data-copies=command]")
     page.get_by_role("button", name="copied").wait_for()
     assert page.evaluate("navigator.clipboard.readText()") == command_of(file).removeprefix("\n")
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "simulate --seeds 43..43 --bug definite-failure-of-a-write-in-the-log --theme mixed",
+        f"run --seeds 1..1 --system {DBM} --faults crash-images --duration 3 --fail-fast",
+    ],
+    ids=["simulation", "campaign"],
+)
+def test_the_replay_command_of_a_moved_folder_shows_the_violation_again(command, browser, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert telegraft("harness", *shlex.split(command), "--no-shrink").returncode == 1
+    moved = Path("runs/latest").resolve().move(tmp_path / "sent to me")
+    telegraft("harness", "report", str(moved))
+
+    with browser.new_page() as page:
+        page.goto((moved / "report.html").as_uri())
+        _, *words = shlex.split(page.text_content("#replay"))
+    assert words[-1].startswith("sent to me")
+    assert telegraft(*words).returncode == 1
