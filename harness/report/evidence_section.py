@@ -12,6 +12,7 @@ from telegraft.harness.verdict.violations import (
     FAILED_CHECK,
     IMPOSSIBLE_STEP,
     CrashImage,
+    FailedRestart,
     InvalidHistory,
     Loss,
     TwoLeaders,
@@ -44,8 +45,10 @@ def _has_own_section(run: RecordedRun, violation: Violation) -> bool:
 
 def _entry(run: RecordedRun, violation: Violation) -> str:
     html = f"<h3>{escaped(sentence(violation.title).removesuffix('.'))}</h3>"
-    html += f'<p class="reason">{escaped(sentence(run.with_names(violation.summary)))}</p>'
-    html += code_list(list(map(run.with_names, _lines(run, violation))))
+    if lines := _lines(run, violation):
+        html += code_list(list(map(run.with_names, lines)))
+    else:  # its sentence quotes all that was seen
+        html += f'<p class="reason">{escaped(sentence(run.with_names(violation.summary)))}</p>'
 
     file = FILES.get(violation.anomaly)
     if file is None and violation.node is not None:
@@ -56,6 +59,9 @@ def _entry(run: RecordedRun, violation: Violation) -> str:
 
 
 def _lines(run: RecordedRun, violation: Violation) -> list[str]:
+    if isinstance(violation, FailedRestart):
+        seen = {"discarded": violation.lost, "its error": violation.error, "a client's error": violation.answer}
+        return [f"{violation.name}, {label}: {text}" for label, text in seen.items() if text]
     if not isinstance(violation, TwoLeaders):
         return run.verdict.evidence if violation is proof_in(run.verdict.coded_violations) else violation.evidence
     return [

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from itertools import count
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -100,7 +101,8 @@ def test_headline_says_what_happened_to_the_jobs(tmp_path, model, anomaly, steps
     assert words in text
     assert "lost write" not in text
     assert result.anomaly == anomaly
-    assert "shipper.log" in next_steps(SimpleNamespace(verdict=result, own_steps=str, params={}))
+    run = SimpleNamespace(verdict=result, own_steps=str, params={}, relocation=SimpleNamespace(location=Path()))
+    assert "shipper.log" in next_steps(run)
 
 
 @pytest.mark.parametrize("model", ["eventual-set", "eventual-counter"])

@@ -198,7 +198,9 @@ class Exiting(Run):
     async def prepare_cluster(self): ...
 
     def create_observer(self, cluster):
-        return SimpleNamespace(run=trio.sleep_forever, leader=lambda: 1, leader_changes=0, split_terms=[])
+        return SimpleNamespace(
+            run=trio.sleep_forever, leader=lambda: 1, leader_changes=0, split_terms=[], record_down=lambda node: None
+        )
 
     @asynccontextmanager
     async def clients(self, cluster, params):
