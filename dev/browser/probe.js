@@ -164,7 +164,7 @@
   function observe() {
     record(intersections.takeRecords());
     const list = document.querySelector(".messages");
-    const activities = [list?.ariaBusy === "true" && "loading", ...[".state", ".load-status", ".waiting"].map((selector) => textIn(document, selector))];
+    const activities = [list?.ariaBusy === "true" && "loading", ...[".state", ".load-status", ".waiting", ".pending"].map((selector) => textIn(document, selector))];
     return JSON.stringify({
       chat: list ? chatOf(list) : "",
       rows: readRows(),

@@ -10,7 +10,7 @@ import { hasUnsavedFiles } from "./files/file_store.js";
 import { ignoreInputMethodKeys } from "./widgets/input_method.js";
 import { JOIN_PAGE, joinPage, takeJoinSecret } from "./accounts/join_page.js";
 import { loginPage } from "./accounts/login.js";
-import { sweepDraftFiles } from "./composing/outbox.js";
+import { sweepDraftFiles } from "./composing/outbox_store.js";
 import { Push, endNotifications } from "./notifications/push.js";
 import { RegistrationNotice } from "./accounts/registration_notice.js";
 import { h, showActionToast, showToast } from "./widgets/dom.js";

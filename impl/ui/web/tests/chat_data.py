@@ -4,7 +4,7 @@ OPEN = """(item) => {
   globalThis.chats = {
     me: { user_id: "7", username: "ann" },
     presence: new Map(),
-    outbox: { of: () => [] },
+    outbox: { of: () => [], acknowledge: () => {} },
     previews: { check: () => {}, dropMessage: () => {} },
     cluster: { urls: [] },
     names: { plainNameOf: (id) => `user ${id}`, usernameOf: (id) => `user${id}` },

@@ -99,10 +99,10 @@ def test_a_draft_of_the_previous_release_is_added_once(node):
 def test_files_are_kept_until_logout_which_discards_only_that_users_drafts(node):
     node.page.storage["telegraft.draft.77.5"] = "of another user"
     node.do(f"{TEA}.attach([new Blob([[1]])])")
-    node.do("outbox.sweepDraftFiles('7', 0)")
+    node.do("outbox_store.sweepDraftFiles('7', 0)")
     assert node.page.call("file_store.hasUnsavedFiles")
 
-    node.do("all.stop(); drafts.discardDrafts('7'); outbox.sweepDraftFiles('7', 0)")
+    node.do("all.stop(); drafts.discardDrafts('7'); outbox_store.sweepDraftFiles('7', 0)")
     assert not node.page.call("file_store.hasUnsavedFiles")
     assert [key for key in node.page.storage if "draft" in key] == ["telegraft.draft.77.5"]
 
@@ -119,8 +119,8 @@ def test_a_message_is_sent_although_the_storage_is_full(node):
 
 def test_an_unchecked_photo_that_an_earlier_release_stored_keeps_its_key(node):
     photo = "{ key: '', hiddenKey: 'photo', isUnchecked: true }"
-    node.do(f"all.outbox.store({{ transaction: 't', message: {{ files: [{photo}] }} }})")
-    assert node.page.call("() => all.outbox.stored()[0].message.files") == [{"key": "photo", "isUnchecked": True}]
+    node.do(f"all.outbox.storage.write({{ transaction: 't', message: {{ files: [{photo}] }} }})")
+    assert node.page.call("() => all.outbox.storage.read()[0].message.files") == [{"key": "photo", "isUnchecked": True}]
 
 
 ASK = """Element.prototype.showModal = () => {};

@@ -147,5 +147,6 @@ def test_the_text_of_a_message_with_files_is_edited_without_their_names_and_can_
     composer = "all.chats.get('5').composer"
     node.do(f"{composer}.compose('edit', values[0])", {"seq": 1, "text": NAMES, "files": FILES})
     assert node.page.call(f"() => {composer}.text.value") == ""
-    node.do(f"{composer}.send()")
+    node.do(f"{composer}.compose('edit', values[0])", {"seq": 1, "text": "a caption", "files": FILES})
+    node.do(f"{composer}.text.value = ''; {composer}.send()")
     assert node.page.call("() => all.outbox.waiting[0].message") == {"kind": "edit", "about": 1, "text": NAMES}

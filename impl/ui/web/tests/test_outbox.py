@@ -11,9 +11,11 @@ from telegraft.impl.ui.web.tests.engine import Engine
 OPEN = """() => {
   const nodes = new cluster.Cluster("http://a");
   nodes.updateMembers({ node_id: 1, peers: { 1: "http://a", 2: "http://b" } });
-  globalThis.sent = new outbox.Outbox(nodes, "7", () => {}, { epoch: "0" });
+  globalThis.sent = new outbox.Outbox(nodes, "7", { changed() {}, posted() {} }, { epoch: "0" });
+  sent.takeOver();
 }"""
 WRITE = "(text) => sent.add('5', { text })"
+STORAGE_EVENT = "() => dispatchEvent({ type: 'storage', key: 'telegraft.outbox.7.any' })"
 OUTCOMES = ["lost before", "lost after", "silence before", "silence after", "503", "504", "504 after"]
 STEPS = st.one_of(st.just("write"), st.just("reload"), st.integers(1, 10_000))  # the last: milliseconds that pass
 
@@ -46,24 +48,6 @@ def opened(service, storage=None):
     page = Engine("outbox.js", answer=service.answer, storage=storage)
     page.call(OPEN)
     return page
-
-
-@pytest.mark.long
-@given(st.lists(st.sampled_from(OUTCOMES), max_size=8), st.lists(STEPS, max_size=8))
-def test_messages_are_sent_once_and_in_order(outcomes, steps):
-    service, written = Service(outcomes), []
-    page = opened(service)
-    for step in steps:
-        if step == "write":
-            written.append(f"message {len(written)}")
-            page.call(WRITE, written[-1])
-        elif step == "reload":
-            page = opened(service, page.storage)
-        else:
-            page.run(step)
-    page.run(120_000)
-    assert list(service.texts.values()) == written
-    assert page.call("() => sent.of('5')") == []
 
 
 def test_another_node_is_asked_when_one_is_silent():
@@ -110,13 +94,39 @@ def test_logout_stops_pending_messages():
     assert len(page.storage) == 1, "it waits for the next log-in"
 
 
-def test_each_tab_keeps_what_is_written_in_it():
-    service, storage = Service(["lost before", "lost before"]), {}
-    for page, text in [(opened(service, storage), "one"), (opened(service, storage), "two")]:
-        page.call(WRITE, text)
-    assert service.texts == {}
-    opened(service, storage).run(1000)
-    assert sorted(service.texts.values()) == ["one", "two"]
+@pytest.mark.long
+@given(
+    st.lists(st.sampled_from(OUTCOMES), max_size=8),
+    st.lists(st.tuples(st.integers(0, 1), st.one_of(STEPS, st.just("event"))), max_size=8),
+)
+def test_tabs_send_once_and_in_order_even_if_one_stops_for_good(outcomes, steps):
+    service, storage, written = Service(outcomes), {}, []
+    tabs = [opened(service, storage), opened(service, storage)]
+    for number, step in steps:
+        if step == "write":
+            written.append(f"message {len(written)}")
+            tabs[number].call(WRITE, written[-1])
+        elif step == "reload":
+            tabs[number] = opened(service, storage)
+        elif step == "event":
+            tabs[number].call(STORAGE_EVENT)
+        else:
+            tabs[number].run(step)
+    tabs[0].call(STORAGE_EVENT)
+    tabs[0].run(120_000)
+    assert (list(service.texts.values()), storage) == (written, {})
+
+
+def test_a_tab_shows_the_message_of_another_and_sends_it_only_if_that_one_stalls():
+    service, storage = Service(["silence before"]), {}
+    writer, other = opened(service, storage), opened(service, storage)
+    writer.call(WRITE, "hello")
+    other.call(STORAGE_EVENT)
+    other.run(1000)
+    assert (other.call("() => sent.of('5').map((one) => one.message.text)"), len(service.urls)) == (["hello"], 1)
+    other.run(2000)
+    writer.run(120_000)
+    assert (list(service.texts.values()), len(service.urls)) == (["hello"], 2)
 
 
 def test_messages_that_an_earlier_release_has_stored_are_sent_first():

@@ -79,6 +79,7 @@ export class Chat {
   /** Called once the chat's element is in the document. */
   open() {
     this.composer.inputChanged(); // for a draft
+    this.composer.subject.reload();
     this.drawPresence();
     this.list.open(this.jumpTarget);
     this.jumpTarget = 0;
@@ -89,6 +90,7 @@ export class Chat {
 
   close() {
     this.list.timeline.close();
+    this.list.pending.clear();
     this.list.files.unload();
   }
 
@@ -136,8 +138,8 @@ export class Chat {
     this.chats.names.reload([this.other, ...authors].filter(Boolean));
   }
 
-  sendAbout(message, kind, text) {
-    this.chats.outbox.add(this.id, { text, kind, about: message.seq });
+  sendAbout(message, kind, text, display) {
+    this.chats.outbox.add(this.id, { text, kind, about: message.seq }, display);
   }
 
   // --- Updates ---
@@ -146,6 +148,7 @@ export class Chat {
   poll() {
     if (!this.isOpen) return;
     this.list.timeline.invalidate();
+    this.composer.subject.reload();
     this.reloadNames();
   }
 
@@ -164,12 +167,14 @@ export class Chat {
     this.marker.hasUncounted = true;
     this.members.isStale = true;
     this.list.timeline.invalidate();
+    this.composer.subject.reload();
     this.chats.previews.check(this.id);
     if (this.isOpen) this.loadRoles();
   }
 
   /** Take an entry from the event stream. */
   receive(event) {
+    this.chats.outbox.acknowledge(event); // its response may be lost
     if (event.seq > this.length + 1) {
       this.skipTo(event.seq - 1);
       this.chats.refresher.reread(this);
@@ -180,6 +185,7 @@ export class Chat {
       this.list.timeline.receive(event);
     }
     if (event.kind === "delete") this.list.files.drop(event.about);
+    this.composer.subject.receive(event);
     this.updateMembers(event);
     this.updatePresence(event);
     this.outsiders.receive(event);
@@ -212,6 +218,7 @@ export class Chat {
   // --- Rendering ---
 
   redraw() {
+    this.composer.subject.draw();
     this.drawPresence();
     this.list.draw();
   }

@@ -82,15 +82,15 @@ export class EventStream {
   }
 
   /** Make a request that names a message of ``epoch`` by its sequence number: only while connected in that epoch. */
-  async requestInEpoch(epoch, method, path, options) {
+  async requestInEpoch(epoch, method, path, { signal = this.ended.signal, ...options } = {}) {
     for (;;) {
       const { up, lost } = this.link;
       await up;
       if (epoch !== this.epoch) throw new RequestRejected(410, { type: "cluster-restored" });
       try {
-        return await this.cluster.request(method, path, { ...options, signal: AbortSignal.any([this.ended.signal, lost.signal]) });
+        return await this.cluster.request(method, path, { ...options, signal: AbortSignal.any([signal, lost.signal]) });
       } catch (error) {
-        if (error instanceof RequestRejected || this.ended.signal.aborted || !lost.signal.aborted) throw error;
+        if (error instanceof RequestRejected || signal.aborted || !lost.signal.aborted) throw error;
       }
     }
   }

@@ -2,27 +2,38 @@
 
 import { h } from "../widgets/dom.js";
 import { DraftFiles } from "../files/draft_files.js";
-import { draftOf, markUnstored, migrateDraft, saveDraft } from "./drafts.js";
+import { draftOf, markUnstored, migrateDraft, replyTargetOf, saveDraft, saveReplyTarget } from "./drafts.js";
+import { confirmAction } from "../widgets/forms.js";
 import { MentionCompletion } from "./mention_completion.js";
 import { defaultTextOf, isOwn, isText, writtenTextOf } from "../messages/message_kinds.js";
-import { directionOf, previewOf } from "../messages/message_text.js";
+import { directionOf } from "../messages/message_text.js";
+import { SubjectBar } from "./subject_bar.js";
 import { limitLength } from "../widgets/text_limit.js";
 
 const TYPING_MS = 3000; // interval between typing notifications
 const MAX_CHARACTERS = 4000; // of a message
 const TEXT_FILE_NAME = "message.txt";
+const INVISIBLE = /^[\s\p{Default_Ignorable_Code_Point}\p{Cc}\u2800]*$/u; // the last is the blank Braille pattern
+
+/** Return a text as it is sent, which is empty if nothing of it can be seen. Pasted code keeps its indentation. */
+function tidy(text) {
+  return INVISIBLE.test(text) ? "" : text.replace(/\r\n?/g, "\n").replace(/^\s*\n/, "").trimEnd();
+}
 
 export class Composer {
   constructor(chat) {
     this.chat = chat;
-    this.subject = null; // the message being replied to or edited: {kind, message}
     this.typedAt = 0;
 
     migrateDraft(chat);
     this.draft = draftOf(chat); // the field's text, except during an edit
     this.isStored = true;
 
-    this.about = h("div", { className: "about", hidden: true });
+    const cancel = () => {
+      this.cancelSubject();
+      this.text.focus();
+    };
+    this.subject = new SubjectBar(chat, { cancel, editedWasDeleted: () => this.abandonEdit() });
     this.text = h("textarea", { rows: 1, value: this.draft, "aria-label": "Message", onkeydown: (event) => this.key(event) });
     this.text.addEventListener("input", () => {
       this.inputChanged();
@@ -34,22 +45,26 @@ export class Composer {
     this.files = new DraftFiles(chat, this);
     this.offer = h("button", { type: "button", className: "attach-text", hidden: true, onclick: () => this.attachText() }, "Attach the text as a file");
     const { list, notice, status, picker, button } = this.files;
-    this.element = h("form", { noValidate: true }, this.completion.element, this.about, list, notice, status, picker, this.text, button, this.sendButton, this.counter, this.offer);
+    this.element = h("form", { noValidate: true }, this.completion.element, this.subject.element, list, notice, status, picker, this.text, button, this.sendButton, this.counter, this.offer);
     this.element.addEventListener("submit", (event) => {
       event.preventDefault();
       if (document.activeElement === this.sendButton) this.text.focus();
       this.send();
     });
+    this.showReplyTarget();
   }
 
   get isEditing() {
-    return this.subject?.kind === "edit";
+    return this.subject.kind === "edit";
+  }
+
+  get hasChangedEdit() {
+    return this.isEditing && tidy(this.text.value) !== tidy(writtenTextOf(this.subject.message));
   }
 
   /** Whether the field has a changed edit, or a text or a file that could not be stored. */
   get hasUnstored() {
-    const hasChangedEdit = this.isEditing && this.text.value !== writtenTextOf(this.subject.message);
-    return hasChangedEdit || !this.isStored || !this.files.isStored;
+    return this.hasChangedEdit || !this.isStored || !this.files.isStored;
   }
 
   reportUnstored() {
@@ -73,30 +88,56 @@ export class Composer {
     this.text.placeholder = isReadOnly ? "This account was closed" : "Write a message";
   }
 
-  compose(kind, message) {
-    const cancel = () => {
-      this.cancelSubject();
-      this.text.focus();
-    };
-    this.cancelSubject();
-    this.subject = { kind, message };
-    this.about.replaceChildren(
-      h("p", { className: "preview" }, kind === "edit" ? "Editing" : [h("b", null, "Replying to "), ...previewOf(this.chat, message)]),
-      h("button", { type: "button", className: "plain", onclick: cancel }, "Cancel"),
-    );
-    this.about.hidden = false;
-
+  /** Begin a "reply" to a message, or its "edit". */
+  async compose(kind, message) {
+    if (this.hasChangedEdit && !(await confirmAction("Discard your edit?", { note: "Its changes have not been saved.", action: "Discard" }))) return;
+    if (this.isEditing) this.cancelSubject();
+    this.subject.show(kind, message);
     if (kind === "edit") this.text.value = writtenTextOf(message);
+    else saveReplyTarget(this.chat, message.seq);
+    this.subject.reload(); // it may have been deleted during the question
     this.inputChanged();
     this.text.focus();
   }
 
+  /** End an edit and return to the draft, or make the draft an ordinary message. */
   cancelSubject() {
     if (this.isEditing) this.text.value = this.draft;
-    this.subject = null;
-    this.about.hidden = true;
+    else saveReplyTarget(this.chat, null);
+    this.subject.show(null, null);
+    this.showReplyTarget();
     this.files.warn("");
     this.inputChanged();
+  }
+
+  /** The chat is lost. Leave all that was typed in the text of its draft, where it can be copied. */
+  async abandon() {
+    this.abandonSubject();
+    for (const upload of this.files.uploads.filter(({ state }) => state.isTyped)) await this.files.remove(upload);
+    for (const upload of this.files.take()) upload.release();
+  }
+
+  /** End a reply or an edit that has become impossible. A changed text is added to the draft. */
+  abandonSubject() {
+    const changed = this.hasChangedEdit ? this.text.value : "";
+    saveReplyTarget(this.chat, null);
+    this.cancelSubject();
+    this.restoreText(changed);
+  }
+
+  abandonEdit() {
+    if (!this.hasChangedEdit) return this.cancelSubject();
+    this.abandonSubject();
+    this.files.warn("The message that you were editing was deleted. Your text is now a draft.");
+  }
+
+  /** Show which message the stored draft replies to. */
+  showReplyTarget() {
+    const seq = replyTargetOf(this.chat);
+    if (seq === (this.subject.message?.seq ?? null)) return;
+    if (seq) this.subject.show("reply", { seq });
+    else this.subject.show(null, null);
+    this.subject.reload();
   }
 
   attach(files) {
@@ -128,6 +169,7 @@ export class Composer {
     chats.outbox.withdraw(unsent);
     if (quoted) this.compose("reply", quoted);
     this.files.adopt(files);
+    for (const upload of files) upload.takeOver();
     this.restoreText(text);
     this.text.focus();
   }
@@ -140,19 +182,20 @@ export class Composer {
 
   send() {
     const { chat, subject, isEditing } = this;
-    const typed = this.text.value.replace(/^\s*\n/, "").trimEnd(); // pasted code keeps its indentation
+    if (isEditing && !this.hasChangedEdit) return this.cancelSubject();
+    const typed = tidy(this.text.value);
     const text = isEditing && !typed ? defaultTextOf(subject.message) : typed;
     const hasFiles = !isEditing && this.files.uploads.length > 0;
     if (!text && !hasFiles) return;
     if (!this.offer.hidden) return this.files.warn("Nothing was sent. Shorten the text, or attach it as a file."); // the browser's own complaint would cover the offer
     if (!this.text.reportValidity() || (hasFiles && !this.files.reportValidity())) return;
 
+    const message = subject.kind ? { text, kind: subject.kind, about: subject.message.seq } : { text };
     this.text.value = "";
     this.typedAt = 0;
     this.cancelSubject();
     this.completion.update();
 
-    const message = subject ? { text, kind: subject.kind, about: subject.message.seq } : { text };
     if (hasFiles) message.files = this.files.take();
     chat.chats.outbox.add(chat.id, message);
     if (!isEditing) chat.list.showEnd();
@@ -163,16 +206,17 @@ export class Composer {
     const addsLine = event.shiftKey || matchMedia("(pointer: coarse)").matches; // on-screen keyboards have no Shift+Enter
     const hasModifier = event.altKey || event.ctrlKey || event.metaKey || event.shiftKey;
     if (event.key === "Enter" && !addsLine) this.send();
-    else if (event.key === "Escape" && this.subject) this.cancelSubject();
-    else if (event.key === "ArrowUp" && !hasModifier && !this.text.value && !this.subject) this.editLast();
+    else if (event.key === "Escape" && this.subject.kind) this.cancelSubject();
+    else if (event.key === "ArrowUp" && !hasModifier && !this.text.value && !this.subject.kind) this.editLast();
     else return;
     event.preventDefault();
   }
 
   /** Edit the user's last message, unless a later one may be missing from the list. */
   editLast() {
-    const { chats, id, list } = this.chat;
-    if (list.timeline.hasNewer || list.timeline.jump || chats.outbox.of(id).length) return;
+    const { chats, list } = this.chat;
+    const { changes, others } = list.pending.arrange();
+    if (list.timeline.hasNewer || list.timeline.jump || changes.size || others.length) return;
     const last = list.timeline.items.findLast((item) => isOwn(item, chats.me) && isText(item) && !item.deleted);
     if (last) this.compose("edit", last);
   }
@@ -180,6 +224,7 @@ export class Composer {
   /** Take over what another tab has typed, attached or sent. A text that exists only here is kept. */
   followDraft() {
     this.files.followDraft();
+    if (!this.isEditing && this.isStored) this.showReplyTarget();
     const stored = draftOf(this.chat);
     if (stored === this.draft || !this.isStored) return;
     this.draft = stored;

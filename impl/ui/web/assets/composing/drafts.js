@@ -1,9 +1,9 @@
 // Text and files that are not sent yet. All tabs share them in localStorage, until the user logs out.
 //
-// A draft has three items: its text, its files, and their progress. Only the user's actions write the first two, so an upload
-// that advances in one tab cannot bring back a file that another has just sent.
+// A draft has four items: its text, the message it replies to, its files, and their progress. Only the user's actions write
+// the first three, so an upload that advances in one tab cannot bring back a file that another has just sent.
 //
-// An edit, or a text that cannot be stored, exists only in its tab. A fourth item tells the other tabs that there is one.
+// An edit, or a text that cannot be stored, exists only in its tab. A fifth item tells the other tabs that there is one.
 
 import { newTransactionId } from "../cluster/cluster.js";
 
@@ -44,6 +44,27 @@ export function saveDraft(chat, text) {
   return false;
 }
 
+/** Return the number of the message that a chat's draft replies to, or null. After a restore, it may be another's. */
+export function replyTargetOf(chat) {
+  const target = JSON.parse(localStorage.getItem(`${keyOf(chat)}.reply`));
+  return target && target.epoch === chat.chats.stream.epoch ? target.seq : null;
+}
+
+export function saveReplyTarget(chat, seq) {
+  write(`${keyOf(chat)}.reply`, seq && JSON.stringify({ seq, epoch: chat.chats.stream.epoch }));
+}
+
+/** Return the ``chatId`` and the ``text`` of each of a user's drafts that has a text. */
+export function draftTextsOf(userId) {
+  const chatIds = new Set(keysOf(userId).map((key) => chatIdIn(key, userId)));
+  const drafts = [...chatIds].map((chatId) => ({ chatId, text: localStorage.getItem(prefixOf(userId) + chatId) ?? "" }));
+  return drafts.filter(({ text }) => text.trim());
+}
+
+export function discardDraft(userId, chatId) {
+  for (const key of keysOf(userId)) if (chatIdIn(key, userId) === chatId) localStorage.removeItem(key);
+}
+
 /** Return the states of the uploads that are attached to a chat's draft. */
 export function draftFilesOf(chat) {
   return statesUnder(`${keyOf(chat)}.files`);
@@ -77,7 +98,7 @@ export function markUnstored(chat, hasUnstored) {
 
 /** Count the chats in which any tab has a text, an edit or a file that a logout of a ``ChatList`` would discard. */
 export function countChatsWithDrafts({ chats, me }) {
-  const stored = keysOf(me.user_id).filter((key) => !key.endsWith(".progress") && localStorage.getItem(key).trim());
+  const stored = keysOf(me.user_id).filter((key) => !/\.(progress|reply)$/.test(key) && localStorage.getItem(key).trim());
   const unstored = [...chats.values()].filter(({ composer }) => composer.hasUnstored);
   return new Set([...stored.map((key) => chatIdIn(key, me.user_id)), ...unstored.map(({ id }) => id)]).size;
 }
@@ -104,7 +125,9 @@ export function watchDrafts(list, signal) {
   const composers = () => [...chats.values()].map(({ composer }) => composer);
   const onStorage = ({ key }) => {
     if (!key?.startsWith(prefix)) return;
-    chats.get(chatIdIn(key, me.user_id))?.composer.followDraft();
+    const chat = chats.get(chatIdIn(key, me.user_id));
+    if (chat) chat.composer.followDraft();
+    else list.unsent.draw();
   };
   addEventListener("storage", onStorage, { signal });
   for (const name of ["pageshow", "focus"]) {
@@ -116,7 +139,7 @@ export function watchDrafts(list, signal) {
   addEventListener("pageshow", () => composers().forEach((composer) => composer.reportUnstored()), { signal });
   signal.addEventListener("abort", unmark);
 
-  const isAtRisk = () => list.outbox.unstored.size > 0 || composers().some(({ isStored, files }) => !isStored || !files.isStored);
+  const isAtRisk = () => list.outbox.unstored.size > 0 || composers().some((composer) => composer.hasUnstored);
   addEventListener("beforeunload", (event) => isAtRisk() && event.preventDefault(), { signal });
 }
 

@@ -1,37 +1,24 @@
-// Unacknowledged messages, which survive a page reload. They are sent in order, each under a fixed
-// transaction id, so retries never create duplicates.
+// The unacknowledged messages of all tabs, as one queue that survives a reload.
 //
-// Each is a separate item in localStorage, which all tabs share, so that tabs do not overwrite each
-// other's messages.
+// Any tab may send, and needs no lock, which a frozen tab could hold forever and plain HTTP does not offer. A tab sends
+// only the oldest message, under its stored transaction id. So tabs that send at once repeat the same request, which has
+// one effect, and no message overtakes another. To save requests, a tab first leaves another's messages to that tab.
 //
 // A message with files waits until they are uploaded. Only later messages of its chat wait with it.
 
 import { RequestRejected, newTransactionId } from "../cluster/cluster.js";
-import { allDraftFiles } from "./drafts.js";
-import { sweepFiles } from "../files/file_store.js";
 import { isChange } from "../messages/message_kinds.js";
-import { Upload, fileKeysOf, isUploadGone } from "../files/upload.js";
+import { OutboxStore, uploadsOf } from "./outbox_store.js";
+import { Upload, isUploadGone } from "../files/upload.js";
 
+const TAKEOVER_MS = 2000; // without progress in the other tabs, which may be closed or frozen
+const UPLOAD_TAKEOVER_MS = 20_000; // longer than a run of chunks takes
 const FILE_FAILED = "A file could not be uploaded, so its message was not sent.";
 
-const keyOf = (userId) => `telegraft.outbox.${userId}`;
-
-export const uploadsOf = (one) => one.message.files ?? [];
 export const isUploading = (one) => uploadsOf(one).some((upload) => !upload.isComplete);
 
-// Up to version 0.10.0, the key of a photo that may still have its location was stored as ``hiddenKey``.
-const withKey = (_, value) => (value?.hiddenKey ? { ...value, key: value.hiddenKey, hiddenKey: undefined } : value);
-
-function storedUnder(prefix) {
-  const keys = Array.from({ length: localStorage.length }, (_, number) => localStorage.key(number));
-  return keys.filter((key) => key.startsWith(`${prefix}.`)).map((key) => JSON.parse(localStorage.getItem(key), withKey));
-}
-
-/** Delete from the browser a user's files of at least this age, unless they are in a draft or the outbox. */
-export function sweepDraftFiles(userId, age_ms) {
-  const kept = [...allDraftFiles(userId), ...storedUnder(keyOf(userId)).flatMap(uploadsOf)].flatMap(fileKeysOf);
-  return sweepFiles(userId, kept, age_ms);
-}
+/** Return the transaction id under which a message is sent now. A rejection is final for its id. */
+export const txnIdOf = ({ transaction, rejections }) => (rejections ? `${transaction}-${rejections}` : transaction);
 
 function bodyOf(message) {
   if (!message.files) return message;
@@ -39,71 +26,110 @@ function bodyOf(message) {
 }
 
 export class Outbox {
-  constructor(cluster, userId, changed, stream) {
+  /** ``changed`` is called with a chat's id, and the rejection if any. ``posted`` is called with a message and its number. */
+  constructor(cluster, userId, { changed, posted }, stream) {
     this.cluster = cluster;
     this.stream = stream;
-    this.key = keyOf(userId);
-    this.changed = changed; // called with the chat id, and the rejection if any
-    this.waiting = this.stored();
+    this.changed = changed;
+    this.posted = posted;
+    this.storage = new OutboxStore(userId);
     this.unstored = new Set();
     this.isSending = false;
+    this.delivery = null; // the last request: {txnId, canceled}
+    this.takeoverTimer = null;
     this.ended = new AbortController();
-    for (const one of this.waiting) {
-      one.message.files &&= one.message.files.map((state) => new Upload(cluster, one.chatId, state, this.ended.signal));
-      this.adoptUploads(one);
-    }
-    this.send();
+    this.waiting = this.storage.read().map((stored) => this.revive(stored));
+    this.storage.watch({ changed: () => this.followOtherTabs(), posted: (receipt) => this.acknowledge(receipt) }, this.ended.signal);
   }
 
   /** Stop sending. Pending messages stay in storage until the next login. */
   stop() {
     this.ended.abort();
-  }
-
-  /** Return all stored messages in the order they were written. */
-  stored() {
-    const together = JSON.parse(localStorage.getItem(this.key) ?? "[]"); // earlier releases used one item for all messages
-    together.forEach((one, at) => this.write({ ...one, at }));
-    localStorage.removeItem(this.key);
-    return storedUnder(this.key).sort((one, other) => one.at - other.at);
-  }
-
-  store(one) {
-    try {
-      this.write(one);
-      this.unstored.delete(one);
-    } catch {
-      this.unstored.add(one); // the storage is full, which must not keep it from being sent
-    }
-  }
-
-  write(one) {
-    localStorage.setItem(`${this.key}.${one.transaction}`, JSON.stringify(one));
-  }
-
-  /** Whether another tab has sent or discarded a message with files. Repeating its uploads would revive it. */
-  isSettledElsewhere(one) {
-    return Boolean(one.message.files) && !this.unstored.has(one) && !localStorage.getItem(`${this.key}.${one.transaction}`);
-  }
-
-  /** Queue a message: {text} or {text, kind, about}, and optionally ``files``, a list of uploads. */
-  add(chatId, message) {
-    const at = Math.max(Date.now(), (this.waiting.at(-1)?.at ?? 0) + 1); // monotonic even if the clock goes back
-    const one = { chatId, transaction: newTransactionId(), message, refusal: null, at, epoch: this.stream.epoch };
-    this.waiting.push(one);
-    this.adoptUploads(one);
-    this.store(one);
-    this.changed(chatId, null);
-    this.send();
+    clearTimeout(this.takeoverTimer);
   }
 
   of(chatId) {
     return this.waiting.filter((one) => one.chatId === chatId);
   }
 
-  /** Count the unsent messages, also those that another tab has queued since this one was loaded. */
+  /** Count the unsent messages, also those that this tab has not been told of yet. */
   countInAllTabs() {
-    return new Set([...storedUnder(this.key), ...this.unstored].map((one) => one.transaction)).size;
+    return this.storage.read([...this.unstored]).length;
+  }
+
+  // --- Other tabs ---
+
+  followOtherTabs() {
+    this.sync();
+    clearTimeout(this.takeoverTimer);
+    this.takeoverTimer = setTimeout(() => this.takeOver(), this.waiting.some(isUploading) ? UPLOAD_TAKEOVER_MS : TAKEOVER_MS);
+  }
+
+  /** Continue what an earlier page or another tab has left. */
+  takeOver() {
+    for (const upload of this.waiting.flatMap(uploadsOf)) upload.takeOver();
+    this.send();
+  }
+
+  /** Bring this tab's copy of the queue up to date. */
+  sync() {
+    const before = new Map(this.waiting.map((one) => [one.transaction, one]));
+    const looks = new Map(this.waiting.map((one) => [one, JSON.stringify(one)]));
+    this.waiting = this.storage.read([...this.unstored]).map((stored) => {
+      const known = before.get(stored.transaction);
+      return known ? this.update(known, stored) : this.revive(stored);
+    });
+
+    const gone = [...before.values()].filter((one) => !this.waiting.includes(one));
+    for (const upload of gone.flatMap(uploadsOf)) upload.stop(); // its bytes may belong to a draft now
+    if (!this.waiting.some((one) => txnIdOf(one) === this.delivery?.txnId)) this.delivery?.canceled.abort();
+
+    const altered = this.waiting.filter((one) => JSON.stringify(one) !== looks.get(one));
+    for (const chatId of new Set([...gone, ...altered].map((one) => one.chatId))) this.changed(chatId, null);
+  }
+
+  revive(one) {
+    one.message.files &&= one.message.files.map((state) => new Upload(this.cluster, one.chatId, state, this.ended.signal, { isMirror: true }));
+    this.adoptUploads(one);
+    return one;
+  }
+
+  /** Take over a message's stored state, unless this tab is uploading for it and will store its own. */
+  update(one, stored) {
+    if (this.unstored.has(one) || uploadsOf(one).some((upload) => upload.isRunning)) return one;
+    one.refusal = stored.refusal;
+    one.rejections = stored.rejections;
+    uploadsOf(one).forEach((upload, at) => upload.mirror(stored.message.files[at]));
+    return one;
+  }
+
+  /** Store a message's new state, unless another tab has sent or discarded it, and this would revive it. */
+  save(one) {
+    if (!this.unstored.has(one) && !this.storage.has(one)) return;
+    try {
+      this.storage.write(one);
+      this.unstored.delete(one);
+    } catch {
+      this.unstored.add(one); // the storage is full, which must not keep it from being sent
+    }
+  }
+
+  // --- Changes ---
+
+  /**
+   * Queue a message: {text} or {text, kind, about}, and optionally ``files``, a list of uploads. ``display`` tells how to
+   * show a pending change (see pending.js).
+   */
+  add(chatId, message, display) {
+    this.sync();
+    const at = Math.max(Date.now(), (this.waiting.at(-1)?.at ?? 0) + 1); // monotonic even if the clock goes back
+    const one = { chatId, transaction: newTransactionId(), message, display, refusal: null, at, epoch: this.stream.epoch };
+    this.waiting.push(one);
+    this.unstored.add(one);
+    this.adoptUploads(one);
+    this.save(one);
+    this.changed(chatId, null);
+    this.send();
   }
 
   adoptUploads(one) {
@@ -111,26 +137,33 @@ export class Outbox {
   }
 
   uploadChanged(one, upload) {
-    if (this.isSettledElsewhere(one)) return this.drop(one);
     if (upload.state.problem && !one.refusal) this.refuse(one, new Error(FILE_FAILED));
-    else this.store(one);
+    else this.save(one);
     if (upload.isComplete) this.changed(one.chatId, null);
     this.send();
   }
 
   refuse(one, error) {
     one.refusal = error.message;
-    this.store(one);
+    this.save(one);
     this.changed(one.chatId, error);
   }
 
   retry(one) {
-    if (this.isSettledElsewhere(one)) return this.drop(one);
     one.refusal = null;
+    this.save(one);
     for (const upload of uploadsOf(one)) upload.retry();
-    this.store(one);
     this.changed(one.chatId, null);
-    this.send();
+    this.takeOver();
+  }
+
+  /** Take the news that a transaction was posted, from its response, its event or another tab. */
+  acknowledge({ txn_id, seq }) {
+    const one = this.waiting.find((other) => txnIdOf(other) === txn_id);
+    if (!one) return;
+    if (this.storage.has(one)) this.storage.announce({ txn_id, seq });
+    this.posted(one, seq);
+    this.drop(one);
   }
 
   discard(one) {
@@ -147,10 +180,12 @@ export class Outbox {
   withdraw(one) {
     this.waiting = this.waiting.filter((other) => other !== one);
     this.unstored.delete(one);
-    localStorage.removeItem(`${this.key}.${one.transaction}`);
+    this.storage.remove(one);
     this.changed(one.chatId, null);
     this.send();
   }
+
+  // --- Sending ---
 
   /** Return the first message that can be sent now. */
   next() {
@@ -164,39 +199,45 @@ export class Outbox {
   }
 
   async send() {
+    this.sync();
     if (this.isSending) return;
     this.isSending = true;
     try {
-      for (let one = this.next(); one; one = this.next()) await this.deliver(one);
-    } catch (error) {
-      if (!this.ended.signal.aborted) throw error;
+      for (let one = this.next(); one && !this.ended.signal.aborted; one = this.next()) {
+        await this.deliver(one);
+        this.sync();
+      }
     } finally {
       this.isSending = false;
     }
   }
 
   async deliver(one) {
-    const { chatId, message, epoch = "0", rejections } = one;
-    const transaction = rejections ? `${one.transaction}-${rejections}` : one.transaction; // a rejection is final for its id
+    const { chatId, message, epoch = "0" } = one;
+    const txnId = txnIdOf(one);
+    this.delivery = { txnId, canceled: new AbortController() };
+    const signal = AbortSignal.any([this.ended.signal, this.delivery.canceled.signal]);
     const isDeletion = message.kind === "delete";
-    const place = isDeletion ? `messages-by-seq/${message.about}` : `messages/${transaction}`;
+    const place = isDeletion ? `messages-by-seq/${message.about}` : `messages/${txnId}`;
     const request = (...all) => (message.about ? this.stream.requestInEpoch(epoch, ...all) : this.cluster.request(...all));
     try {
-      await request(isDeletion ? "DELETE" : "PUT", `/v1/chats/${chatId}/${place}`, {
+      const { seq } = await request(isDeletion ? "DELETE" : "PUT", `/v1/chats/${chatId}/${place}`, {
         body: isDeletion ? undefined : bodyOf(message),
-        transaction,
+        transaction: txnId,
         timeout_ms: Infinity,
-        signal: this.ended.signal,
+        signal,
+        onFailure: () => this.sync(),
       });
-      this.drop(one);
+      this.acknowledge({ txn_id: txnId, seq });
     } catch (error) {
+      this.sync();
+      if (signal.aborted) return; // the session has ended, or the outcome is known already
       if (!(error instanceof RequestRejected) || error.status === 401) throw error; // 401: keep the message for the next session
       this.handleRejection(one, error);
     }
   }
 
   handleRejection(one, error) {
-    if (this.isSettledElsewhere(one)) return this.drop(one);
     one.rejections = (one.rejections ?? 0) + 1;
     if (!isUploadGone(error)) return this.refuse(one, error);
     for (const upload of uploadsOf(one)) upload.repeat(error);

@@ -88,10 +88,15 @@ export class Upload {
     return Boolean(fileId) && sentBytes === size && !problem;
   }
 
+  get isRunning() {
+    return !this.isMirror && !this.isComplete && !this.state.problem;
+  }
+
   /** Show another tab's progress. */
   mirror(state) {
+    this.isMirror = true;
     if (state.key !== this.state.key) this.blob = null;
-    this.state = state;
+    this.state = { id: state.key, ...state };
     this.card.draw();
     if (this.isComplete) this.read(); // for its thumbnail
   }
@@ -115,6 +120,7 @@ export class Upload {
   /** Start over, because of an error for which ``isUploadGone`` holds. */
   async repeat(error) {
     const canceled = this.cancel(); // of a message's files, only one may be gone
+    this.isMirror = false;
     this.repeats += 1;
     this.update({ round: this.state.round + 1, fileId: null, sentBytes: 0 });
 

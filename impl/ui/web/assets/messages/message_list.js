@@ -8,6 +8,7 @@ import { mergeJoins } from "./join_runs.js";
 import { MessageFiles } from "../files/message_files.js";
 import { addKeyboardNavigation, setCodeTabStops } from "./message_keys.js";
 import { continuesGroup, inputsOf, rowOf, unsentInputsOf, unsentRowOf } from "./message_row.js";
+import { Pending } from "./pending.js";
 import { describeFailedLoad } from "../cluster/problems.js";
 import { TimelineWindow } from "./timeline_window.js";
 import { UnreadButtons } from "./unread_buttons.js";
@@ -25,6 +26,7 @@ export class MessageList {
   constructor(chat) {
     this.chat = chat;
     this.timeline = new TimelineWindow((query) => chat.readTimeline(query), this);
+    this.pending = new Pending(chat, this.timeline);
     this.rows = []; // {items, message, inputs, element, wasTopSeen, wasBottomSeen}; ``message`` is the first of ``items``
     this.unsent = new WeakMap(); // {inputs, element} by outbox message
     this.files = new MessageFiles(chat);
@@ -285,9 +287,13 @@ export class MessageList {
   draw() {
     this.keepingPosition(() => {
       const { element, timeline } = this;
+      const { changes, others } = this.pending.arrange();
       const known = new Map(this.rows.map((row) => [row.message.seq, row]));
       const isAppending = this.isAtEnd && known.has(timeline.items[0]?.seq);
-      this.rows = mergeJoins(timeline.items).map((items, at, all) => this.currentRow(known.get(items[0].seq), items, all[at - 1]?.at(-1)));
+      this.rows = mergeJoins(timeline.items).map((items, at, all) => {
+        const [{ seq }] = items;
+        return this.currentRow(known.get(seq), items, all[at - 1]?.at(-1), changes.get(seq) ?? []);
+      });
       this.highlight(this.target);
       this.files.retain(timeline.items);
 
@@ -297,20 +303,19 @@ export class MessageList {
       element.setAttribute("data-has-older", timeline.hasOlder);
       element.setAttribute("data-has-newer", timeline.hasNewer);
       setChildren(element, [...elements, this.waiting]);
-      this.drawUnsent();
+      this.drawUnsent(others);
       if (hadFocus && !element.contains(document.activeElement)) element.focus({ preventScroll: true }); // its row is gone
     });
   }
 
-  currentRow(old, items, before) {
-    const inputs = inputsOf(this.chat, items, before);
+  currentRow(old, items, before, changes) {
+    const inputs = inputsOf(this.chat, items, before, changes);
     if (isCurrent(old, inputs)) return old;
-    return { ...old, items, message: items[0], inputs, element: rowOf(this.chat, items, before) };
+    return { ...old, items, message: items[0], inputs, element: rowOf(this.chat, items, before, changes) };
   }
 
-  drawUnsent() {
+  drawUnsent(shown) {
     const { chat } = this;
-    const shown = chat.chats.outbox.of(chat.id).filter((one) => one.refusal || !["react", "delete"].includes(one.message.kind));
     const next = { author: chat.chats.me.user_id, sent_at: Date.now() };
     for (const one of shown) {
       const follows = one !== shown[0] || continuesGroup(this.timeline.items.at(-1), next);

@@ -6,7 +6,9 @@ import { canDelete } from "../chat/members_dialog.js";
 import { pickEmoji } from "./emoji_picker.js";
 import { confirmAction } from "../widgets/forms.js";
 import { previewOf, textOf } from "./message_text.js";
-import { isUploading, uploadsOf } from "../composing/outbox.js";
+import { isUploading } from "../composing/outbox.js";
+import { uploadsOf } from "../composing/outbox_store.js";
+import { describePending, typedTextOf } from "./pending.js";
 import { reactionsOf, showReactions, toggleReaction } from "./reactions.js";
 import { authorAvatarOf, authorNameOf, avatarOf, botMarkOf } from "./authors.js";
 import { icon } from "../widgets/icons.js";
@@ -44,7 +46,7 @@ function describeEvent(chat, { kind, text }) {
 }
 
 /** Return all that ``rowOf`` depends on. A row is current while these values are identical. */
-export function inputsOf(chat, items, before) {
+export function inputsOf(chat, items, before, changes) {
   const [message] = items;
   const { me } = chat.chats;
   const today = new Date().getDate();
@@ -54,13 +56,20 @@ export function inputsOf(chat, items, before) {
   const { quote, reactions } = message;
   return [
     ...common,
+    changes.length,
+    ...changes,
     chat.isReadOnly,
     canDelete(chat.roles, me.user_id, message.author),
     quote && chat.markdown.treeOf(quote.text),
     quote && chat.chats.nameOf(quote.author),
-    ...textInputsOf(chat, writtenTextOf(message)),
+    ...textInputsOf(chat, writtenTextOf(withPendingEdit(message, changes))),
     ...reactions.flatMap(({ users }) => users.map((id) => chat.chats.nameOf(id))),
   ];
+}
+
+function withPendingEdit(message, changes) {
+  const edit = changes.findLast((one) => one.message.kind === "edit");
+  return edit ? { ...message, text: edit.message.text } : message;
 }
 
 /** Return all that ``unsentRowOf`` depends on. */
@@ -79,15 +88,18 @@ export function continuesGroup(before, message) {
   return isSameDay(before, message) && Math.abs(new Date(message.sent_at) - new Date(before.sent_at)) < GROUPING_MS;
 }
 
-/** Return the element for one item of the timeline, or for a run of joins. ``before`` is the preceding item. The message is its last child. */
-export function rowOf(chat, items, before) {
+/**
+ * Return the element for one item of the timeline, or for a run of joins. ``before`` is the preceding item, and ``changes``
+ * are the item's pending ones. The message is its last child.
+ */
+export function rowOf(chat, items, before, changes) {
   const [message] = items;
   const isNewDay = !before || !isSameDay(before, message);
   const row = h(
     "div",
     { "data-seq": message.seq, "data-seqs": items.length > 1 && items.map(({ seq }) => seq).join(" ") },
     isNewDay && h("p", { className: "day" }, formatDay(new Date(message.sent_at))),
-    isText(message) ? articleOf(chat, message, continuesGroup(before, message)) : eventOf(chat, items),
+    isText(message) ? articleOf(chat, withPendingEdit(message, changes), continuesGroup(before, message), changes) : eventOf(chat, items),
   );
   setTabStops(row, false);
   return row;
@@ -105,8 +117,8 @@ export function unsentRowOf(chat, unsent, follows) {
   const article = (...children) => h("article", { className: follows ? "message mine follows" : "message mine" }, heading, ...children);
 
   if (!refusal) {
-    const status = h("p", { className: "unsent-actions" }, h("small", null, "sending …"), isUploading(unsent) && button("Cancel", takeBack));
-    return article(message.text && textOf(chat, message.text), files, status);
+    const status = h("p", { className: "unsent-actions" }, h("small", null, describePending(unsent)), isUploading(unsent) && button("Cancel", takeBack));
+    return article(typedTextOf(unsent) && textOf(chat, message.text), files, status);
   }
   const remedies = files && [button("Try again", () => outbox.retry(unsent)), button("Edit", takeBack)];
   return article(
@@ -129,10 +141,11 @@ function eventOf(chat, items) {
   return h("p", { className: "event", tabIndex: -1, id: `m${message.seq}`, title: isCut && names.join(", ") }, `${who} ${describeEvent(chat, message)}`);
 }
 
-function articleOf(chat, message, follows) {
+function articleOf(chat, message, follows, changes) {
+  const isBeingDeleted = changes.some((one) => one.message.kind === "delete" && one.message.about === message.seq);
   const isMine = isOwn(message, chat.chats.me);
   const mentionsMe = !isMine && (chat.marker.isMention(message) || chat.markdown.mentionsIn(message.text).broadcasts.length > 0);
-  const className = ["message", isMine && "mine", message.bot && "bot", follows && "follows", mentionsMe && "mentions-me"].filter(Boolean).join(" ");
+  const className = ["message", isMine && "mine", message.bot && "bot", follows && "follows", mentionsMe && "mentions-me", isBeingDeleted && "being-deleted"].filter(Boolean).join(" ");
   return h(
     "article",
     { className, tabIndex: -1, id: `m${message.seq}` },
@@ -141,7 +154,8 @@ function articleOf(chat, message, follows) {
     message.deleted ? h("p", { className: "text deleted" }, "This message was deleted.") : contentOf(chat, message),
     message.edited && h("small", { className: "edited" }, "(edited)"),
     message.reactions.length > 0 && reactionsOf(chat, message),
-    !message.deleted && actions(chat, message, isMine),
+    changes.map((one) => h("small", { className: "pending" }, describePending(one))),
+    !message.deleted && !isBeingDeleted && actions(chat, message, isMine),
   );
 }
 

@@ -22,7 +22,9 @@ function namesOf(chat, users, count) {
 /** Add the user's reaction to a message, or take it back in each spelling in which the user gave it. */
 export function toggleReaction(chat, message, text) {
   const own = message.reactions.find((reaction) => keyOf(reaction.text) === keyOf(text))?.own ?? [];
-  for (const spelling of own.length ? own : [text]) chat.sendAbout(message, "react", spelling);
+  const pending = chat.list.pending.changesOf(message.seq).findLast((one) => one.message.kind === "react" && keyOf(one.message.text) === keyOf(text));
+  const isRemoval = pending ? !pending.display?.isRemoval : own.length > 0;
+  for (const spelling of own.length ? own : [text]) chat.sendAbout(message, "react", spelling, { isRemoval });
 }
 
 export function reactionsOf(chat, message) {
@@ -70,7 +72,7 @@ export function showReactions(chat, seq) {
     const note = isOnlyOwn ? "Only your own is deleted." : "It is deleted for you and for everyone with a lower role.";
     if (!(await confirmAction("Delete this reaction?", { note, action: "Delete" }))) return;
     dialog.close();
-    for (const entry of deletable) chat.sendAbout(entry, "delete");
+    for (const entry of deletable) chat.sendAbout(entry, "delete", undefined, { seq });
   }
 
   const rowOf = (reaction) =>

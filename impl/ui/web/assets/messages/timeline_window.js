@@ -24,6 +24,7 @@ export class TimelineWindow {
     this.read = read;
     this.view = view;
     this.items = []; // oldest first
+    this.asOf = 0; // the last entry of the log that the window has taken in
     this.hasOlder = false;
     this.hasNewer = false;
     this.isOpen = false;
@@ -158,7 +159,7 @@ export class TimelineWindow {
     const page = await this.read(`after=${first - 1}&limit=${Math.min(count, MAX_SEQS)}`);
     if (count <= MAX_SEQS || page.next === null) return page;
     const rest = await this.readFrom(page.items.at(-1).seq + 1, count - page.items.length);
-    return { items: [...page.items, ...rest.items], previous: page.previous, next: rest.next };
+    return { items: [...page.items, ...rest.items], as_of: page.as_of, previous: page.previous, next: rest.next };
   }
 
   async loadOlder() {
@@ -184,6 +185,7 @@ export class TimelineWindow {
 
     const current = await this.readItems([...added.filter((event) => !isComplete(event)), ...changes, ...quoting]);
     queue.splice(0, events.length);
+    this.asOf = Math.max(this.asOf, events.at(-1).seq);
     this.show([...this.items, ...added.map(itemOf)].map((item) => current.get(item.seq) ?? item));
   }
 
@@ -200,7 +202,8 @@ export class TimelineWindow {
 
   // --- Results ---
 
-  showPage({ items, previous, next }) {
+  showPage({ items, as_of, previous, next }) {
+    this.asOf = as_of;
     const isEmpty = !items.length; // the cluster was restored, which the event stream is about to report
     this.show(items, { hasOlder: !isEmpty && previous !== null, hasNewer: !isEmpty && next !== null });
   }

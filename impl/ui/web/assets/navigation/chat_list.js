@@ -9,6 +9,7 @@ import { Outbox } from "../composing/outbox.js";
 import { PAGES, formerChatPage, outsiderPage, pageOf, startPage } from "./pages.js";
 import { PreviewCache } from "../files/preview_cache.js";
 import { Sidebar } from "./sidebar.js";
+import { UnsentPanel } from "../composing/unsent_panel.js";
 import { UserNames } from "../accounts/user_names.js";
 import { NoResponse, isChatLost } from "../cluster/cluster.js";
 import { h, isolate, showToast } from "../widgets/dom.js";
@@ -62,10 +63,16 @@ export class ChatList {
     const changed = (chatId, refusal) => {
       const chat = this.chats.get(chatId);
       chat?.list.draw();
+      this.unsent.draw();
       if (isChatLost(refusal)) this.stream.refresh();
       else if (refusal && !chat?.isShown) showToast(refusal.message); // its row is off screen
     };
-    this.outbox = new Outbox(cluster, session.user_id, changed, this.stream);
+    const posted = (one, seq) => this.chats.get(one.chatId)?.list.pending.keep(one, seq);
+    this.unsent = new UnsentPanel(this);
+    this.sidebar.element.insertBefore(this.unsent.element, this.sidebar.element.lastChild);
+    this.outbox = new Outbox(cluster, session.user_id, { changed, posted }, this.stream);
+    this.outbox.takeOver();
+    this.unsent.draw();
     watchDrafts(this, signal);
     addEventListener("keydown", (event) => this.sidebar.key(event), { signal });
     const mayRepeatUrl = () => location.hash === this.followed || this.offersJoin; // which causes no ``hashchange``
@@ -113,6 +120,7 @@ export class ChatList {
     this.sidebar.setLoaded();
     this.updateChats(items);
     this.isLoaded = true;
+    this.unsent.draw();
     this.route();
   }
 
@@ -142,9 +150,7 @@ export class ChatList {
     const why = await this.cluster.request("GET", `/v1/chats/${chat.id}/roles`, options).then(() => null, (error) => error);
     if (!isChatLost(why) || !this.chats.delete(chat.id)) return; // or the list is stale
     withdrawNotification(chat.id);
-    this.outbox.of(chat.id).forEach((one) => this.outbox.drop(one));
-    for (const upload of chat.composer.files.take()) upload.release();
-    chat.composer.cancelSubject();
+    chat.composer.abandon().then(() => this.unsent.draw());
     chat.list.files.unload();
     this.previews.dropChat(chat.id);
     showToast(why.kind === "unknown-chat" ? `${isolate(chat.name)} was deleted.` : `You are no longer a member of ${isolate(chat.name)}.`);
