@@ -30,7 +30,7 @@ export class Chat {
     this.drawBadgesSoon = coalesced(() => sleep(BADGE_DELAY_MS).then(() => chats.draw()));
 
     this.marker = new ReadMarker(this);
-    this.markdown = new MarkdownCache(chats.cluster, () => this.list.draw());
+    this.markdown = new MarkdownCache(chats.cluster, () => this.redraw());
     this.members = new ChatMembers(this, () => {
       this.composer.completion.update();
       this.list.draw();
