@@ -32,7 +32,7 @@ export class Chat {
     this.drawBadgesSoon = coalesced(() => sleep(BADGE_DELAY_MS).then(() => chats.draw()));
 
     this.marker = new ReadMarker(this);
-    this.markdown = new MarkdownCache(chats.cluster, () => this.list.draw());
+    this.markdown = new MarkdownCache(chats.cluster, () => this.redraw());
     this.mentions = new Mentions(this);
     this.members = new ChatMembers(this, () => {
       this.composer.completion.update();
@@ -82,6 +82,7 @@ export class Chat {
   /** Called once the chat's element is in the document. */
   open() {
     this.composer.inputChanged(); // for a draft
+    this.composer.subject.reload();
     this.drawPresence();
     this.list.open(this.jumpTarget);
     this.jumpTarget = 0;
@@ -92,6 +93,7 @@ export class Chat {
 
   close() {
     this.list.timeline.close();
+    this.list.pending.clear();
     this.list.files.unload();
   }
 
@@ -152,8 +154,8 @@ export class Chat {
     this.chats.names.reload([this.other, ...authors].filter(Boolean));
   }
 
-  sendAbout(message, kind, text) {
-    this.chats.outbox.add(this.id, { text, kind, about: message.seq });
+  sendAbout(message, kind, text, display) {
+    this.chats.outbox.add(this.id, { text, kind, about: message.seq }, display);
   }
 
   // --- Updates ---
@@ -162,6 +164,7 @@ export class Chat {
   poll() {
     if (!this.isOpen) return;
     this.list.timeline.invalidate();
+    this.composer.subject.reload();
     this.reloadNames();
   }
 
@@ -180,12 +183,14 @@ export class Chat {
     this.marker.hasUncounted = true;
     this.members.isStale = true;
     this.list.timeline.invalidate();
+    this.composer.subject.reload();
     this.chats.messageCopies.checkChat(this.id);
     if (this.isOpen) this.loadRoles();
   }
 
   /** Take an entry from the event stream. */
   receive(event) {
+    this.chats.outbox.acknowledge(event); // its response may be lost
     if (event.seq > this.length + 1) {
       this.skipTo(event.seq - 1);
       this.chats.refresher.reread(this);
@@ -197,6 +202,7 @@ export class Chat {
       if (this.isOpen && departingUserOf(event) === this.chats.me.user_id) this.startOver();
     }
     if (event.kind === "delete") this.list.files.drop(event.about);
+    this.composer.subject.receive(event);
     this.updateMembers(event);
     this.updatePresence(event);
     this.outsiders.receive(event);
@@ -235,6 +241,7 @@ export class Chat {
   // --- Rendering ---
 
   redraw() {
+    this.composer.subject.draw();
     this.drawPresence();
     this.list.draw();
   }
