@@ -10,6 +10,7 @@ import { hasUnsavedFiles } from "./files/file_store.js";
 import { ignoreInputMethodKeys } from "./widgets/input_method.js";
 import { JOIN_PAGE, joinPage, takeJoinSecret } from "./accounts/join_page.js";
 import { loginPage } from "./accounts/login.js";
+import { endSession, resumeLogouts } from "./accounts/logouts.js";
 import { sweepDraftFiles } from "./composing/outbox.js";
 import { Push, endNotifications } from "./notifications/push.js";
 import { RegistrationNotice } from "./accounts/registration_notice.js";
@@ -19,6 +20,7 @@ import { markFollowed, markIfRestored } from "./navigation/visits.js";
 import { startWorker } from "./notifications/worker_registration.js";
 
 const SESSION = "telegraft.session";
+const SESSION_ENDED = "Your session has ended. Log in again.";
 const DISCOVERY_TIMEOUT_MS = 3000; // timeout for discovering the other nodes
 const PROBE_TIMEOUT_MS = 6000; // timeout for checking whether a reload would succeed
 const DRAFT_FILE_LIFETIME_MS = 7 * 86_400_000; // of files that no stored draft lists; an open tab may still need them
@@ -36,11 +38,13 @@ async function start() {
   markFollowed();
   takeJoinSecret();
   startWorker(() => chats?.push.update());
+  resumeLogouts(cluster);
   const wait_ms = storedSession() ? 0 : DISCOVERY_TIMEOUT_MS; // a session's first requests go out together with this one
   await Promise.race([discoverNodes(), sleep(wait_ms)]); // until it ends, only the origin node is used
   setSession(storedSession());
   if (!session) endNotifications(); // a tab may have been closed while it logged out
   addEventListener("hashchange", route);
+  for (const name of ["storage", "pageshow", "focus"]) addEventListener(name, followOtherTabs); // a suspended tab misses events
 }
 
 async function discoverNodes() {
@@ -57,6 +61,17 @@ function setSession(stored) {
   cluster.token = session?.token;
   if (session) sweepDraftFiles(session.user_id, DRAFT_FILE_LIFETIME_MS);
   route();
+}
+
+/** All tabs have one session: the stored one. */
+function followOtherTabs() {
+  const stored = storedSession();
+  if (stored?.token === session?.token) return;
+  if (session) {
+    forgetOpenChat();
+    leaveSession(SESSION_ENDED);
+  }
+  if (stored) setSession(stored);
 }
 
 function route() {
@@ -78,9 +93,9 @@ function currentPage() {
 }
 
 function startChats() {
-  const { session_id } = session;
+  const { session_id, user_id } = session;
   const push = new Push(cluster, session, () => storedSession()?.session_id === session_id);
-  chats = new ChatList(cluster, session, { logOut, restored, push });
+  chats = new ChatList(cluster, session, { logOut, accountClosed: () => accountClosed(user_id), restored, push });
   const { signal } = chats.stream.ended;
   banners.replaceChildren(new RegistrationNotice(chats, signal).element);
   push.start(signal);
@@ -115,32 +130,43 @@ function show(element) {
   element.querySelector("[autofocus]")?.focus();
 }
 
-/**
- * Return to the login page, and return whether this call did: the user may decline, unless the session has ended anyway.
- * No page reload: the origin node may be down, or fail in the middle of it.
- */
-async function logOut({ endedBecause, keepsDrafts = Boolean(endedBecause) } = {}) {
-  if (!session || session.isEnding) return false;
-  if (!endedBecause && !(await confirmLogout(chats))) return false;
-  session.isEnding = true;
+/** Log out unless the user declines, and return whether this call did. */
+async function logOut() {
+  const ending = session;
+  if (!ending || !(await confirmLogout(chats)) || session !== ending) return false;
+  forgetOpenChat();
+  leaveSession(null);
+  discardDraftsAndFiles(ending.user_id);
+  endSession(cluster, ending);
+  return true;
+}
+
+/** The session may have been rejected already, before it was known why. */
+function accountClosed(userId) {
+  if (!session || session.user_id === userId) leaveSession("Your account is closed.");
+  discardDraftsAndFiles(userId);
+}
+
+/** Return to the login page, which shows ``reason``. No page reload: the origin node may be down, or fail in the middle of it. */
+function leaveSession(reason) {
   chats?.stop();
-  closeDialogs();
-  if (storedSession()?.session_id === session.session_id) localStorage.removeItem(SESSION); // or another tab has logged in since
-  if (!storedSession()) endNotifications();
-  if (!keepsDrafts) {
-    discardDrafts(session.user_id);
-    sweepDraftFiles(session.user_id, 0);
-  }
-  if (!endedBecause) {
-    await cluster.request("DELETE", `/v1/sessions/${session.session_id}`, { timeout_ms: 5000 }).catch(() => {});
-    history.replaceState(null, "", "#"); // the next user would join the open chat
-  }
-  cluster.endSession();
   chats = null;
-  farewell = endedBecause;
+  if (storedSession()?.token === session?.token) localStorage.removeItem(SESSION); // or another tab has logged in since
+  if (!storedSession()) endNotifications();
+  cluster.endSession();
+  farewell = reason;
   if (nodes && farewell) showToast(farewell); // this page needs no login, but notifications do
   setSession(null);
-  return true;
+}
+
+function discardDraftsAndFiles(userId) {
+  discardDrafts(userId);
+  sweepDraftFiles(userId, 0);
+}
+
+/** The next user would join it. */
+function forgetOpenChat() {
+  if (!nodes) history.replaceState(null, "", "#");
 }
 
 /** Whether the node that served this page responds. */
@@ -154,6 +180,9 @@ async function reload() {
 }
 
 function logIn(created) {
+  const replaced = storedSession(); // another tab has logged in at the same time
+  if (replaced) endSession(cluster, replaced);
+  if (session) leaveSession(null);
   localStorage.setItem(SESSION, JSON.stringify(created));
   setSession(created); // no reload: the origin node may be down
 }
@@ -168,8 +197,9 @@ function welcome(created) {
 addEventListener("unhandledrejection", (event) => {
   const { reason } = event;
   if (reason instanceof RequestRejected || reason instanceof NoResponse || reason?.name === "AbortError") event.preventDefault(); // no bug
-  if (reason instanceof RequestRejected && reason.status === 401) logOut({ endedBecause: "Your session has ended. Log in again." });
-  else if (isChatLost(reason) || reason?.name === "AbortError") return; // the chat list shows it, or a view has stopped
+  if (reason instanceof RequestRejected && reason.status === 401) {
+    if (session) leaveSession(SESSION_ENDED);
+  } else if (isChatLost(reason) || reason?.name === "AbortError") return; // the chat list shows it, or a view has stopped
   else showToast(reason?.message ?? "Something went wrong.");
 });
 

@@ -84,8 +84,9 @@ class Element extends Piece {
     return this.attributes[name] ?? null;
   }
 
-  addEventListener(name, listener) {
-    this[`on ${name}`] = listener;
+  addEventListener(name, listener, { signal } = {}) {
+    const earlier = this[`on ${name}`];
+    this[`on ${name}`] = (event) => (earlier?.(event), signal?.aborted ? undefined : listener(event));
   }
 
   insertBefore(child, next) {

@@ -51,6 +51,9 @@ globalThis.AbortSignal = class AbortSignal {
   addEventListener(_, listener) {
     this.listeners.push(listener);
   }
+  throwIfAborted() {
+    if (this.aborted) throw new Error("aborted");
+  }
   abort() {
     if (this.aborted) return;
     this.aborted = true;

@@ -2,6 +2,7 @@
 
 import { field } from "../widgets/forms.js";
 import { h, showModal } from "../widgets/dom.js";
+import { endSession } from "./logouts.js";
 
 export const PASSWORD_ADVICE = "a password of 10 characters or more";
 const PASSWORD_MIN = 10;
@@ -38,10 +39,23 @@ export function newPasswordFields() {
 }
 
 /** Create an account. The server's own complaints would quote a regular expression. */
-export function createUser(cluster, username, password, { join_secret, transaction } = {}) {
+export function createUser(cluster, username, password, { join_secret, transaction, task }) {
   if (!USERNAME.test(username)) throw new Error("A username starts with a letter or digit, and has only a to z, digits, dots, hyphens and underscores.");
   if ([...password].length < PASSWORD_MIN) throw new Error(`Choose ${PASSWORD_ADVICE}.`);
-  return cluster.request("POST", "/v1/users", { body: { username, password, join_secret }, transaction });
+  return cluster.request("POST", "/v1/users", { body: { username, password, join_secret }, transaction, task });
+}
+
+/** Whether an account exists and has this password. It takes a login to tell, whose session is ended at once. */
+export async function hasPassword(cluster, username, password, signal) {
+  const options = { token: null, signal };
+  await cluster.request("GET", "/v1/registration", options); // an outage must not use up the allowed attempts
+  try {
+    endSession(cluster, await cluster.request("POST", "/v1/sessions", { body: { username, password, label: "Password check" }, ...options }));
+    return true;
+  } catch (error) {
+    if (error.kind === "wrong-credentials") return false;
+    throw error;
+  }
 }
 
 /** Return a block of text with a button that copies it. */

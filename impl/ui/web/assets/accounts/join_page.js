@@ -5,7 +5,7 @@
 // in the tab's history.
 
 import { newTransactionId } from "../cluster/cluster.js";
-import { PASSWORD_ADVICE, createUser, passwordField, usernameField } from "./credentials.js";
+import { PASSWORD_ADVICE, createUser, hasPassword, passwordField, usernameField } from "./credentials.js";
 import { h, isolate, showToast } from "../widgets/dom.js";
 import { actionButton, actionForm, field } from "../widgets/forms.js";
 import { heading, openSession } from "./login.js";
@@ -75,15 +75,22 @@ export function joinPage(cluster, session, { onJoin, logOut }) {
     const username = usernameField({ autocomplete: "username", value: lastAttempt()?.username });
     const password = passwordField("Password", { isNew: true });
     const firstChat = `#${chats[0]?.chat_id ?? ""}`;
+    let entered; // the fields may change meanwhile
 
-    async function submit() {
-      let created;
+    async function submit(task) {
+      entered = { username: username.read(), password: password.read() };
       try {
-        created = await register(cluster, secret, username.read(), password.read());
+        await register(cluster, secret, entered, task);
       } catch (error) {
-        if (error.kind === "invalid-join-link") return explainEnd();
-        throw error;
+        if (error.kind !== "invalid-join-link") throw error;
+        explainEnd();
       }
+    }
+
+    async function done(task) {
+      if (!form.isConnected) return;
+      task.progress = "Your account is created.";
+      const created = await openSession(cluster, entered.username, entered.password).catch(explainOtherPassword);
       await saveName(cluster, created, oneLine(name.value));
 
       sessionStorage.removeItem(SECRET);
@@ -94,7 +101,7 @@ export function joinPage(cluster, session, { onJoin, logOut }) {
 
     const places = new Intl.ListFormat("en").format(chats.map((chat) => isolate(chat.name)));
     const form = actionForm(
-      { action: "Join", submit },
+      { action: "Join", submit, isDone: () => hasPassword(cluster, entered.username, entered.password), done },
       ...heading("Join your team"),
       h("p", { className: "invitation" }, invited_by ? `${invited_by} invites you to ${places || "Telegraft"}.` : "Your new account will be an administrator."),
       field("Your name", name, 64),
@@ -113,26 +120,23 @@ export function joinPage(cluster, session, { onJoin, logOut }) {
 const lastAttempt = () => JSON.parse(sessionStorage.getItem(ATTEMPT));
 
 /**
- * Create the account, and return its session. Attempts with one username share a transaction id, even across a reload:
+ * Create the account. Attempts with one username share a transaction id, even across a reload:
  * otherwise, after a lost response, the user would be told that their own username is taken.
  */
-async function register(cluster, secret, username, password) {
+function register(cluster, secret, { username, password }, task) {
   const earlier = lastAttempt();
   const transaction = earlier?.username === username ? earlier.transaction : newTransactionId();
   sessionStorage.setItem(ATTEMPT, JSON.stringify({ username, transaction }));
-  await createUser(cluster, username, password, { join_secret: secret, transaction });
+  return createUser(cluster, username, password, { join_secret: secret, transaction, task });
+}
 
-  try {
-    return await openSession(cluster, username, password);
-  } catch (error) {
-    if (error.kind === "wrong-credentials") throw new Error("Your earlier attempt has created this account. Enter the password that you chose then.");
-    throw error;
-  }
+function explainOtherPassword(error) {
+  throw error.kind === "wrong-credentials" ? new Error("Your earlier attempt has created this account. Enter the password that you chose then.") : error;
 }
 
 async function saveName(cluster, { token }, name) {
   if (!name) return;
   cluster.token = token;
   const saving = cluster.request("PUT", "/v1/users/me/profile", { body: { name, about: "" } });
-  await saving.catch(() => showToast("Your name could not be saved. Enter it in the settings."));
+  await saving.catch(() => showToast("Your name may not have been saved. Check it in the settings."));
 }

@@ -1,8 +1,9 @@
 // The login page: log in, create an account, or set a password with a reset code.
 
-import { PASSWORD_ADVICE, createUser, newPasswordFields, passwordField, usernameField, verbatimField } from "./credentials.js";
+import { PASSWORD_ADVICE, createUser, hasPassword, newPasswordFields, passwordField, usernameField, verbatimField } from "./credentials.js";
 import { actionForm } from "../widgets/forms.js";
 import { h } from "../widgets/dom.js";
+import { logoutStatus } from "./logouts.js";
 
 const CLOSED = "Registration is closed. If you need an account, ask an administrator for a join link.";
 
@@ -16,8 +17,8 @@ function sessionLabel() {
   return [find(BROWSERS) ?? "Browser", find(SYSTEMS)].filter(Boolean).join(" on ");
 }
 
-export async function openSession(cluster, username, password) {
-  const created = await cluster.request("POST", "/v1/sessions", { body: { username, password, label: sessionLabel() } });
+export async function openSession(cluster, username, password, signal) {
+  const created = await cluster.request("POST", "/v1/sessions", { body: { username, password, label: sessionLabel() }, signal });
   return { ...created, username };
 }
 
@@ -29,8 +30,22 @@ export function heading(title) {
 export function loginPage(cluster, onLogin, farewell) {
   const page = h("main", { className: "log-in" });
 
-  async function logIn(username, password) {
-    onLogin(await openSession(cluster, username, password));
+  /** Return the steps of a task that logs in with what these fields hold, once ``prepare`` has made that possible. */
+  function loginSteps(username, password, prepare) {
+    let entered; // the fields may change meanwhile
+
+    function submit(task) {
+      entered = { username: username.read(), password: password.read() };
+      return prepare(entered, task);
+    }
+
+    async function done(task) {
+      if (task.signal.aborted) return;
+      task.progress = "Your password is set. Log in with it."; // shown only if ``prepare`` has written
+      onLogin(await openSession(cluster, entered.username, entered.password, task.signal));
+    }
+
+    return { submit, isDone: () => hasPassword(cluster, entered.username, entered.password), done };
   }
 
   function show(form) {
@@ -43,19 +58,18 @@ export function loginPage(cluster, onLogin, farewell) {
     const note = h("p", { className: "note" }, `New here? Choose a username, and ${PASSWORD_ADVICE}.`);
     let isNew = false;
 
-    async function submit() {
-      if (isNew) await createUser(cluster, username.read(), password.read());
-      await logIn(username.read(), password.read());
+    async function registerIfNew(entered, task) {
+      if (isNew) await createUser(cluster, entered.username, entered.password, { task });
     }
 
     function submitAsNew() {
       isNew = true;
-      form.requestSubmit(); // calls ``submit`` at once if the fields are valid
+      form.requestSubmit(); // calls ``registerIfNew`` at once if the fields are valid
       isNew = false;
     }
 
     const register = h("button", { type: "button", className: "plain", onclick: submitAsNew }, "Create an account"); // Enter logs in
-    const form = actionForm({ action: "Log in", submit }, ...heading("Telegraft"), farewell && h("p", { className: "farewell", role: "status" }, farewell), username, password, note);
+    const form = actionForm({ action: "Log in", ...loginSteps(username, password, registerIfNew) }, ...heading("Telegraft"), farewell && h("p", { className: "farewell", role: "status" }, farewell), logoutStatus, username, password, note);
     form.lastChild.prepend(register);
     const forgot = h("button", { type: "button", className: "plain", onclick: () => show(resetForm(username.read())) }, "Forgot your password?");
     form.append(h("p", { className: "links" }, forgot, h("a", { href: "#nodes" }, "Cluster status")));
@@ -68,19 +82,12 @@ export function loginPage(cluster, onLogin, farewell) {
     const [username, code] = [usernameField({ autocomplete: "username", value: typed, autofocus: true }), verbatimField("Reset code", { name: "code", autocomplete: "one-time-code" })];
     const password = newPasswordFields();
 
-    async function submit() {
-      const body = { username: username.read(), code: code.read(), password: password.read() };
-      try {
-        await cluster.request("POST", "/v1/password-resets", { body });
-      } catch (error) {
-        if (!error.isAfterRetry) throw error;
-        return logIn(body.username, body.password).catch(() => Promise.reject(error)); // a lost attempt may have used the code
-      }
-      await logIn(body.username, body.password);
+    async function reset(entered, task) {
+      await cluster.request("POST", "/v1/password-resets", { body: { ...entered, code: code.read() }, task });
     }
 
-    const note = h("p", { className: "note" }, "Ask an administrator for a reset code. Using it logs you out everywhere and revokes your API tokens.");
-    return actionForm({ action: "Set password", submit, cancel: () => show(loginForm()) }, ...heading("Reset your password"), note, username, code, ...password.elements);
+    const note = h("p", { className: "note" }, "Ask an administrator for a reset code. Using it logs you out everywhere and revokes your API tokens and webhooks.");
+    return actionForm({ action: "Set password", ...loginSteps(username, password, reset), cancel: () => show(loginForm()) }, ...heading("Reset your password"), note, username, code, ...password.elements);
   }
 
   show(loginForm());

@@ -3,7 +3,8 @@
 import { coalesced } from "../cluster/cluster.js";
 import { h, setChildren, showToast } from "../widgets/dom.js";
 import { actionButton } from "../widgets/forms.js";
-import { isAdministrator } from "../settings/settings_administration.js";
+import { runTask } from "../widgets/tasks.js";
+import { isAdministrator, registrationChange } from "../settings/settings_administration.js";
 
 export class RegistrationNotice {
   constructor(chats, signal) {
@@ -29,11 +30,8 @@ export class RegistrationNotice {
   }
 
   async close() {
-    try {
-      await this.chats.cluster.request("PUT", "/v1/registration/closed");
-      showToast("Registration is closed. Invite people by link, under People.");
-    } finally {
-      this.refresh();
-    }
+    const isDone = await runTask("Close registration", registrationChange(this.chats.cluster, false));
+    if (isDone) showToast("Registration is closed. Invite people by link, under People.");
+    this.refresh();
   }
 }

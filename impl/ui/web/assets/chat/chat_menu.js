@@ -24,20 +24,30 @@ export async function showChatMenu(chat) {
   );
 }
 
-/** Return a function that makes a request about the chat and then updates the list of chats. */
-function change(chat, method, path, options) {
-  return () => chat.request(method, path, options).then(() => chat.chats.stream.refresh());
+/** Return the steps of a task after which requests about the chat are rejected for one of ``reasons``. */
+function departure(chat, submit, reasons) {
+  const isDone = () => chat.request("GET", "/roles").then(() => false, (error) => reasons.includes(error.kind) || Promise.reject(error));
+  return { submit, isDone, done: () => chat.chats.stream.refresh() };
 }
 
 function describe(chat, what, value = "") {
   const input = h("input", { value, required: what === "name", autocomplete: "off", dir: "auto" });
-  const submit = () => chat.request("PUT", `/${what}`, { body: { [what]: input.value.trim() } });
-  return formDialog(isolate(chat.name), { submit }, field(TEXTS[what].label, input, TEXTS[what].max));
+  let text;
+
+  function submit(task) {
+    text = input.value.trim();
+    return chat.request("PUT", `/${what}`, { body: { [what]: text }, task });
+  }
+
+  const isDone = async () => ((await chat.request("GET", ""))[what] ?? "") === text;
+  return formDialog(isolate(chat.name), { submit, isDone }, field(TEXTS[what].label, input, TEXTS[what].max));
 }
 
 function makePrivate(chat) {
   const note = "Its members stay, and others will need an invitation. This cannot be undone.";
-  return confirmAction(`Make ${isolate(chat.name)} private?`, { note, action: "Make private", submit: change(chat, "PUT", "/private") });
+  const submit = (task) => chat.request("PUT", "/private", { task });
+  const isDone = async () => (await chat.request("GET", "")).private;
+  return confirmAction(`Make ${isolate(chat.name)} private?`, { note, action: "Make private", submit, isDone, done: () => chat.chats.stream.refresh() });
 }
 
 function leave(chat, isOwner) {
@@ -47,12 +57,14 @@ function leave(chat, isOwner) {
     "Any webhooks that you created for it end for good.",
     isOwner && "You remain its owner; to pass it on, change a role under Members first.",
   ].filter(Boolean).join(" ");
-  return confirmAction(`Leave ${isolate(chat.name)}?`, { note, action: "Leave", submit: change(chat, "DELETE", "/members/me") });
+  const submit = (task) => chat.request("DELETE", "/members/me", { task });
+  return confirmAction(`Leave ${isolate(chat.name)}?`, { note, action: "Leave", ...departure(chat, submit, ["not-a-member", "unknown-chat"]) });
 }
 
 function deleteChat(chat) {
   const note = "The chat and all its messages will be deleted for everyone. This cannot be undone.";
-  return confirmAction(`Delete ${isolate(chat.name)}?`, { note, action: "Delete", submit: change(chat, "DELETE", "", { timeout_ms: 60_000 }) });
+  const submit = (task) => chat.request("DELETE", "", { task, timeout_ms: 60_000 });
+  return confirmAction(`Delete ${isolate(chat.name)}?`, { note, action: "Delete", ...departure(chat, submit, ["unknown-chat"]) });
 }
 
 async function exportChat(chat) {

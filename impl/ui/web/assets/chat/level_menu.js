@@ -1,6 +1,7 @@
 // The menu in which a member chooses which messages of a chat notify them.
 
-import { h, showModal } from "../widgets/dom.js";
+import { h, isolate, showModal } from "../widgets/dom.js";
+import { runTask } from "../widgets/tasks.js";
 
 export const LEVELS = {
   all: { label: "Every message", sign: "ringing" },
@@ -26,9 +27,15 @@ export function showLevelMenu(chat) {
   );
 }
 
-async function setLevel(chat, level) {
+function setLevel(chat, level) {
   const { stream, refresher } = chat.chats;
-  await chat.request("PUT", "/notifications", { body: { notify: level } });
-  refresher.tellOtherTabs(chat);
-  await stream.refreshChats([chat.id]);
+  const submit = (task) => chat.request("PUT", "/notifications", { body: { notify: level }, task });
+  const isDone = async () => (await chat.request("GET", "")).notify === level;
+
+  function done() {
+    refresher.tellOtherTabs(chat);
+    return stream.refreshChats([chat.id]);
+  }
+
+  return runTask(`Notifications of ${isolate(chat.name)}: ${LEVELS[level].label}`, { submit, isDone, done });
 }

@@ -6,7 +6,9 @@ import { h, isolate, reuseIfEqual } from "../widgets/dom.js";
 import { actionButton, confirmAction, showPanel } from "../widgets/forms.js";
 import { PagedList } from "../widgets/paged_list.js";
 import { joinLinkButton } from "../settings/settings_administration.js";
+import { runTask } from "../widgets/tasks.js";
 import { shareLink } from "./share_link.js";
+import { listChange } from "./user_lists.js";
 
 const WEBHOOKS_END = "Any webhooks that they created for this chat end for good.";
 const LINKS_END = "Existing join links will no longer lead to this chat.";
@@ -45,6 +47,7 @@ class MembersDialog {
     this.chats = chat.chats;
     this.name = isolate(chat.name);
     this.rows = new Map(); // an unchanged row keeps its focus, and its open list of roles
+    this.changingRoles = new Map(); // the role that is pending, by user id
     this.closed = new AbortController();
     this.reload = coalesced(() => this.read());
     this.members = this.listOf("/members", (id) => this.memberRow(id), "");
@@ -86,9 +89,12 @@ class MembersDialog {
     if (this.dialog.isConnected) this.reload();
   }
 
-  /** Make a request about the chat, and show the lists as they are afterward. */
-  change(method, path, body) {
-    return this.chat.request(method, path, { body }).finally(() => (this.rows.clear(), void this.reload()));
+  /** Wait for the outcome of a change and return it, and show the lists as they are afterward. */
+  async reloadAfter(change) {
+    const isDone = await change;
+    this.rows.clear();
+    this.reloadIfOpen();
+    return isDone;
   }
 
   outranks(id) {
@@ -104,7 +110,7 @@ class MembersDialog {
       id,
       { suffix: this.chat.othersWho("here").includes(id) && h("span", { className: "online", role: "img", "aria-label": "online" }) },
       this.myRank === RANKS.owner ? this.roleChoice(id, name, role) : roleLabel,
-      actionButton("Message", () => this.chats.openDirect(id).then(() => this.dialog.close()), { value: "message", "aria-label": `Message ${name}` }),
+      actionButton("Message", () => this.chats.openDirect(id).then((isOpen) => isOpen && this.dialog.close()), { value: "message", "aria-label": `Message ${name}` }),
       this.outranks(id) && actionButton("Remove", () => this.remove(id, name), { value: "remove", "aria-label": `Remove ${name}` }),
       this.outranks(id) && this.banButton(id, name),
     );
@@ -113,11 +119,19 @@ class MembersDialog {
   }
 
   roleChoice(id, name, role) {
-    const submit = () => this.change("PUT", `/members/${id}/role`, { role: select.value });
     const note = "You will become a regular member, and only the new owner can change that.";
     const onchange = async () => {
-      if (select.value !== "owner") await submit();
-      else if (!(await confirmAction(`Transfer ${this.name} to ${name}?`, { note, action: "Transfer", submit }))) select.value = role;
+      if (this.changingRoles.has(id)) return void (select.value = this.changingRoles.get(id)); // its retry could undo this choice
+      const chosen = select.value;
+      this.changingRoles.set(id, chosen);
+      const steps = {
+        submit: (task) => this.chat.request("PUT", `/members/${id}/role`, { body: { role: chosen }, task }),
+        isDone: async () => roleIn(await this.chat.request("GET", "/roles"), id) === chosen,
+      };
+      const change = chosen === "owner" ? confirmAction(`Transfer ${this.name} to ${name}?`, { note, action: "Transfer", ...steps }) : runTask(`Make ${name} a ${chosen}`, steps);
+      const isDone = await this.reloadAfter(change);
+      this.changingRoles.delete(id);
+      if (!isDone) select.value = role;
     };
     const options = Object.keys(RANKS).map((one) => h("option", { selected: one === role }, one));
     const select = h("select", { "aria-label": `Role of ${name}`, onchange }, options);
@@ -127,26 +141,29 @@ class MembersDialog {
   remove(id, name) {
     const wayBack = this.chat.item.private ? `They will need a new invitation to return. ${LINKS_END}` : "The chat is open, so they can join again. A ban would keep them out.";
     const note = `${wayBack} ${WEBHOOKS_END}`;
-    return confirmAction(`Remove ${name} from ${this.name}?`, { note, action: "Remove", submit: () => this.change("DELETE", `/members/${id}`) });
+    return this.reloadAfter(confirmAction(`Remove ${name} from ${this.name}?`, { note, action: "Remove", ...listChange(this.chat, "DELETE", "members", id) }));
   }
 
   banButton(id, name, done) {
     const effects = ["They lose access, and can neither join nor be invited until the ban is lifted.", this.chat.item.private && LINKS_END, WEBHOOKS_END];
     const note = effects.filter(Boolean).join(" ");
-    const submit = () => this.change("PUT", `/bans/${id}`).then(done);
-    const ask = () => confirmAction(`Ban ${name} from ${this.name}?`, { note, action: "Ban", submit });
+    const options = { note, action: "Ban", ...listChange(this.chat, "PUT", "bans", id), done };
+    const ask = () => this.reloadAfter(confirmAction(`Ban ${name} from ${this.name}?`, options));
     return actionButton("Ban", ask, { className: "plain danger", value: "ban", "aria-label": `Ban ${name}` });
   }
 
   invitedRow(id) {
     const name = this.chats.nameOf(id);
-    const revoke = () => this.change("DELETE", `/invitations/${id}`);
-    return personRow(this.chats, id, {}, this.outranks(id) && actionButton("Revoke", revoke, { "aria-label": `Revoke the invitation of ${name}` }));
+    const title = `Revoke the invitation of ${name}`;
+    const revoke = () => this.reloadAfter(runTask(title, listChange(this.chat, "DELETE", "invitations", id)));
+    return personRow(this.chats, id, {}, this.outranks(id) && actionButton("Revoke", revoke, { "aria-label": title }));
   }
 
   banRow(id) {
     const name = this.chats.nameOf(id);
-    return personRow(this.chats, id, {}, actionButton("Lift ban", () => this.change("DELETE", `/bans/${id}`), { "aria-label": `Lift the ban on ${name}` }));
+    const title = `Lift the ban on ${name}`;
+    const lift = () => this.reloadAfter(runTask(title, listChange(this.chat, "DELETE", "bans", id)));
+    return personRow(this.chats, id, {}, actionButton("Lift ban", lift, { "aria-label": title }));
   }
 
   pickToBan() {
@@ -161,7 +178,7 @@ class MembersDialog {
     pickPeople(this.chats, `Invite to ${this.name}`, (id, name) => {
       const state = () => h("small", { role: "status", tabIndex: -1 }, states.get(id));
       const invite = async () => {
-        await this.change("PUT", `/invitations/${id}`);
+        if (!(await this.reloadAfter(runTask(`Invite ${name}`, listChange(this.chat, "PUT", "invitations", id))))) return;
         states.set(id, "invited");
         const [label, hadFocus] = [state(), document.activeElement === button];
         button.replaceWith(label);

@@ -4,6 +4,8 @@ import { USERNAME } from "../accounts/credentials.js";
 import { h, setChildren } from "../widgets/dom.js";
 import { actionButton } from "../widgets/forms.js";
 import { isOwn, isText } from "../messages/message_kinds.js";
+import { runTask } from "../widgets/tasks.js";
+import { isListed, listChange } from "./user_lists.js";
 
 const MAX_LOOKUPS = 20; // names in one message, apart from those of known members
 
@@ -26,10 +28,6 @@ export class OutsiderNotice {
   async outsidersIn(text) {
     const { chats, markdown, members } = this.chat;
     const options = { timeout_ms: Infinity, signal: chats.stream.ended.signal };
-    const isListed = async (list, id) => {
-      const { items } = await this.chat.request("GET", `/${list}?after=${BigInt(id) - 1n}&limit=1`, options);
-      return items.includes(id);
-    };
 
     await markdown.parse([text], options);
     const { names, broadcasts } = markdown.mentionsIn(text);
@@ -38,8 +36,8 @@ export class OutsiderNotice {
     const outsiders = [];
     for (const name of doubtful.slice(0, MAX_LOOKUPS)) {
       const { items: [user] } = await chats.cluster.request("GET", `/v1/users?username=${name}`, options);
-      if (!user || (await isListed("members", user.user_id))) continue;
-      outsiders.push({ ...user, isInvited: await isListed("invitations", user.user_id) });
+      if (!user || (await isListed(this.chat, "members", user.user_id, options))) continue;
+      outsiders.push({ ...user, isInvited: await isListed(this.chat, "invitations", user.user_id, options) });
     }
     return outsiders;
   }
@@ -70,9 +68,8 @@ export class OutsiderNotice {
   /** One who is banned does not keep the others from being invited. */
   async invite(users) {
     const attempts = users.map(async (user) => {
-      await this.chat.request("PUT", `/invitations/${user.user_id}`);
-      user.isInvited = true;
-      this.show(this.users);
+      user.isInvited = await runTask(`Invite @${user.username}`, listChange(this.chat, "PUT", "invitations", user.user_id));
+      if (user.isInvited) this.show(this.users);
     });
     await Promise.all(attempts);
   }

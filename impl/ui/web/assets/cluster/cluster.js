@@ -32,8 +32,12 @@ export function retryDelayMs(attempt) {
   return RETRY_DELAY_MS[Math.min(attempt, RETRY_DELAY_MS.length - 1)];
 }
 
-export function sleep(ms) {
-  return new Promise((resolve) => setTimeout(resolve, ms));
+/** Wait for a time, or until ``signal`` aborts. */
+export function sleep(ms, signal) {
+  return new Promise((resolve) => {
+    setTimeout(resolve, ms);
+    signal?.addEventListener("abort", resolve);
+  });
 }
 
 /**
@@ -169,8 +173,8 @@ export class Cluster {
     this.lateSince_ms = isLate ? Math.min(this.lateSince_ms, performance.now()) : Infinity;
   }
 
-  headers(others) {
-    return { ...(this.token && { Authorization: `Bearer ${this.token}` }), ...others };
+  headers(others, token = this.token) {
+    return { ...(token && { Authorization: `Bearer ${token}` }), ...others };
   }
 
   /**
@@ -178,23 +182,28 @@ export class Cluster {
    * so it takes effect only once. ``onRetry`` receives each problem that leads to a retry. ``onFailure`` is called after
    * every failed attempt, even without a response, and may throw to give up. ``bytes`` is a body that is not JSON.
    *
+   * ``task`` can cancel a write, and learns whether it has or may have taken effect. ``token`` replaces that of the current
+   * session, whose end then does not cancel the request.
+   *
    * An attempt ends after ``attempt_ms`` of silence. If more than a minority of the nodes seem silent, the link is the
    * likelier cause, so that time doubles. Later requests may keep it until one gets a prompt response.
    */
-  async request(method, path, { body, bytes, transaction, timeout_ms = 20_000, attempt_ms = REQUEST_TIMEOUT_MS, signal, onRetry, onFailure } = {}) {
+  async request(method, path, { body, bytes, transaction, timeout_ms = 20_000, attempt_ms = REQUEST_TIMEOUT_MS, signal, task, token, onRetry, onFailure } = {}) {
     const writes = method !== "GET";
-    const cancels = [this.session.signal, ...(signal ? [signal] : [])];
+    const cancels = [token === undefined && this.session.signal, signal, task?.signal].filter(Boolean);
     const headers = this.headers({
       ...(body && { "Content-Type": "application/json" }),
       ...(bytes && { "Content-Type": "application/octet-stream" }),
       ...(writes && { "Idempotency-Key": transaction ?? newTransactionId() }),
-    });
+    }, token);
     const began_ms = performance.now();
     const deadline = Date.now() + timeout_ms;
     let reason = null; // of the last problem that led to a retry
     let silence_ms = this.timeoutFor(attempt_ms);
     let silences = 0;
     for (let attempt = 0; ; attempt++) {
+      cancels.forEach((one) => one.throwIfAborted());
+      task?.noteAttempt();
       const sent_ms = performance.now();
       const watchdog = new Watchdog(AbortSignal.any(cancels), silence_ms);
       const { url } = this;
@@ -210,6 +219,7 @@ export class Cluster {
         const took_ms = performance.now() - sent_ms;
         this.fastest_ms = Math.min(this.fastest_ms ?? took_ms, took_ms);
         this.learnTimeout(attempt_ms, Math.min(silence_ms, 2 * took_ms), { began_ms, isLarge: Boolean(bytes) });
+        task?.noteResponse(response.status);
         if (response.ok) return content;
         const isTemporary = response.status >= 500 || response.status === 429 || (bytes && response.status === 408);
         if (!isTemporary) throw new RequestRejected(response.status, content);
@@ -217,7 +227,6 @@ export class Cluster {
         reason = content.reason;
         onRetry?.(content);
       } catch (error) {
-        if (error instanceof RequestRejected) error.isAfterRetry = attempt > 0; // an earlier attempt may have taken effect
         if (error instanceof RequestRejected || cancels.some((one) => one.aborted)) throw error;
       } finally {
         watchdog.stop();
@@ -229,7 +238,7 @@ export class Cluster {
       if (this.url === url) this.next(); // requests that fail together must not rotate back to the same node
       onFailure?.(reason, attempt);
       if (Date.now() > deadline) throw new NoResponse(describeOutage(reason));
-      await sleep(retryDelayMs(attempt));
+      await sleep(retryDelayMs(attempt), AbortSignal.any(cancels));
     }
   }
 }

@@ -11,6 +11,7 @@ import { PreviewCache } from "../files/preview_cache.js";
 import { Sidebar } from "./sidebar.js";
 import { UserNames } from "../accounts/user_names.js";
 import { NoResponse, isChatLost } from "../cluster/cluster.js";
+import { runTask } from "../widgets/tasks.js";
 import { h, isolate, showToast } from "../widgets/dom.js";
 import { drawBackLink, drawDialogSigns } from "../notifications/news_signs.js";
 import { withdrawNotification } from "../notifications/notification_display.js";
@@ -22,7 +23,7 @@ import { showNewChat } from "../chat/new_chat_dialog.js";
 const MAX_RECENT = 8; // chats that keep their messages, so that they open at once and also offline
 
 export class ChatList {
-  constructor(cluster, session, { logOut, restored, push }) {
+  constructor(cluster, session, { logOut, accountClosed, restored, push }) {
     this.cluster = cluster;
     this.me = session;
     this.push = push;
@@ -56,7 +57,7 @@ export class ChatList {
     this.refresher = new ListRefresher(this);
     this.invitations = new Invitations(this);
     this.notifications = new Notifications(this, signal);
-    this.sidebar = new Sidebar(this, logOut);
+    this.sidebar = new Sidebar(this, { logOut, accountClosed });
     this.pane = h("section", { className: "pane" });
     this.element = h("main", { className: "chats" }, this.sidebar.element, this.pane);
     const changed = (chatId, refusal) => {
@@ -246,22 +247,35 @@ export class ChatList {
     }
   }
 
-  async enter(id) {
-    await this.cluster.request("PUT", `/v1/chats/${id}/members/me`);
+  async enter(id, task) {
+    await this.cluster.request("PUT", `/v1/chats/${id}/members/me`, { task });
     if (currentRoute().name === id) markOpened(); // the page may be discarded before the list arrives
     await this.stream.refresh();
   }
 
   /** Become a member of a chat, and open it. */
-  async join(id) {
-    await this.enter(id);
-    if (currentRoute().name !== id) location.hash = id; // keeps a link to a message
+  join(id) {
+    function open({ signal }) {
+      if (!signal.aborted && currentRoute().name !== id) location.hash = id; // keeps a link to a message
+    }
+    return runTask("Join the chat", { submit: (task) => this.enter(id, task), isDone: () => this.find((chat) => chat.id === id), done: open });
   }
 
-  async openDirect(userId) {
-    const { chat_id: id } = await this.cluster.request("PUT", `/v1/users/${userId}/chat`);
+  openDirect(userId) {
+    const find = () => this.find((chat) => chat.other === userId);
+    let id;
+    const submit = async (task) => ({ chat_id: id } = await this.cluster.request("PUT", `/v1/users/${userId}/chat`, { task }));
+    async function open({ signal }) {
+      const chat = await find();
+      if (!signal.aborted) location.hash = id ?? chat.id;
+    }
+    return runTask(`Message ${this.nameOf(userId)}`, { submit, isDone: find, done: open });
+  }
+
+  /** Read the list of chats, and return one that ``matches``, if any. */
+  async find(matches) {
     await this.stream.refresh();
-    location.hash = id;
+    return [...this.chats.values()].find(matches);
   }
 
   create() {

@@ -4,6 +4,7 @@ import { RequestRejected, coalesced } from "../cluster/cluster.js";
 import { withdrawInvitationsExcept } from "../notifications/notification_display.js";
 import { h, isolate, reuseIfEqual, setChildren } from "../widgets/dom.js";
 import { actionButton, confirmAction } from "../widgets/forms.js";
+import { runTask } from "../widgets/tasks.js";
 import { privateMark } from "../widgets/icons.js";
 import { listRow } from "../widgets/paged_list.js";
 
@@ -61,9 +62,13 @@ export class Invitations {
   }
 
   async decline(item) {
-    const submit = () => this.chats.cluster.request("DELETE", `/v1/users/me/invitations/${item.chat_id}`).finally(this.refresh);
-    if (!item.private) return submit(); // the user can still join
+    const { cluster, stream } = this.chats;
+    const steps = {
+      submit: (task) => cluster.request("DELETE", `/v1/users/me/invitations/${item.chat_id}`, { task }).finally(this.refresh),
+      isDone: async () => (await stream.readAll("/v1/users/me/invitations")).every(({ chat_id }) => chat_id !== item.chat_id),
+    };
+    if (!item.private) return runTask(`Decline the invitation to ${isolate(item.name)}`, steps); // the user can still join
     const note = "The chat is private, so you will need a new invitation to join it.";
-    return confirmAction(`Decline the invitation to ${isolate(item.name)}?`, { note, action: "Decline", submit });
+    return confirmAction(`Decline the invitation to ${isolate(item.name)}?`, { note, action: "Decline", ...steps });
   }
 }

@@ -12,7 +12,7 @@ import { PAGES } from "./pages.js";
 const ALPHABET = new Intl.Collator(undefined, { numeric: true });
 
 export class Sidebar {
-  constructor(chats, logOut) {
+  constructor(chats, { logOut, accountClosed }) {
     this.chats = chats;
     this.lines = new WeakMap(); // list elements by chat or page
     this.listed = []; // the chats, from top to bottom
@@ -48,7 +48,7 @@ export class Sidebar {
       h(
         "footer",
         null,
-        h("button", { className: "plain me", title: "Settings", onclick: () => showAccount(chats, logOut) }, icon("settings", "Settings"), " ", chats.me.username),
+        h("button", { className: "plain me", title: "Settings", onclick: () => showAccount(chats, accountClosed) }, icon("settings", "Settings"), " ", chats.me.username),
         h("a", { href: "#nodes" }, "Nodes"),
         h("button", { className: "plain", onclick: () => logOut() }, "Log out"),
       ),

@@ -8,10 +8,10 @@ import { sessionsPage, tokensPage } from "./settings_sessions.js";
 
 const PAGES = { Profile: profilePage, Notifications: notificationsPage, Password: passwordPage, Sessions: sessionsPage, "API tokens": tokensPage, "Your data": dataPage };
 
-export async function showAccount(chats, logOut) {
+export async function showAccount(chats, accountClosed) {
   const { cluster, me } = chats;
   const tabs = h("div", { className: "tabs" }, Object.entries(PAGES).map(([title, page]) => tab(title, page)));
-  const panel = h("section", { className: "content", tabIndex: -1 });
+  const panel = h("section", { className: "content", tabIndex: -1, onclick: () => (status.textContent = "") }); // Enter in a form clicks too
   const status = h("p", { className: "outcome", role: "status" }); // a toast would be behind the dialog
   const close = h("button", { className: "plain", onclick: () => dialog.close() }, "Close");
   const dialog = showModal({ className: "settings", "aria-label": "Settings" }, h("header", null, h("h2", null, "Settings"), close), tabs, panel, status);
@@ -26,6 +26,7 @@ export async function showAccount(chats, logOut) {
     for (const other of tabs.children) other.setAttribute("aria-current", other === button);
     panel.setAttribute("aria-label", button.textContent);
     panel.replaceChildren(h("p", { className: "empty" }, "Loading …"));
+    status.textContent = "";
     return load(button, page, "");
   }
 
@@ -36,7 +37,7 @@ export async function showAccount(chats, logOut) {
     const reload = (text) => (isShown() ? load(button, page, text) : notify(text));
     let elements;
     try {
-      elements = await page({ chats, cluster, me, logOut, notify, reload });
+      elements = await page({ chats, cluster, me, accountClosed, notify, reload });
     } catch (error) {
       if (error.kind === "unauthenticated") throw error; // leads to the login form
       elements = [h("p", { className: "problem", role: "alert" }, error.message), h("button", { onclick: () => reload("") }, "Try again")];

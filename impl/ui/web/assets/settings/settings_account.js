@@ -4,8 +4,8 @@ import { actionForm, confirmAction, field } from "../widgets/forms.js";
 import { describeProblem } from "../cluster/problems.js";
 import { downloadExport } from "../files/download.js";
 import { h } from "../widgets/dom.js";
-import { ERASURE, listAdministrators } from "./settings_administration.js";
-import { newPasswordFields, passwordField } from "../accounts/credentials.js";
+import { ERASURE, eraseMessages, listAdministrators } from "./settings_administration.js";
+import { hasPassword, newPasswordFields, passwordField } from "../accounts/credentials.js";
 
 /** Replace control characters, such as pasted tabs. */
 export const oneLine = (text) => text.replace(/[\p{Cc}\u2028\u2029]+/gu, " ").trim();
@@ -14,39 +14,51 @@ export async function profilePage({ chats, cluster, me, reload }) {
   const profile = await cluster.request("GET", "/v1/users/me");
   const name = h("input", { value: profile.name, dir: "auto", autocomplete: "name" });
   const about = h("input", { value: profile.about, dir: "auto", autocomplete: "off" });
+  let body;
 
-  async function submit() {
-    await cluster.request("PUT", "/v1/users/me/profile", { body: { name: oneLine(name.value), about: oneLine(about.value) } });
+  function submit(task) {
+    body = { name: oneLine(name.value), about: oneLine(about.value) };
+    return cluster.request("PUT", "/v1/users/me/profile", { body, task });
+  }
+
+  async function isDone() {
+    const stored = await cluster.request("GET", "/v1/users/me");
+    return stored.name === body.name && stored.about === body.about;
+  }
+
+  async function done() {
     chats.names.delete(me.user_id);
     chats.nameOf(me.user_id);
     await reload("Your profile is saved.");
   }
 
   const note = h("p", { className: "note" }, `Others see your display name, and mention you as @${me.username}.`);
-  return [actionForm({ action: "Save", submit }, h("h3", null, "Profile"), note, field("Display name", name, 64), field("About you", about, 200))];
+  return [actionForm({ action: "Save", title: "Save your profile", submit, isDone, done }, h("h3", null, "Profile"), note, field("Display name", name, 64), field("About you", about, 200))];
 }
 
+const WRONG_PASSWORD = "Your current password is wrong.";
+
 function explainWrongPassword(error) {
-  throw error.kind === "wrong-credentials" ? new Error("Your current password is wrong.") : error;
+  throw error.kind === "wrong-credentials" ? new Error(WRONG_PASSWORD) : error;
 }
 
 export async function passwordPage({ cluster, me, reload }) {
   const [current, chosen] = [passwordField("Current password"), newPasswordFields()];
+  let body;
 
-  async function submit() {
-    const password = chosen.read();
-    const change = (old) => cluster.request("PUT", "/v1/users/me/password", { body: { old, new: password } });
-    const checkIfDone = (error) => (error.isAfterRetry && error.kind === "wrong-credentials" ? change(password) : Promise.reject(error));
-    await change(current.read()).catch(checkIfDone).catch(explainWrongPassword); // a lost attempt may have changed it
-    await reload("Your password is changed.");
+  function submit(task) {
+    body = { old: current.read(), new: chosen.read() };
+    return cluster.request("PUT", "/v1/users/me/password", { body, task }).catch(explainWrongPassword);
   }
 
+  const isDone = () => hasPassword(cluster, me.username, body.new);
+  const done = () => reload("Your password is changed.");
   const username = h("input", { autocomplete: "username", value: me.username, hidden: true }); // for password managers
   const note = h("p", { className: "note" }, "Changing it ends your other sessions and revokes your API tokens and webhooks.");
-  return [actionForm({ action: "Change password", submit }, h("h3", null, "Password"), note, username, current, ...chosen.elements)];
+  return [actionForm({ action: "Change password", doubt: "Your new password may be in force.", submit, isDone, done }, h("h3", null, "Password"), note, username, current, ...chosen.elements)];
 }
 
-export async function dataPage({ chats, cluster, me, logOut, notify }) {
+export async function dataPage({ chats, cluster, me, accountClosed, notify }) {
   async function submit() {
     await downloadExport(cluster, "/v1/users/me/export", `telegraft-${me.username}.jsonl`);
     notify("Your export is downloaded.");
@@ -54,7 +66,7 @@ export async function dataPage({ chats, cluster, me, logOut, notify }) {
 
   const contents = "Download your profile, sessions, invitations, list of chats and messages, as a file with one JSON object per line.";
   const consequence = "You leave all chats, and nobody can use your username again. Your messages stay unless you delete them.";
-  const close = () => closeAccount(chats, logOut, consequence);
+  const close = async () => (await closeAccount(chats, consequence)) && accountClosed();
   return [
     actionForm({ action: "Export my data", submit }, h("h3", null, "Export"), h("p", { className: "note" }, contents)),
     h("h3", null, "Close your account"),
@@ -63,29 +75,40 @@ export async function dataPage({ chats, cluster, me, logOut, notify }) {
   ];
 }
 
-function closeAccount(chats, logOut, consequence) {
-  const { cluster } = chats;
+function closeAccount(chats, consequence) {
+  const { cluster, me } = chats;
+  const { token } = cluster;
   const [password, deletesMessages] = [passwordField("Password"), h("input", { type: "checkbox" })];
+  let body;
 
-  async function submit() {
+  async function submit(task) {
+    body = { password: password.read() };
     if (deletesMessages.checked) {
-      await checkClosable(chats, password.read());
-      await cluster.request("DELETE", "/v1/users/me/messages", ERASURE);
+      await checkClosable(chats, body.password, task.signal);
+      await eraseMessages(cluster, "me", task);
     }
-    await cluster.request("PUT", "/v1/users/me/closed", { body: { password: password.read() }, ...ERASURE }).catch(explainWrongPassword);
-    logOut({ endedBecause: "Your account is closed.", keepsDrafts: false });
+    await cluster.request("PUT", "/v1/users/me/closed", { body, task, ...ERASURE }).catch(explainWrongPassword);
   }
 
-  const options = { note: `${consequence} This cannot be undone.`, action: "Close account", submit };
+  /** The account is closed if neither its session nor its password works. */
+  async function isDone() {
+    try {
+      await cluster.request("GET", "/v1/users/me", { token });
+      return false;
+    } catch (error) {
+      if (error.status !== 401) throw error;
+      return !(await hasPassword(cluster, me.username, body.password));
+    }
+  }
+
+  const options = { note: `${consequence} This cannot be undone.`, action: "Close account", submit, isDone };
   return confirmAction("Close your account?", options, password, field("Also delete all my messages", deletesMessages));
 }
 
 /** Throw if closing the account would be refused. By then, its messages would be gone. */
-async function checkClosable(chats, password) {
+async function checkClosable(chats, password, signal) {
   const { cluster, me } = chats;
-  const body = { username: me.username, password, label: "Closing the account" };
-  const { session_id } = await cluster.request("POST", "/v1/sessions", { body }).catch(explainWrongPassword);
-  await cluster.request("DELETE", `/v1/sessions/${session_id}`);
+  if (!(await hasPassword(cluster, me.username, password, signal))) throw new Error(WRONG_PASSWORD);
   const administrators = await listAdministrators(chats);
   if (administrators.length === 1 && administrators[0] === me.user_id) throw new Error(describeProblem({ type: "last-administrator" }));
 }

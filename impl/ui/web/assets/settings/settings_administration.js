@@ -1,6 +1,6 @@
 // The settings page for administrators: registration, join links, files and accounts. Until there is an administrator, it offers to become one.
 
-import { PASSWORD_ADVICE, USERNAME, createUser, passwordField, showSecret, usernameField, verbatimField } from "../accounts/credentials.js";
+import { PASSWORD_ADVICE, USERNAME, createUser, hasPassword, passwordField, showSecret, usernameField, verbatimField } from "../accounts/credentials.js";
 import { PagedList, filterField, listRow } from "../widgets/paged_list.js";
 import { actionButton, actionForm, confirmAction, field, formDialog } from "../widgets/forms.js";
 import { formatDay, formatTime, h, isolate } from "../widgets/dom.js";
@@ -16,6 +16,22 @@ export function listAdministrators(chats) {
 
 export async function isAdministrator(chats) {
   return (await listAdministrators(chats)).includes(chats.me.user_id);
+}
+
+/** Return the steps of a task that opens or closes registration. */
+export function registrationChange(cluster, opens) {
+  return {
+    submit: (task) => cluster.request(opens ? "DELETE" : "PUT", "/v1/registration/closed", { task }),
+    isDone: async () => (await cluster.request("GET", "/v1/registration")).open === opens,
+  };
+}
+
+/** Erase a user's messages, as a step of a task. No read tells whether an attempt without a response has erased any. */
+export async function eraseMessages(cluster, userId, task) {
+  const earlier = task.progress;
+  task.progress = `${earlier} The account's messages may have been deleted.`.trim();
+  await cluster.request("DELETE", `/v1/users/${userId}/messages`, { task, ...ERASURE });
+  task.progress = `${earlier} The account's messages are deleted.`.trim();
 }
 
 /** Return a button that creates a join link. It appears once the user is known to be an administrator. */
@@ -36,15 +52,11 @@ export async function administrationPage(context) {
   if (!administrators.size) return firstAdministrator(context);
   if (!administrators.has(me.user_id)) return [h("p", { className: "empty" }, "You are not an administrator.")];
   const { open } = await cluster.request("GET", "/v1/registration");
-
-  async function submit() {
-    await cluster.request(open ? "PUT" : "DELETE", "/v1/registration/closed");
-    await reload(open ? "Registration is closed." : "Registration is open.");
-  }
+  const done = () => reload(open ? "Registration is closed." : "Registration is open.");
 
   const state = open ? "Open: anyone who can reach this page can create an account." : "Closed: a new account needs a join link or an administrator.";
   return [
-    actionForm({ action: open ? "Close registration" : "Open registration", submit }, h("h3", null, "Registration"), h("p", { className: "note" }, state)),
+    actionForm({ action: open ? "Close registration" : "Open registration", ...registrationChange(cluster, !open), done }, h("h3", null, "Registration"), h("p", { className: "note" }, state)),
     await joinLinksSection(context),
     await filesSection(context),
     h("header", null, h("h3", null, "Accounts"), h("button", { onclick: () => createAccount(context) }, "New account")),
@@ -57,27 +69,31 @@ async function firstAdministrator({ chats, cluster, me, reload }) {
   const title = h("h3", null, "This cluster has no administrator");
   const action = "Become administrator";
   const done = () => reload("You are the first administrator.");
+  const isDone = () => isAdministrator(chats);
   if (needs_sessions) {
     const secret = verbatimField("Claim secret", { type: "password" }, 200);
     const note = "Paste the contents of the file first-administrator. It is in the data directory of each node, whose log names it.";
-    const submit = async () => {
-      const claim = cluster.request("POST", "/v1/administrators", { body: { claim: secret.read() } });
-      await claim.catch(async (error) => (await isAdministrator(chats)) || Promise.reject(error)); // a lost attempt may have used it
-      await done();
-    };
-    return [actionForm({ action, submit }, title, h("p", { className: "note" }, note), secret)];
+    const submit = (task) => cluster.request("POST", "/v1/administrators", { body: { claim: secret.read() }, task });
+    return [actionForm({ action, submit, isDone, done }, title, h("p", { className: "note" }, note), secret)];
   }
   const note = "Once there is one, every user and program must log in, accounts without a password are locked out, and newcomers need a join link. This cannot be undone.";
-  const submit = () => cluster.request("PUT", `/v1/administrators/${me.user_id}`);
-  const onclick = async () => (await confirmAction("Become the first administrator?", { note, action, submit })) && done();
+  const submit = (task) => cluster.request("PUT", `/v1/administrators/${me.user_id}`, { task });
+  const onclick = async () => (await confirmAction("Become the first administrator?", { note, action, submit, isDone })) && done();
   return [title, h("p", { className: "note" }, note), h("button", { onclick }, action)];
 }
 
 async function createAccount({ cluster, reload }) {
   const [username, password] = [usernameField(), passwordField("Initial password", { isNew: true })];
   const note = h("p", { className: "note" }, `Choose ${PASSWORD_ADVICE}, and pass it on privately. Its owner can change it.`);
-  const submit = () => createUser(cluster, username.read(), password.read());
-  if (await formDialog("New account", { action: "Create account", submit }, username, password, note)) await reload(`The account ${username.read()} is created.`);
+  let entered;
+
+  function submit(task) {
+    entered = { username: username.read(), password: password.read() };
+    return createUser(cluster, entered.username, entered.password, { task });
+  }
+
+  const isDone = () => hasPassword(cluster, entered.username, entered.password);
+  if (await formDialog("New account", { action: "Create account", submit, isDone }, username, password, note)) await reload(`The account ${entered.username} is created.`);
 }
 
 async function accountList(context, administrators) {
@@ -95,43 +111,51 @@ async function accountList(context, administrators) {
   return [filter, list.element];
 }
 
-function accountRow({ cluster, me, reload }, { user_id, username, name }, hasRole) {
+function accountRow({ chats, cluster, me, reload }, { user_id, username, name }, hasRole) {
   const isMe = user_id === me.user_id;
 
   async function changeRole() {
     const [question, note, action, method, notice] = hasRole
       ? [`Take the administrator role from ${username}?`, "Their join links, backup tokens and unused reset codes stop working. Only an administrator can give the role back.", "Remove role", "DELETE", "is no longer an administrator"]
       : [`Make ${username} an administrator?`, "Administrators can reset any password, close any account and delete any chat.", "Make administrator", "PUT", "is an administrator"];
-    const submit = () => cluster.request(method, `/v1/administrators/${user_id}`);
-    if (await confirmAction(question, { note, action, submit })) await reload(`${username} ${notice}.`);
+    const submit = (task) => cluster.request(method, `/v1/administrators/${user_id}`, { task });
+    const isDone = async () => (await listAdministrators(chats)).includes(user_id) !== hasRole;
+    if (await confirmAction(question, { note, action, submit, isDone })) await reload(`${username} ${notice}.`);
   }
 
   function resetPassword() {
-    const submit = async () => {
-      const { code, expires_at } = await cluster.request("POST", `/v1/users/${user_id}/password-reset`);
+    const submit = async (task) => {
+      const { code, expires_at } = await cluster.request("POST", `/v1/users/${user_id}/password-reset`, { task });
       const expiry = new Date(expires_at);
       const note = `Pass it to ${username} privately, to enter under “Forgot your password?” on the login page. It works once. Expires: ${formatDay(expiry)}, ${formatTime(expiry)}.`;
       showSecret(`Reset code for ${username}`, { name: "Reset code", secret: code, note });
     };
     const note = h("p", { className: "note" }, "You get a one-time code. Anyone with it can choose a new password, which ends the account's sessions and revokes its API tokens and webhooks.");
-    return formDialog(`Reset the password of ${username}?`, { action: "Create code", submit }, note);
+    const doubt = "A code may have been created, which nobody has seen. It would replace any earlier one, so create another if one is needed.";
+    return formDialog(`Reset the password of ${username}?`, { action: "Create code", doubt, submit }, note);
   }
 
   async function close() {
     const deletesMessages = h("input", { type: "checkbox" });
     const revocation = revocationOffer(cluster);
-    let isClosed = false; // also if deleting the messages then fails
-    const submit = async () => {
-      await revocation.apply(); // before the user is logged out, and tries a link
-      const erase = () => deletesMessages.checked && cluster.request("DELETE", `/v1/users/${user_id}/messages`, ERASURE);
-      await erase(); // first, because open pages look for erased messages when their author leaves
-      await cluster.request("PUT", `/v1/users/${user_id}/closed`, ERASURE);
-      isClosed = true;
-      await erase(); // those posted in between
-    };
+
+    async function submit(task) {
+      await revocation.apply(task); // before the user is logged out, and tries a link
+      if (deletesMessages.checked) await eraseMessages(cluster, user_id, task); // first, because open pages look for erased messages when their author leaves
+      await cluster.request("PUT", `/v1/users/${user_id}/closed`, { task, ...ERASURE });
+    }
+
+    async function done(task) {
+      if (!deletesMessages.checked) return;
+      task.progress = "The account is closed, but messages that it posted at the last moment may remain.";
+      await cluster.request("DELETE", `/v1/users/${user_id}/messages`, { signal: task.signal, ...ERASURE });
+    }
+
+    const isDone = async () => !(await cluster.request("GET", `/v1/users?username=${username}`)).items.length;
     const note = "The account is logged out and leaves all chats, and its username cannot be used again. This cannot be undone.";
-    await confirmAction(`Close the account ${username}?`, { note, action: "Close account", submit }, field("Also delete all its messages", deletesMessages), revocation.element);
-    if (isClosed) await reload(`The account ${username} is closed.`);
+    const options = { note, action: "Close account", submit, isDone, done };
+    const isClosed = await confirmAction(`Close the account ${username}?`, options, field("Also delete all its messages", deletesMessages), revocation.element);
+    await reload(isClosed ? `The account ${username} is closed.` : ""); // also after a failure, since some steps may be done
   }
 
   const details = [name && isolate(name), hasRole && "Administrator", isMe && "You"].filter(Boolean).join(" · ");

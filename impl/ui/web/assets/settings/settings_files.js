@@ -33,8 +33,8 @@ function readPage(cluster, after, signal) {
   return cluster.request("GET", `/v1/files?limit=${PAGE}${after ? `&after=${after}` : ""}`, { ...PATIENT, signal });
 }
 
-async function remove({ chats, cluster }, files) {
-  await cluster.request("DELETE", `/v1/files?ids=${files.map((file) => file.file_id).join(",")}`, PATIENT);
+async function remove({ chats, cluster }, files, task) {
+  await cluster.request("DELETE", `/v1/files?ids=${files.map((file) => file.file_id).join(",")}`, { ...PATIENT, task });
   for (const file of files) {
     chats.previews.dropFile(file.file_id);
     chats.chats.get(file.chat_id)?.list.files.cards.get(file.file_id)?.markRemoved();
@@ -42,22 +42,28 @@ async function remove({ chats, cluster }, files) {
 }
 
 /** Yield the files from before a time, in pages. */
-async function* filesBefore(cluster, time_ms) {
+async function* filesBefore(cluster, time_ms, signal) {
   let after = null;
   do {
-    const { items, next } = await readPage(cluster, after);
+    const { items, next } = await readPage(cluster, after, signal);
     yield items.filter((file) => Date.parse(file.created_at) < time_ms);
     after = next;
   } while (after);
+}
+
+/** Whether no file from before a time ``matches``. */
+async function isGone(cluster, time_ms, matches = () => true) {
+  for await (const files of filesBefore(cluster, time_ms)) if (files.some(matches)) return false;
+  return true;
 }
 
 /** Ask for an age, and return ``{before_ms, count, bytes}`` for the older files, or null if the user cancels. */
 async function chooseOld(cluster) {
   const days = h("input", { type: "number", min: 0, value: 90, required: true });
   let old;
-  const submit = async () => {
+  const submit = async ({ signal }) => {
     old = { before_ms: Date.now() - days.value * DAY_MS, count: 0, bytes: 0 };
-    for await (const files of filesBefore(cluster, old.before_ms)) {
+    for await (const files of filesBefore(cluster, old.before_ms, signal)) {
       old.count += files.length;
       old.bytes += files.reduce((sum, file) => sum + file.size, 0);
     }
@@ -70,17 +76,16 @@ async function removeOld(context) {
   const old = await chooseOld(context.cluster);
   if (!old) return;
 
-  let isOpen = true;
-  const submit = async () => {
-    for await (const files of filesBefore(context.cluster, old.before_ms)) {
-      if (!isOpen) return; // canceled
-      if (files.length) await remove(context, files);
+  const submit = async (task) => {
+    task.progress = "Some of the files may have been removed.";
+    for await (const files of filesBefore(context.cluster, old.before_ms, task.signal)) {
+      if (files.length) await remove(context, files, task);
     }
   };
+  const isDone = () => isGone(context.cluster, old.before_ms);
   const files = plural(old.count, "file");
-  const isDone = await confirmAction(`Remove ${files}?`, { note: `This frees ${formatSize(old.bytes)}. ${CONSEQUENCE}`, action: "Remove", submit });
-  isOpen = false;
-  await context.reload(isDone ? `Removed ${files}.` : "");
+  const areRemoved = await confirmAction(`Remove ${files}?`, { note: `This frees ${formatSize(old.bytes)}. ${CONSEQUENCE}`, action: "Remove", submit, isDone });
+  await context.reload(areRemoved ? `Removed ${files}.` : "");
 }
 
 function showFiles(context) {
@@ -98,7 +103,9 @@ function showFiles(context) {
     const title = `${formatSize(file.size)} from ${chats.nameOf(file.author)}`;
     const details = [`${formatDay(created)}, ${formatTime(created)}`, chat && isolate(chat.name), !file.seq && "unsent"];
     const onclick = async () => {
-      if (!(await confirmAction(`Remove ${title}?`, { note: CONSEQUENCE, action: "Remove", submit: () => remove(context, [file]) }))) return;
+      const submit = (task) => remove(context, [file], task);
+      const isDone = () => isGone(cluster, Infinity, ({ file_id }) => file_id === file.file_id);
+      if (!(await confirmAction(`Remove ${title}?`, { note: CONSEQUENCE, action: "Remove", submit, isDone }))) return;
       list.status.focus({ preventScroll: true }); // the button is about to disappear
       await list.refresh();
     };

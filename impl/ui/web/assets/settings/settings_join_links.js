@@ -11,6 +11,10 @@ const DAY_S = 86_400;
 const LIFETIMES_S = { "In an hour": 3600, "In a day": DAY_S, "In 7 days": 7 * DAY_S, "In 30 days": 30 * DAY_S };
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\])$/;
 
+async function listLinks(cluster, options) {
+  return (await cluster.request("GET", LINKS, options)).items;
+}
+
 function expiryOf({ expires_at }) {
   const date = new Date(expires_at);
   return `Expires: ${formatDay(date)}, ${formatTime(date)}`;
@@ -18,7 +22,7 @@ function expiryOf({ expires_at }) {
 
 export async function joinLinksSection(context) {
   const { chats, reload } = context;
-  const create = async () => (await createJoinLink(chats)) && reload("");
+  const create = () => createJoinLink(chats).then(() => reload(""));
   const header = h("header", null, h("h3", null, "Join links"), h("button", { onclick: create }, "New join link"));
   const note = h("p", { className: "note" }, "Anyone with a link can create an account and starts in its chats, also while registration is closed.");
   return h("section", { className: "join-links", "aria-label": "Join links" }, header, note, await linkList(context));
@@ -27,7 +31,7 @@ export async function joinLinksSection(context) {
 async function linkList(context) {
   let links;
   try {
-    links = (await context.cluster.request("GET", LINKS, { timeout_ms: 2000 })).items;
+    links = await listLinks(context.cluster, { timeout_ms: 2000 });
   } catch (error) {
     if (error.kind === "unauthenticated") throw error;
     return h("p", { className: "problem" }, error.message); // the rest of the page must work during an upgrade
@@ -44,9 +48,10 @@ function linkRow({ chats, cluster, reload }, link) {
   const details = [names.join(", ") || "No chats", `By ${chats.nameOf(link.issuer)}`, `Used ${plural(link.uses, "time")}`, expiryOf(link)];
 
   async function revoke() {
-    const submit = () => cluster.request("DELETE", `${LINKS}/${link.link_id}`);
+    const submit = (task) => cluster.request("DELETE", `${LINKS}/${link.link_id}`, { task });
+    const isDone = async () => (await listLinks(cluster)).every(({ link_id }) => link_id !== link.link_id);
     const note = "It stops working at once. People who have used it keep their accounts.";
-    if (await confirmAction(`Revoke ${label}?`, { note, action: "Revoke", submit })) await reload("The link is revoked.");
+    if (await confirmAction(`Revoke ${label}?`, { note, action: "Revoke", submit, isDone })) await reload("The link is revoked.");
   }
 
   return listRow(label, details.join(" · "), h("button", { className: "plain danger", onclick: revoke }, "Revoke"));
@@ -57,12 +62,12 @@ export function revocationOffer(cluster) {
   const revokes = h("input", { type: "checkbox" });
   const note = h("p", { className: "note" }, "Anyone who has kept a join link can create a new account, and return to the link's chats.");
   const element = h("div", { hidden: true }, field("Also revoke all join links", revokes), note);
-  const list = async () => (await cluster.request("GET", LINKS)).items;
-  list().then((links) => (element.hidden = !links.length), () => (element.hidden = false));
+  listLinks(cluster).then((links) => (element.hidden = !links.length), () => (element.hidden = false));
 
-  async function apply() {
+  async function apply(task) {
     if (!revokes.checked) return;
-    for (const { link_id } of await list()) await cluster.request("DELETE", `${LINKS}/${link_id}`);
+    task.progress = "Join links may have been revoked.";
+    for (const { link_id } of await listLinks(cluster, { signal: task.signal })) await cluster.request("DELETE", `${LINKS}/${link_id}`, { task });
   }
 
   return { element, apply };
@@ -77,16 +82,22 @@ export function createJoinLink(chats) {
   const choices = chatChoices(chats);
   let earlier = null; // the links before the first attempt
   let hasFailed = false;
+  let body;
 
-  async function submit() {
-    const body = { chat_ids: choices.read(), label: label.value.trim(), lasts_s: Number(lifetime.value) };
-    earlier ??= (await cluster.request("GET", LINKS)).items;
-    const created = await cluster.request("POST", LINKS, { body, onFailure: () => (hasFailed = true) });
-    if (hasFailed) await revokeTwins(chats, [...earlier, created], body).catch(() => {}); // the list shows any that remain
+  async function submit(task) {
+    body = { chat_ids: choices.read(), label: label.value.trim(), lasts_s: Number(lifetime.value) };
+    earlier ??= await listLinks(cluster, { signal: task.signal });
+    const created = await cluster.request("POST", LINKS, { body, task, onFailure: () => (hasFailed = true) });
+    if (hasFailed) await revokeTwins(chats, [...earlier, created], body, task.signal).catch(() => {}); // the list shows any that remain
     showLink(created);
   }
 
-  return formDialog("New join link", { action: "Create link", submit }, choices, field("Expires", lifetime), field("Label (optional)", label, 100));
+  async function isDone(task) {
+    if ((await findTwins(chats, earlier, body)).length) task.progress = "A link was created, but it was lost on the way, so nobody can use it. You can revoke it.";
+    return false;
+  }
+
+  return formDialog("New join link", { action: "Create link", submit, isDone }, choices, field("Expires", lifetime), field("Label (optional)", label, 100));
 }
 
 /** Return a checkbox for each of the user's group chats. The open one is first and checked. */
@@ -107,12 +118,14 @@ function chatChoices(chats) {
   return Object.assign(h("fieldset", { className: "choices" }, h("legend", null, "Chats that newcomers join"), groups.length ? fields : none), { read });
 }
 
-/** Revoke the links of attempts whose response was lost. Nobody has their secrets. */
-async function revokeTwins({ cluster, me }, kept, { label, chat_ids }) {
-  const { items } = await cluster.request("GET", LINKS);
-  const added = items.filter((link) => link.issuer === me.user_id && !kept.some(({ link_id }) => link_id === link.link_id));
-  const twins = added.filter((link) => !link.uses && link.label === label && link.chat_ids.join() === chat_ids.join());
-  for (const { link_id } of twins) await cluster.request("DELETE", `${LINKS}/${link_id}`);
+/** Return the links of attempts whose response was lost. Nobody has their secrets. */
+async function findTwins({ cluster, me }, kept, { label, chat_ids }) {
+  const added = (await listLinks(cluster)).filter((link) => link.issuer === me.user_id && !kept.some(({ link_id }) => link_id === link.link_id));
+  return added.filter((link) => !link.uses && link.label === label && link.chat_ids.join() === chat_ids.join());
+}
+
+async function revokeTwins(chats, kept, body, signal) {
+  for (const { link_id } of await findTwins(chats, kept, body)) await chats.cluster.request("DELETE", `${LINKS}/${link_id}`, { signal });
 }
 
 function showLink(created) {

@@ -4,6 +4,8 @@ import { confirmAction, field, formDialog } from "../widgets/forms.js";
 import { copyable, showSecret } from "../accounts/credentials.js";
 import { h, isolate } from "../widgets/dom.js";
 import { isAdministrator } from "./settings_administration.js";
+import { newTransactionId } from "../cluster/cluster.js";
+import { oneLine } from "./settings_account.js";
 import { listRow } from "../widgets/paged_list.js";
 import { currentRoute } from "../navigation/routes.js";
 
@@ -33,22 +35,35 @@ function row(label, details, ...buttons) {
   return listRow(isolate(label), details.join(" · "), ...buttons);
 }
 
+async function listSessions(cluster, signal) {
+  return (await cluster.request("GET", "/v1/sessions", { signal })).items;
+}
+
+/** Return the steps of a task that ends the session or token with this id. Without one, it ends all but this session. */
+function ending(cluster, id) {
+  const isMeant = ({ session_id, is_this }) => (id ? session_id === id : !is_this);
+  return {
+    submit: (task) => cluster.request("DELETE", id ? `/v1/sessions/${id}` : "/v1/sessions", { task }),
+    isDone: async () => !(await listSessions(cluster)).some(isMeant),
+  };
+}
+
 export async function sessionsPage({ cluster, reload }) {
-  const { items } = await cluster.request("GET", "/v1/sessions");
+  const items = await listSessions(cluster);
   const sessions = items.filter(({ scope }) => scope === "all").sort((a, b) => b.is_this - a.is_this || a.idle_s - b.idle_s);
 
-  async function end(question, note, action, path, notice) {
-    if (await confirmAction(question, { note, action, submit: () => cluster.request("DELETE", path) })) await reload(notice);
+  async function end(question, note, action, id, notice) {
+    if (await confirmAction(question, { note, action, ...ending(cluster, id) })) await reload(notice);
   }
 
   const rows = sessions.map((session) => {
     const label = session.label || "Unnamed session";
     if (session.is_this) return row(label, ["This session"]);
-    const onclick = () => end("End this session?", `${isolate(label)} is logged out at once.`, "End session", `/v1/sessions/${session.session_id}`, "The session has ended.");
+    const onclick = () => end("End this session?", `${isolate(label)} is logged out at once.`, "End session", session.session_id, "The session has ended.");
     return row(label, [lastUse(session)], h("button", { className: "plain danger", onclick }, "End"));
   });
   const consequence = "You are logged out everywhere else, and all your API tokens and webhooks are revoked.";
-  const endOthers = () => end("End all other sessions?", consequence, "End sessions", "/v1/sessions", "Your other sessions have ended.");
+  const endOthers = () => end("End all other sessions?", consequence, "End sessions", null, "Your other sessions have ended.");
   return [
     h("h3", null, "Sessions"),
     h("p", { className: "note" }, "You are logged in here. If you do not recognize a session, end it and change your password."),
@@ -58,12 +73,12 @@ export async function sessionsPage({ cluster, reload }) {
 }
 
 export async function tokensPage({ chats, cluster, reload }) {
-  const [{ items }, mayBackUp] = await Promise.all([cluster.request("GET", "/v1/sessions"), isAdministrator(chats)]);
+  const [items, mayBackUp] = await Promise.all([listSessions(cluster), isAdministrator(chats)]);
   const scopes = Object.keys(SCOPES).filter((scope) => scope !== "backup" || mayBackUp);
   const chatName = (id) => isolate(chats.chats.get(id)?.name ?? "A chat that you are not in");
 
   async function revoke({ label, session_id, scope }) {
-    const options = { note: "Programs that use it stop working at once.", action: "Revoke", submit: () => cluster.request("DELETE", `/v1/sessions/${session_id}`) };
+    const options = { note: "Programs that use it stop working at once.", action: "Revoke", ...ending(cluster, session_id) };
     if (await confirmAction(`Revoke ${isolate(label)}?`, options)) await reload(`The ${scope === "webhook" ? "webhook" : "token"} is revoked.`);
   }
 
@@ -100,7 +115,7 @@ function chatOptions(chats) {
 }
 
 function labelInput(placeholder) {
-  return h("input", { required: true, dir: "auto", autocomplete: "off", placeholder });
+  return h("input", { required: true, pattern: ".*\\S.*", title: "A label needs more than spaces.", dir: "auto", autocomplete: "off", placeholder });
 }
 
 function lifetimeChoice(chosen) {
@@ -120,9 +135,10 @@ async function createToken(cluster, scopes, chats, reload) {
   };
 
   const chatId = () => (chatField.hidden ? null : chat.value || null);
-  const submit = () => requestToken(cluster, { label: label.value, scope: scope.value, chat_id: chatId(), lasts_s: Number(lifetime.value) || null }, showToken);
+  const read = () => ({ label: oneLine(label.value), scope: scope.value, chat_id: chatId(), lasts_s: Number(lifetime.value) || null });
   const fields = [field("Label", label, 100), field("Access", scope), rights, chatField, field("Expires", lifetime)];
-  if (await formDialog("New API token", { action: "Create token", submit }, ...fields)) await reload("");
+  await formDialog("New API token", { action: "Create token", ...tokenCreation(cluster, read, showToken) }, ...fields);
+  await reload("");
 }
 
 async function createWebhook(cluster, chats, reload) {
@@ -131,23 +147,41 @@ async function createWebhook(cluster, chats, reload) {
   chat.required = true;
   const lifetime = lifetimeChoice(LIFETIMES_S.Never); // nobody would notice that alerts have stopped
 
-  const submit = () => requestToken(cluster, { label: label.value, scope: "webhook", chat_id: chat.value, lasts_s: Number(lifetime.value) || null }, showWebhook);
+  const read = () => ({ label: oneLine(label.value), scope: "webhook", chat_id: chat.value, lasts_s: Number(lifetime.value) || null });
   const fields = [field("Label, shown as the author", label, 100), field("Chat", chat), field("Expires", lifetime)];
-  if (await formDialog("New webhook", { action: "Create webhook", submit }, ...fields)) await reload("");
+  await formDialog("New webhook", { action: "Create webhook", ...tokenCreation(cluster, read, showWebhook) }, ...fields);
+  await reload("");
 }
 
-async function requestToken(cluster, body, show) {
-  const known = (await cluster.request("GET", "/v1/sessions")).items.map((item) => item.session_id);
-  const { token, session_id } = await cluster.request("POST", "/v1/tokens", { body });
-  show(token, body);
-  await revokeTwins(cluster, [...known, session_id], body.label).catch(() => {}); // the list shows any that remain
-}
+/** Return the steps of a task that creates the token that ``read`` describes, and shows it. */
+function tokenCreation(cluster, read, show) {
+  let body;
+  let knownIds; // from before the first attempt
 
-/** Revoke the tokens of attempts whose response was lost. Nobody has their secrets. */
-async function revokeTwins(cluster, keptIds, label) {
-  const { items } = await cluster.request("GET", "/v1/sessions");
-  const twins = items.filter((item) => item.scope !== "all" && item.label === label && !keptIds.includes(item.session_id));
-  for (const { session_id } of twins) await cluster.request("DELETE", `/v1/sessions/${session_id}`);
+  /** Return the tokens of attempts whose response was lost. Nobody has their secrets. */
+  async function twins() {
+    return (await listSessions(cluster)).filter((item) => item.scope !== "all" && item.label === body.label && !knownIds.includes(item.session_id));
+  }
+
+  async function revokeTwins(signal) {
+    for (const { session_id } of await twins()) await cluster.request("DELETE", `/v1/sessions/${session_id}`, { signal });
+  }
+
+  async function submit(task) {
+    body = read();
+    knownIds ??= (await listSessions(cluster, task.signal)).map((item) => item.session_id);
+    const { token, session_id } = await cluster.request("POST", "/v1/tokens", { body, task });
+    knownIds.push(session_id);
+    show(token, body);
+    await revokeTwins(task.signal).catch(() => {}); // the list shows any that remain
+  }
+
+  async function isDone(task) {
+    if ((await twins()).length) task.progress = `${isolate(body.label)} was created, but its secret was lost on the way, so nobody can use it. You can revoke it.`;
+    return false;
+  }
+
+  return { submit, isDone };
 }
 
 function showToken(token, { scope, chat_id }) {
@@ -157,7 +191,7 @@ function showToken(token, { scope, chat_id }) {
   const authorization = `-H 'Authorization: Bearer ${token}'`;
   const [purpose, lines] =
     scope !== "read"
-      ? ["To post, give each message its own id, so that a retry posts nothing twice.", [`curl -X PUT '${url}/event-1'`, authorization, `-H 'Content-Type: application/json'`, `-d '{"text": "The build passed"}'`]]
+      ? ["To post, give each message its own id, so that a retry posts nothing twice.", [`curl -X PUT '${url}/event-${newTransactionId()}'`, authorization, `-H 'Content-Type: application/json'`, `-d '{"text": "The build passed"}'`]]
       : ["A program can read the messages like this.", [`curl '${url}?after=0'`, authorization]];
   const hint = chat_id ? "" : " CHAT_ID is the number at the end of a chat's link.";
   showSecret("Your new token", { name: "Token", secret: token, note: "Anyone who has it can act in your name." }, example(purpose + hint, lines));

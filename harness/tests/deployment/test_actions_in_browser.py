@@ -1,0 +1,254 @@
+"""Actions in Chromium whose outcome is uncertain: with lost replies, without a majority, and in two tabs."""
+
+import copy
+import os
+import secrets
+from contextlib import contextmanager
+from pathlib import Path
+
+import httpx2
+import pytest
+
+from telegraft.dev.browser.user import User, inspect_layout
+from telegraft.harness.tests.deployment.accessibility import axe_violations
+from telegraft.harness.tests.deployment.chromium import chromium
+from telegraft.harness.tests.deployment.nginx import Nodes, wait_until
+
+pytestmark = pytest.mark.deploy
+
+NOTICES = ".task-notices"
+MAY_HAVE = "This may have taken effect."
+HAS = "This has taken effect."
+HAS_NOT = "This has not taken effect."
+SKIP_RETRIES = "() => { const { now } = Date; Date.now = () => now() + 61_000; }"
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory):
+    with Nodes(tmp_path_factory.mktemp("nodes")).run() as nodes:
+        nodes.open_registration()
+        yield nodes
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium() as browser:
+        yield browser
+
+
+@pytest.fixture
+def ann(nodes, browser):
+    """A user who has posted in her own chat."""
+    user = User(browser, nodes.urls[0], f"ann-{secrets.token_hex(2)}", "desk")
+    user.password = secrets.token_urlsafe()
+    user.register()
+    user.chat = user.create_chat("tea")
+    user.send("still here")
+    user.wait_for_message("still here")
+    yield user
+    user.page.context.close()
+    assert user.errors == []
+
+
+def get(nodes, token, path):
+    return httpx2.get(f"{nodes.urls[0]}/v1{path}", headers={"Authorization": f"Bearer {token}"}, trust_env=False)
+
+
+def second_tab(user):
+    other = copy.copy(user)
+    other.page = user.page.context.new_page()
+    other.page.on("pageerror", lambda error: user.errors.append(str(error)))
+    other.page.goto(user.page.url)
+    other.wait_for_message("still here")
+    return other
+
+
+def look(user, name):
+    folder = os.environ.get("SCREENSHOTS")
+    inspect_layout(user.page, name, Path(folder) if folder else None)
+    user.errors += axe_violations(user.page, name, [user.page.viewport_size], ["light"])
+
+
+@contextmanager
+def no_majority(nodes):
+    for index in (1, 2):
+        nodes.kill(index)
+    try:
+        yield
+    finally:
+        for index in (1, 2):
+            nodes.restart(index)
+        wait_until(lambda: httpx2.get(f"{nodes.urls[0]}/v1/registration", trust_env=False, timeout=30).is_success)
+
+
+class Outage:
+    """Cuts off a window's requests, from its first write to ``path`` on. If that ``lands``, only its reply is lost."""
+
+    def __init__(self, user, path, *, lands):
+        self.writes = []  # those after the outage
+        self._page, self._path, self._lands, self._phase = user.page, path, lands, "before"
+        user.page.route("**/v1/**", self._handle)
+
+    def _handle(self, route):
+        is_write = route.request.method != "GET" and route.request.url.endswith(self._path)
+        if self._phase == "before" and is_write:
+            if self._lands:
+                assert route.fetch().ok
+            self._phase = "during"
+        if self._phase == "during":
+            return route.abort()
+        if is_write:
+            self.writes.append(route.request.url)
+        return route.continue_()
+
+    def wait_for_start(self):
+        wait_until(lambda: self._page.evaluate("true") and self._phase == "during")
+
+    def end(self):
+        self._phase = "after"
+
+
+def confirm_closing(user, *, erases):
+    user.open_settings("Your data")
+    user.press("Close account")
+    user.fill("Password", user.password)
+    user.page.set_checked("dialog [type=checkbox]", erases)
+
+
+def is_untouched(nodes, user):
+    return "still here" in get(nodes, user.token(), f"/chats/{user.chat}/timeline").text
+
+
+def test_cancel_and_escape_stop_the_closing_of_an_account(nodes, ann):
+    confirm_closing(ann, erases=True)
+    writes = []
+    ann.page.on("request", lambda request: "/users/me/" in request.url and writes.append(request.method))
+    with no_majority(nodes):
+        ann.press("Close account")
+        ann.sees("Waiting for the server")
+        look(ann, "pending")
+        ann.press("Cancel")
+
+    confirm_closing(ann, erases=True)
+    outage = Outage(ann, "/messages", lands=False)
+    assert set(writes) <= {"GET"}
+    ann.press("Close account")
+    outage.wait_for_start()
+    ann.page.keyboard.press("Escape")
+    ann.sees(MAY_HAVE, NOTICES)
+    look(ann, "unknown")
+    outage.end()
+    ann.sees("This was not completed.", NOTICES)
+    ann.press("Dismiss")
+    assert "PUT" not in writes
+    assert outage.writes == []
+    assert is_untouched(nodes, ann)
+
+
+@pytest.mark.parametrize("lands", [False, True])
+def test_a_canceled_deletion_of_a_chat_reports_its_outcome(nodes, ann, lands):
+    outage = Outage(ann, ann.chat, lands=lands)
+    for button in ("More", "Delete chat", "Delete"):
+        ann.press(button)
+    outage.wait_for_start()
+    ann.page.keyboard.press("Escape")
+    ann.sees(MAY_HAVE, NOTICES)
+    outage.end()
+    ann.sees(HAS if lands else HAS_NOT, NOTICES)
+    look(ann, "outcome")
+    assert outage.writes == []
+    assert is_untouched(nodes, ann) is not lands
+
+
+def test_an_action_without_a_dialog_can_be_canceled(ann):
+    outage = Outage(ann, "/notifications", lands=True)
+    ann.page.click("button[title^='Notifications: ']")
+    ann.press("Nothing")
+    ann.sees("Waiting for the server", NOTICES)
+    ann.press("Cancel")
+    ann.sees(MAY_HAVE, NOTICES)
+    outage.end()
+    ann.sees(HAS, NOTICES)
+    ann.page.wait_for_selector("button[title='Notifications: Nothing']")
+
+
+def test_a_webhook_whose_reply_was_lost_is_reported_and_listed(ann):
+    ann.open_settings("API tokens")
+    ann.press("New webhook")
+    ann.fill("Label", "   ")
+    assert ann.page.locator("dialog input:invalid").count() == 1
+    ann.fill("Label", "alerts")
+    ann.page.get_by_label("Chat").last.select_option(label="tea")
+    outage = Outage(ann, "/tokens", lands=True)
+    ann.press("Create webhook")
+    outage.wait_for_start()
+    ann.press("Cancel")
+    outage.end()
+    ann.sees("alerts was created, but its secret was lost", NOTICES)
+    ann.sees("alerts", ".settings .rows")
+    assert outage.writes == []
+
+
+def test_the_examples_of_two_tokens_have_different_ids(ann):
+    ann.open_settings("API tokens")
+    urls = set()
+    for label in ("one", "two"):
+        ann.press("New token")
+        ann.fill("Label", label)
+        ann.press("Create token")
+        urls.add(ann.page.inner_text("[aria-label=Example]").splitlines()[0])
+        ann.page.wait_for_selector("[aria-label='New API token']", state="detached")
+        ann.press("Done")
+    assert len(urls) == 2
+
+
+def test_a_new_password_whose_reply_was_lost_is_found_to_be_in_force(ann):
+    def change(old, new):
+        for label, text in (("Current password", old), ("New password", new), ("Repeat the password", new)):
+            ann.fill(label, text)
+        ann.press("Change password")
+
+    ann.open_settings("Password")
+    outage = Outage(ann, "/password", lands=True)
+    change(ann.password, "violet ladder 93 moss")
+    outage.wait_for_start()
+    ann.page.evaluate(SKIP_RETRIES)
+    ann.sees("Your new password may be in force.")
+    look(ann, "password")
+    outage.end()
+    ann.sees("Your password is changed.")
+
+    change(ann.password, "copper heron 58 dune")
+    ann.sees("Your current password is wrong.")
+    assert ann.page.get_by_text("Your password is changed.").count() == 0
+
+
+def test_an_account_whose_reply_was_lost_is_found_to_be_closed(ann):
+    other = second_tab(ann)
+    confirm_closing(ann, erases=False)
+    outage = Outage(ann, "/closed", lands=True)
+    ann.press("Close account")
+    outage.wait_for_start()
+    other.page.wait_for_selector(".log-in")
+    outage.end()
+    ann.sees("Your account is closed.", ".log-in")
+
+
+def test_a_logout_without_a_majority_ends_all_tabs_at_once_and_the_session_at_the_next_visit(nodes, ann):
+    other, token = second_tab(ann), ann.token()
+    with no_majority(nodes):
+        ann.press("Log out")
+        for tab in (ann, other):
+            tab.sees("Your session ends as soon as the server responds", ".log-in")
+        look(other, "logout")
+        assert "#" not in other.page.url.rstrip("#")
+        other.page.close()
+        ann.page.goto("about:blank")
+    assert get(nodes, token, "/users/me").status_code == 200
+
+    with ann.page.expect_response(lambda response: response.request.method == "DELETE" and response.ok):
+        ann.page.goto(nodes.urls[0])
+    assert get(nodes, token, "/users/me").status_code == 401
+    ann.page.wait_for_function("() => !Object.keys(localStorage).some((key) => key.startsWith('telegraft.logout'))")
+    ann.press("Forgot your password?")
+    ann.sees("revokes your API tokens and webhooks")

@@ -1,0 +1,134 @@
+// A task is one run of something that the user has asked for. It is pending, done, failed or unknown, and says which.
+//
+// Its steps are up to three functions, each of which receives the task:
+//   submit   makes the requests. It passes the task to each write, one at a time, and ``task.signal`` to other requests.
+//   isDone   finds out whether the writes have taken effect although no node has said so. It never repeats them.
+//   done     follows once they have, even if the user canceled too late.
+// Beside them, ``doubt`` can replace the sentence for an unknown outcome.
+
+import { NoResponse } from "../cluster/cluster.js";
+import { setText } from "./dom.js";
+import { TaskNotice, clearFinishedNotices, frontDialog } from "./task_notices.js";
+
+const PENDING_AFTER_MS = 1000; // a prompt response needs no words
+const PLACE_CHECK_MS = 1000; // how soon a task notices that its form has left the page
+const DOUBT = "This may have taken effect.";
+
+export class Task {
+  /** The task shows its state in the element ``place`` while that is on the page, and otherwise in a notice under ``title``. */
+  constructor(title, place = null) {
+    this.place = place;
+    this.notice = new TaskNotice(title);
+    this.canceled = new AbortController();
+    this.signal = this.canceled.signal;
+    this.state = "pending";
+    this.hasWritten = false;
+    this.doubts = 0; // attempts of the current write that may have taken effect
+    this.wasInDoubt = false; // whether ``isDone`` had to be asked
+    this.progress = ""; // the steps set this to a sentence about what remains if the task ends early
+  }
+
+  /** ``Cluster.request`` calls this and the next. */
+  noteAttempt() {
+    this.doubts += 1;
+  }
+
+  noteResponse(status) {
+    if (status < 300) {
+      this.hasWritten = true;
+      this.doubts = 0;
+    } else if (status < 500 || status === 503) this.doubts -= 1; // this attempt had no effect
+  }
+
+  /** Stop the retries and all later steps. */
+  cancel() {
+    this.canceled.abort();
+    if (this.state === "pending") this.showPending();
+    if (this.state === "unknown") this.showUnknown();
+  }
+
+  /** Return whether the task is done, once that is known. Closing ``dialog`` cancels it. */
+  async run({ submit, isDone, done, doubt = DOUBT }, dialog) {
+    const finished = new AbortController();
+    dialog?.addEventListener("close", () => this.cancel(), { signal: finished.signal });
+    this.doubt = doubt;
+    clearFinishedNotices();
+    this.showPending();
+    try {
+      try {
+        await submit(this);
+      } catch (error) {
+        if (!(await this.findOut(isDone))) throw error;
+      }
+      this.showPending();
+      await done?.(this);
+      this.show("done", this.signal.aborted && this.hasWritten && "This has taken effect."); // otherwise the page shows the result
+      return true;
+    } catch (error) {
+      this.show("failed", ...this.explain(error));
+      if (error.kind === "unauthenticated") throw error; // leads to the login form
+      return false;
+    } finally {
+      finished.abort();
+    }
+  }
+
+  /** Return whether a task whose ``submit`` has failed is done all the same. The doubts remain if nothing can tell. */
+  async findOut(isDone) {
+    if (!this.doubts || !isDone) return false;
+    this.wasInDoubt = true;
+    this.showUnknown();
+    for (;;) {
+      try {
+        const hasTakenEffect = await isDone(this);
+        this.doubts = 0;
+        this.hasWritten ||= hasTakenEffect;
+        return hasTakenEffect;
+      } catch (error) {
+        if (!(error instanceof NoResponse)) return false; // so the loop lasts as long as the outage or the session
+      }
+    }
+  }
+
+  /** Return the sentences for a task that has ended with an error. */
+  explain(error) {
+    const isStopped = this.signal.aborted || error.name === "AbortError";
+    const isOutageOver = this.wasInDoubt && error instanceof NoResponse;
+    const cause = !isStopped && !isOutageOver && error.message;
+    if (this.doubts) return [this.doubt, this.progress];
+    if (!this.hasWritten && !this.wasInDoubt) return [cause];
+    if (this.progress) return [cause, "This was not completed.", this.progress];
+    if (this.hasWritten) return ["This has taken effect.", cause]; // only what follows the write has failed
+    return [cause || "This has not taken effect."];
+  }
+
+  showPending() {
+    this.show("pending");
+    if (this.signal.aborted && !this.hasWritten) return;
+    const text = this.signal.aborted ? "It is too late to stop all of this. Waiting for the server …" : "Waiting for the server …";
+    this.timer = setTimeout(() => this.show("pending", text), PENDING_AFTER_MS);
+  }
+
+  showUnknown() {
+    this.show("unknown", this.doubt, this.progress, "Finding out as soon as the server responds …");
+  }
+
+  show(state, ...sentences) {
+    clearTimeout(this.timer);
+    this.state = state;
+    const text = sentences.filter(Boolean).join(" ");
+    const isFinished = state === "done" || state === "failed";
+    if (this.place?.isConnected && !this.signal.aborted) {
+      this.place.setAttribute("data-state", state);
+      setText(this.place, text);
+      if (text && !isFinished) this.timer = setTimeout(() => this.show(state, text), PLACE_CHECK_MS);
+    } else if (!text) this.notice.remove();
+    else if (isFinished) this.notice.showFinished(text);
+    else this.notice.showPending(text, state === "pending" && !this.signal.aborted ? () => this.cancel() : null);
+  }
+}
+
+/** Run a task that has no form, and return whether it is done. Closing the dialog in front cancels it. */
+export function runTask(title, steps) {
+  return new Task(title).run(steps, frontDialog());
+}
