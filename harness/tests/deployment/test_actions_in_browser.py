@@ -13,6 +13,7 @@ from telegraft.dev.browser.user import User, inspect_layout
 from telegraft.harness.tests.deployment.accessibility import axe_violations
 from telegraft.harness.tests.deployment.chromium import chromium
 from telegraft.harness.tests.deployment.nginx import Nodes, wait_until
+from telegraft.harness.tests.deployment.single_node import single_node
 
 pytestmark = pytest.mark.deploy
 
@@ -107,6 +108,9 @@ class Outage:
     def end(self):
         self._phase = "after"
 
+    def remove(self):
+        self._page.unroute("**/v1/**", self._handle)
+
 
 def confirm_closing(user, *, erases):
     user.open_settings("Your data")
@@ -158,6 +162,59 @@ def test_a_canceled_deletion_of_a_chat_reports_its_outcome(nodes, ann, lands):
     look(ann, "outcome")
     assert outage.writes == []
     assert is_untouched(nodes, ann) is not lands
+
+
+def cancel_too_late(user, path, *buttons):
+    """Press buttons that lead to a write, lose its reply, close the dialog, and expect the page to find out."""
+    outage = Outage(user, path, lands=True)
+    for button in buttons:
+        user.press(button)
+    outage.wait_for_start()
+    user.page.keyboard.press("Escape")
+    user.sees(MAY_HAVE, NOTICES)
+    outage.end()
+    user.sees(HAS, NOTICES)
+    user.press("Dismiss")
+    outage.remove()
+    assert outage.writes == []
+
+
+def test_other_dialogs_find_out_that_they_were_closed_too_late(browser, tmp_path):
+    with single_node(tmp_path) as node:
+        ann = User(browser, node.url, "ann", "desk")
+        ann.password = secrets.token_urlsafe()
+        ann.register()
+        bob = node.new_account()
+        name = node.call(bob["token"], "GET", "/users/me")["username"]
+        node.call(ann.token(), "POST", "/administrators", claim=node.claim_secret())
+
+        ann.press("New chat")
+        ann.fill("Name", "tea")
+        cancel_too_late(ann, "/chats", "Create")
+        ann.open_chat("tea")
+        ann.press("More")
+        ann.press("Set topic")
+        ann.fill("Topic", "green")
+        cancel_too_late(ann, "/topic", "Save")
+        cancel_too_late(ann, "/private", "More", "Make private", "Make private")
+        cancel_too_late(ann, bob["user_id"], "Members", "Invite", f"Invite {name}")
+        cancel_too_late(ann, bob["user_id"], "Ban someone", f"Ban {name}", "Ban")
+        ann.open_chat("tea")
+        cancel_too_late(ann, "/members/me", "More", "Leave", "Leave")
+
+        ann.open_settings("Profile")
+        ann.fill("Display name", "Ann")
+        cancel_too_late(ann, "/profile", "Save")
+        ann.open_settings("Administration")
+        cancel_too_late(ann, "/registration/closed", "Open registration")
+        ann.open_settings("Administration")
+        cancel_too_late(ann, bob["user_id"], "Make administrator", "Make administrator")
+        ann.sees(f"{name} is an administrator.")
+        cancel_too_late(ann, "/closed", "Close account", "Close account")
+        ann.sees(f"The account {name} is closed.")
+        assert ann.page.get_by_role("group", name=name).count() == 0
+        ann.page.context.close()
+    assert ann.errors == []
 
 
 def test_an_action_without_a_dialog_can_be_canceled(ann):

@@ -20,7 +20,6 @@ import { markFollowed, markIfRestored } from "./navigation/visits.js";
 import { startWorker } from "./notifications/worker_registration.js";
 
 const SESSION = "telegraft.session";
-const SESSION_ENDED = "Your session has ended. Log in again.";
 const DISCOVERY_TIMEOUT_MS = 3000; // timeout for discovering the other nodes
 const PROBE_TIMEOUT_MS = 6000; // timeout for checking whether a reload would succeed
 const DRAFT_FILE_LIFETIME_MS = 7 * 86_400_000; // of files that no stored draft lists; an open tab may still need them
@@ -69,7 +68,7 @@ function followOtherTabs() {
   if (stored?.token === session?.token) return;
   if (session) {
     forgetOpenChat();
-    leaveSession(SESSION_ENDED);
+    leaveSession("You were logged out in another tab.");
   }
   if (stored) setSession(stored);
 }
@@ -198,7 +197,7 @@ addEventListener("unhandledrejection", (event) => {
   const { reason } = event;
   if (reason instanceof RequestRejected || reason instanceof NoResponse || reason?.name === "AbortError") event.preventDefault(); // no bug
   if (reason instanceof RequestRejected && reason.status === 401) {
-    if (session) leaveSession(SESSION_ENDED);
+    if (session) leaveSession("Your session has ended. Log in again.");
   } else if (isChatLost(reason) || reason?.name === "AbortError") return; // the chat list shows it, or a view has stopped
   else showToast(reason?.message ?? "Something went wrong.");
 });

@@ -255,21 +255,27 @@ export class ChatList {
 
   /** Become a member of a chat, and open it. */
   join(id) {
+    const isDone = async () => Boolean(await this.find((chat) => chat.id === id));
     function open({ signal }) {
       if (!signal.aborted && currentRoute().name !== id) location.hash = id; // keeps a link to a message
     }
-    return runTask("Join the chat", { submit: (task) => this.enter(id, task), isDone: () => this.find((chat) => chat.id === id), done: open });
+    return runTask("Join the chat", { submit: (task) => this.enter(id, task), isDone, done: open });
   }
 
   openDirect(userId) {
-    const find = () => this.find((chat) => chat.other === userId);
     let id;
-    const submit = async (task) => ({ chat_id: id } = await this.cluster.request("PUT", `/v1/users/${userId}/chat`, { task }));
-    async function open({ signal }) {
-      const chat = await find();
-      if (!signal.aborted) location.hash = id ?? chat.id;
-    }
-    return runTask(`Message ${this.nameOf(userId)}`, { submit, isDone: find, done: open });
+    const submit = async (task) => {
+      id = (await this.cluster.request("PUT", `/v1/users/${userId}/chat`, { task })).chat_id;
+    };
+    const isDone = async () => {
+      id = (await this.find((chat) => chat.other === userId))?.id;
+      return Boolean(id);
+    };
+    const done = async ({ signal }) => {
+      await this.stream.refresh();
+      if (!signal.aborted) location.hash = id;
+    };
+    return runTask(`Message ${this.nameOf(userId)}`, { submit, isDone, done });
   }
 
   /** Read the list of chats, and return one that ``matches``, if any. */

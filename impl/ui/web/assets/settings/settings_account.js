@@ -77,35 +77,22 @@ export async function dataPage({ chats, cluster, me, accountClosed, notify }) {
 
 function closeAccount(chats, consequence) {
   const { cluster, me } = chats;
-  const { token } = cluster;
   const [password, deletesMessages] = [passwordField("Password"), h("input", { type: "checkbox" })];
   let body;
 
   async function submit(task) {
     body = { password: password.read() };
-    if (deletesMessages.checked) {
-      await checkClosable(chats, body.password, task.signal);
-      await eraseMessages(cluster, "me", task);
-    }
+    await checkClosable(chats, body.password, task.signal);
+    if (deletesMessages.checked) await eraseMessages(cluster, "me", task);
     await cluster.request("PUT", "/v1/users/me/closed", { body, task, ...ERASURE }).catch(explainWrongPassword);
   }
 
-  /** The account is closed if neither its session nor its password works. */
-  async function isDone() {
-    try {
-      await cluster.request("GET", "/v1/users/me", { token });
-      return false;
-    } catch (error) {
-      if (error.status !== 401) throw error;
-      return !(await hasPassword(cluster, me.username, body.password));
-    }
-  }
-
+  const isDone = async () => !(await hasPassword(cluster, me.username, body.password)); // it worked just before
   const options = { note: `${consequence} This cannot be undone.`, action: "Close account", submit, isDone };
   return confirmAction("Close your account?", options, password, field("Also delete all my messages", deletesMessages));
 }
 
-/** Throw if closing the account would be refused. By then, its messages would be gone. */
+/** Throw if closing the account would be refused. By then, its messages could be gone. */
 async function checkClosable(chats, password, signal) {
   const { cluster, me } = chats;
   if (!(await hasPassword(cluster, me.username, password, signal))) throw new Error(WRONG_PASSWORD);

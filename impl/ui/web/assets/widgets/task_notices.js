@@ -28,18 +28,19 @@ export class TaskNotice {
     this.element = h("div");
   }
 
-  /** ``cancel`` adds a button. */
+  /** Without ``cancel``, the notice can be dismissed. It returns with the outcome. */
   showPending(text, cancel) {
-    this.show(text, cancel && h("button", { className: "plain", onclick: cancel }, "Cancel"));
+    if (cancel) this.show(text, "Cancel", cancel);
+    else this.show(text, "Dismiss", () => this.remove());
   }
 
   showFinished(text) {
     finished.add(this);
-    this.show(text, h("button", { className: "plain", onclick: () => this.remove() }, "Dismiss"));
+    this.show(text, "Dismiss", () => this.remove());
   }
 
-  show(text, button) {
-    this.element.replaceChildren(h("p", null, h("strong", null, this.title), text), button ?? "");
+  show(text, label, onclick) {
+    this.element.replaceChildren(h("p", null, h("strong", null, this.title), text), h("button", { className: "plain", onclick }, label));
     if (!this.element.parentNode) list.append(this.element);
     placeList();
   }
