@@ -293,6 +293,8 @@ def test_an_account_whose_reply_was_lost_is_found_to_be_closed(ann):
 
 def test_a_logout_without_a_majority_ends_all_tabs_at_once_and_the_session_at_the_next_visit(nodes, ann):
     other, token = second_tab(ann), ann.token()
+    # If the remaining node were the leader, an attempt in its log could end the session before the next visit.
+    ann.page.context.route("**/v1/sessions/*", lambda route: route.abort())
     with no_majority(nodes):
         ann.press("Log out")
         for tab in (ann, other):
@@ -303,6 +305,7 @@ def test_a_logout_without_a_majority_ends_all_tabs_at_once_and_the_session_at_th
         ann.page.goto("about:blank")
     assert get(nodes, token, "/users/me").status_code == 200
 
+    ann.page.context.unroute("**/v1/sessions/*")
     with ann.page.expect_response(lambda response: response.request.method == "DELETE" and response.ok):
         ann.page.goto(nodes.urls[0])
     assert get(nodes, token, "/users/me").status_code == 401

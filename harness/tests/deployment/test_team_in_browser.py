@@ -484,7 +484,7 @@ def ban(team):
     bob.page.goto(link)
     bob.sees("You are banned from this chat")
     bob.show_list()
-    ann.page.click("button[aria-label^='Lift the ban']")
+    ann.page.click("button[aria-label^='Lift ban']")
     ann.sees("Nobody is banned.")
     bob.page.goto(link)
     bob.sees("ann lifted the ban on")

@@ -1,4 +1,4 @@
-"""An action shows whether it is pending, done, failed or unknown, and canceling it stops its retries and later steps."""
+"""An action shows whether it is pending, done, failed or unknown. Canceling it stops its retries and later steps."""
 
 import pytest
 

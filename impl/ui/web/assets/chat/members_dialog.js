@@ -161,7 +161,7 @@ class MembersDialog {
 
   banRow(id) {
     const name = this.chats.nameOf(id);
-    const title = `Lift the ban on ${name}`;
+    const title = `Lift ban on ${name}`;
     const lift = () => this.reloadAfter(runTask(title, listChange(this.chat, "DELETE", "bans", id)));
     return personRow(this.chats, id, {}, actionButton("Lift ban", lift, { "aria-label": title }));
   }
