@@ -13,6 +13,7 @@ import { Sidebar } from "./sidebar.js";
 import { UnsentPanel } from "../composing/unsent_panel.js";
 import { UserNames } from "../accounts/user_names.js";
 import { NoResponse, isChatLost } from "../cluster/cluster.js";
+import { runTask } from "../widgets/tasks.js";
 import { h, isolate, showToast } from "../widgets/dom.js";
 import { drawBackLink, drawDialogSigns } from "../notifications/news_signs.js";
 import { withdrawNotification } from "../notifications/notification_display.js";
@@ -24,7 +25,7 @@ import { showNewChat } from "../chat/new_chat_dialog.js";
 const MAX_RECENT = 8; // chats that keep their messages, so that they open at once and also offline
 
 export class ChatList {
-  constructor(cluster, session, { logOut, restored, push }) {
+  constructor(cluster, session, { logOut, accountClosed, restored, push }) {
     this.cluster = cluster;
     this.me = session;
     this.push = push;
@@ -60,7 +61,7 @@ export class ChatList {
     this.notifications = new Notifications(this, signal);
     this.messageCopies = new MessageCopies(this, signal);
     for (const holder of [this, this.previews, this.notifications]) this.messageCopies.holders.add(holder);
-    this.sidebar = new Sidebar(this, logOut);
+    this.sidebar = new Sidebar(this, { logOut, accountClosed });
     this.pane = h("section", { className: "pane" });
     this.element = h("main", { className: "chats" }, this.sidebar.element, this.pane);
     const changed = (chatId, refusal) => {
@@ -266,22 +267,41 @@ export class ChatList {
     }
   }
 
-  async enter(id) {
-    await this.cluster.request("PUT", `/v1/chats/${id}/members/me`);
+  async enter(id, task) {
+    await this.cluster.request("PUT", `/v1/chats/${id}/members/me`, { task });
     if (currentRoute().name === id) markOpened(); // the page may be discarded before the list arrives
     await this.stream.refresh();
   }
 
   /** Become a member of a chat, and open it. */
-  async join(id) {
-    await this.enter(id);
-    if (currentRoute().name !== id) location.hash = id; // keeps a link to a message
+  join(id) {
+    const isDone = async () => Boolean(await this.find((chat) => chat.id === id));
+    function open({ signal }) {
+      if (!signal.aborted && currentRoute().name !== id) location.hash = id; // keeps a link to a message
+    }
+    return runTask("Join the chat", { submit: (task) => this.enter(id, task), isDone, done: open });
   }
 
-  async openDirect(userId) {
-    const { chat_id: id } = await this.cluster.request("PUT", `/v1/users/${userId}/chat`);
+  openDirect(userId) {
+    let id;
+    const submit = async (task) => {
+      id = (await this.cluster.request("PUT", `/v1/users/${userId}/chat`, { task })).chat_id;
+    };
+    const isDone = async () => {
+      id = (await this.find((chat) => chat.other === userId))?.id;
+      return Boolean(id);
+    };
+    const done = async ({ signal }) => {
+      await this.stream.refresh();
+      if (!signal.aborted) location.hash = id;
+    };
+    return runTask(`Message ${this.nameOf(userId)}`, { submit, isDone, done });
+  }
+
+  /** Read the list of chats, and return one that ``matches``, if any. */
+  async find(matches) {
     await this.stream.refresh();
-    location.hash = id;
+    return [...this.chats.values()].find(matches);
   }
 
   create() {
