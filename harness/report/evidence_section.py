@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from linearizability.shared_output.formatting import escaped
-from linearizability.shared_output.html_document import note, section, sentence
+from linearizability.shared_output.html_document import section, sentence
 from telegraft.harness.cluster.topology import short_name
 from telegraft.harness.report.recorded_run import RecordedRun
 from telegraft.harness.verdict.found_violations import proof_in
@@ -54,7 +54,8 @@ def _entry(run: RecordedRun, violation: Violation) -> str:
     if file is None and violation.node is not None:
         file = f"nodes/{short_name(violation.node, run.verdict.node_names)}.log"
     if file and (run.folder / file).is_file():
-        html += note(f"The full record is in {run.relocation.location / file}.")
+        path = escaped(str(run.relocation.location / file))
+        html += f'<p class="note">The full record is in <code>{path}</code>.</p>'
     return html
 
 

@@ -15,7 +15,11 @@ class Relocation:
     """``stored`` is the path that the run gave its folder, or empty. ``location`` is the path for today's reader."""
 
     def __init__(self, stored: str, folder: Path) -> None:
-        self.location = PurePosixPath(portable(folder.resolve()))
+        has_moved = not stored or Path(stored).resolve() != folder.resolve()
+        location = portable(folder.resolve() if has_moved else stored)  # the stored path may lead through a link
+        if location.startswith("-"):  # a command would take it for an option
+            location = str(folder.resolve())
+        self.location = PurePosixPath(location)
         self._name = PurePosixPath(stored).parts[-NAMING_PARTS:]
 
     def path(self, text: str) -> str:

@@ -15,13 +15,16 @@ import trio
 from linearizability.report.tests.fixtures import checked, data_of
 from telegraft.harness.chat.params import ChatParams
 from telegraft.harness.chat.run import ChatRun, Observer
+from telegraft.harness.report import evidence_section
 from telegraft.harness.report.page import write_report
+from telegraft.harness.report.recorded_run import read_run
 from telegraft.harness.report.tests.fixtures import MS, History
 from telegraft.harness.run.tests.conclusion import concluded, idle_run
 from telegraft.harness.saved_runs.relocation import Relocation
 from telegraft.harness.system_runs.system_run import SystemObserver
 from telegraft.harness.systems.tests.table_system import Table
 from telegraft.harness.verdict.checker_process import check_history
+from telegraft.harness.verdict.violations import OtherViolation
 from telegraft.harness.workloads.recorder import Recorder
 
 STORED = "runs/run/20260101T120000Z-7"
@@ -78,6 +81,32 @@ def test_the_commands_of_a_copied_run_have_its_new_path(tmp_path):
 def test_only_paths_in_the_folder_are_moved(command, moved, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert Relocation("/my home/runs/run/7", Path("copy")).command(command) == moved
+
+
+def test_a_folder_that_has_not_moved_keeps_its_path_through_a_link(tmp_path, monkeypatch):
+    (tmp_path / "disk/run/7").mkdir(parents=True)
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    Path("runs").symlink_to(tmp_path / "disk")
+    Path("runs/latest").symlink_to("run/7")
+    assert Relocation("runs/run/7", Path("runs/latest")).command("replay runs/run/7") == "replay runs/run/7"
+
+
+def test_the_name_of_a_folder_is_not_taken_for_an_option(tmp_path, monkeypatch):
+    folder = run_with_image(tmp_path / "-copy")
+    monkeypatch.chdir(tmp_path)
+    start = re.search(r'<code id="start-1">(.*?)</code>', unescape(write_report(folder).read_text()))[1]
+    assert subprocess.check_output(["sh", "-c", start], text=True) == "started\n"
+
+
+def test_the_evidence_keeps_the_backticks_in_the_name_of_a_folder(tmp_path):
+    run = idle_run(ChatRun, ChatParams(seed=1, faults=()), tmp_path)
+    concluded(run)
+    folder = run.folder.path.copy(tmp_path / "`copy`")
+    (folder / "history.jsonl").touch()
+    (folder / "listeners.jsonl").touch()
+    entry = evidence_section._entry(read_run(folder), OtherViolation(anomaly="wrong-delivery", detail="twice"))
+    assert "`copy`/listeners.jsonl" in entry
 
 
 def observed_run(tmp_path, steps):
