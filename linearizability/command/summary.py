@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from linearizability import formats
 from linearizability.explanation.explanation import format_state
 from linearizability.history import OK, PENDING, History, HistoryError, Operation, by_call, by_end
-from linearizability.model import INITIAL, Model
+from linearizability.model import Model
 from linearizability.report import contradiction_text
 from linearizability.report.headline import (
     MAX_WARNINGS,
@@ -23,7 +23,7 @@ from linearizability.report.headline import (
     title,
 )
 from linearizability.shared_output.streams import escaped_line
-from linearizability.values import describe_request, literal, shorten
+from linearizability.values import describe_request, is_initial, literal, shorten
 from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines, reason_of
 
 if TYPE_CHECKING:
@@ -281,7 +281,7 @@ def _format_operation(model: Model[Any], op: Operation, labels: Mapping[int, str
     call_s = op.call / NS_PER_S
     span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
     label = labels.get(op.index) or model.describe_operation(op)
-    if op.process is INITIAL:
+    if is_initial(op):
         return f"initial value: {label}"
     return f"{_noun(model)}{op.index}, process {op.process}, {span}: {label}"
 
@@ -310,7 +310,7 @@ class Places:
         named = [*result.core, *result.sources, *result.failed_writes]
         if self._blamed is not None:
             named.insert(0, self._blamed)
-        distinct = {op.index: op for op in named if op.process is not INITIAL}
+        distinct = {op.index: op for op in named if not is_initial(op)}
         self._operations = sorted(distinct.values(), key=by_call)
 
         is_near = min(recorded.records, max(distinct, default=0)) <= MAX_REREAD_RECORDS

@@ -317,7 +317,7 @@ def hidden_difference(model: Model[Any], op: Operation, states: Iterable[Any]) -
     Except for ``kv``, only descriptions are compared, so a reply that does not begin like any state gets no sentence.
     """
     if built_in_name(model) == "kv" and isinstance(op.output, str):  # it describes only the end of a string
-        quotes = string_difference(op.output, states)
+        quotes = None if op.input[0] == "cas" else string_difference(op.output, states)
     else:
         quotes = elided_difference(literal(op.output), map(model.describe_state, states))
     if quotes is None:

@@ -159,13 +159,15 @@ def _set(operations: Sequence[Operation]) -> Violations:
     outdated = [op for op in reads if any(gone[element] < op.call for element in gone.keys() & op.output)]
     old = _old_snapshots(operations, outdated, gone)
     last_read = [op for op in reads if op.index not in old][-1:]
+    in_old_snapshot_at = {element: op.call for op in outdated if op.index in old for element in op.output}
     kept: dict[Hashable, float] = {}
     lost: dict[Hashable, float] = {}
     for element, (since, add) in _present_since(operations).items():
         if element in gone:  # only a stale read can have shown it after its removal
             continue
         last = max(filter(None, (last_lookup.get(element), *last_read)), key=by_call, default=None)
-        if last is None or last.call <= since or (element in last.output if last.input[0] == "read" else last.output):
+        shown_until = max(since, in_old_snapshot_at.get(element, -inf))
+        if last is None or last.call <= shown_until or _shows(last, element):
             kept[element] = since
         else:
             lost[element] = since
@@ -174,6 +176,11 @@ def _set(operations: Sequence[Operation]) -> Violations:
     stale = {op.index: op for op in (*_replies_that_miss(kept, reads, lookups), *outdated)}
     yield from (("stale-read", op) for op in stale.values())
     yield from ((SAME_LOSS, op) for op in _replies_that_miss(lost, reads, lookups))
+
+
+def _shows(reply: Operation, element: Hashable) -> bool:
+    """Return whether a read, or a lookup of ``element``, has found it."""
+    return bool(element in reply.output if reply.input[0] == "read" else reply.output)
 
 
 def _gone_since(operations: Sequence[Operation]) -> dict[Hashable, float]:

@@ -43,6 +43,9 @@ MAX_ORDERED_RUNS = 16
 MAX_DEPTH = 100
 """The levels of nested lists and objects that are kept."""
 
+MAX_DECIMAL_BITS = 14_000
+"""Python refuses to write an integer of more than 4,300 decimal digits."""
+
 RUNS_MARK = "\x01"
 """No other text has it, since ``visible`` escapes control characters."""
 
@@ -110,7 +113,9 @@ class _Formatter:
 
     def _value(self, value: Any, may_share: bool) -> str:
         if isinstance(value, (list, tuple)) and len(value) < MIN_SHARED_ELEMENTS:
-            with suppress(TypeError, RecursionError):  # most transactions are JSON, whose encoder is far faster
+            with suppress(
+                TypeError, ValueError, RecursionError
+            ):  # the JSON encoder is far faster, and mostly fits
                 text = _ENCODER.encode(value)
                 if len(text) <= MAX_UNSHARED_CHARACTERS:
                     return visible(text)
@@ -118,7 +123,7 @@ class _Formatter:
 
     def _text(self, value: Any, depth: int, may_share: bool) -> str:
         if type(value) is int:
-            return repr(value)
+            return repr(value) if value.bit_length() <= MAX_DECIMAL_BITS else hex(value)
         if isinstance(value, str):
             return visible(encode_basestring(value))
         if value is None or type(value) is bool:

@@ -26,7 +26,10 @@ HIDDEN_CATEGORIES = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 JOINER = "\u200d"
 """Zero-width joiner: a format character that emoji are built with; it reorders nothing."""
 
-QUOTED_OR_CODE = r"""(?<!\w)'(?:\\.|[^'\\])*+'|"(?:\\.|[^"\\])*+"|“[^“”]*”|(?<![\w`])`(?P<code>[^`]+)`(?![\w`])"""
+QUOTED = r"""(?<![\w\\])'(?:\\.|[^'\\])*+'|(?<!\\)"(?:\\.|[^"\\])*+"|“[^“”]*”"""
+"""An escaped quote opens no value. Otherwise, each one in a truncated string would begin a scan to the end."""
+
+QUOTED_OR_CODE = rf"{QUOTED}|(?<![\w`])`(?P<code>[^`]+)`(?![\w`])"
 QUOTE_ENTITIES = str.maketrans({'"': "&quot;", "'": "&#x27;"})
 
 

@@ -106,11 +106,12 @@ def elided_difference(text: str, others: Iterable[str]) -> tuple[str, str] | Non
 
 
 def string_difference(text: str, others: Iterable[str]) -> tuple[str, str] | None:
-    """Quote where a long string first differs from the most similar other one, unless that is near both ends."""
+    """Quote where a long string first differs from the most similar other one, unless both ends show that."""
     same, other = max(((_common_length(text, each), each) for each in others), default=(0, ""))
-    if max(len(text), len(other)) - same <= VALUE_END_CHARACTERS or same == min(len(text), len(other)):
+    is_visible = all(len(each) - same <= len(tail(each, VALUE_END_CHARACTERS)) for each in (text, other))
+    if is_visible or same == min(len(text), len(other)):
         return None
-    return _around(text, same), _around(other, same)
+    return f"... {literal(_near(text, same))} ...", f"... {literal(_near(other, same))} ..."
 
 
 def _common_length(one: str, other: str) -> int:
@@ -119,14 +120,19 @@ def _common_length(one: str, other: str) -> int:
 
 
 def _around(text: str, place: int) -> str:
-    """Return the text near ``place`` on one line. A list is cut between its elements."""
+    """Quote a description near ``place``, on one line."""
+    return " ".join(f"... {_near(text, place)} ...".split())
+
+
+def _near(text: str, place: int) -> str:
+    """Return the text near ``place``. A list is cut between its elements."""
     before = tail(text[:place], CONTEXT_CHARACTERS)
     after = head(text[place:], CONTEXT_CHARACTERS)
     if ", " in before:
         before = before.partition(", ")[2]
     if ", " in after:
         after = after.rpartition(", ")[0]
-    return " ".join(f"... {before}{after} ...".split())
+    return before + after
 
 
 def sorted_for_display(values: Iterable[Item]) -> list[Item]:
@@ -153,7 +159,7 @@ def describe_request(op: Operation) -> str:
 
 def is_initial(op: Operation) -> bool:
     """Return whether an operation stands for the initial value, and so is in no file."""
-    return op.process is INITIAL
+    return op.process is INITIAL and op.index < 0  # a client may have that name too
 
 
 def reference(op: Operation, *, with_process: bool = False) -> str:

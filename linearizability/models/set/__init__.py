@@ -31,7 +31,7 @@ from linearizability.models.initial_value_matching import match_values, require_
 from linearizability.models.intervals import count_lost, is_hard_to_search, is_long, is_read
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.models.set import element_fast_path, grow_only_fast_path
-from linearizability.models.set.grow_only_fast_path import Repeated
+from linearizability.models.set.wrong_elements import Repeated
 from linearizability.subclass_overrides import built_in
 from linearizability.values import PLAIN, as_value, literal, sorted_for_display
 from linearizability.values.packed_sets import MIN_ELEMENTS, PACKING, PackedSet, with_element, without_element

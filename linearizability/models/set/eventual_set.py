@@ -36,7 +36,7 @@ from linearizability.models.final_reads import (
     returned_at,
 )
 from linearizability.models.set import BROADCAST, Elements, Set, normalize
-from linearizability.models.set.grow_only_fast_path import Repeated
+from linearizability.models.set.wrong_elements import Repeated
 from linearizability.vacuity import require
 from linearizability.values import literal, reference, shorten, sorted_for_display
 from linearizability.verdict import AnomalyExample, Decision, Verdict, reason_of

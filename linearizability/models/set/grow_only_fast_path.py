@@ -34,19 +34,10 @@ from linearizability.models.intervals import (
     run_check,
     sort_by_instant,
 )
-from linearizability.models.set.wrong_elements import lacks, missed_add, shows
+from linearizability.models.set.wrong_elements import Repeated, lacks, missed_add, shows
 from linearizability.values import literal, shorten, sorted_for_display
 
 METHOD = "grow-only-set"
-
-
-class Repeated(NamedTuple):
-    """Marks an element that a read lists twice. No state contains this marker, so the read is always illegal."""
-
-    element: Hashable
-
-    def __repr__(self) -> str:
-        return f"a second {literal(self.element)}"
 
 
 class Bound(NamedTuple):

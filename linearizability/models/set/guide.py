@@ -22,7 +22,7 @@ from linearizability.models.guided_check import Projection
 from linearizability.models.intervals import end
 from linearizability.models.reply_modes import CHANGED, Reply, WithReplies
 from linearizability.models.set import NO_OP_UPDATES
-from linearizability.models.set.grow_only_fast_path import Repeated
+from linearizability.models.set.wrong_elements import Repeated
 from linearizability.search.greedy import NEVER, Plan, Sweep, deadlines_of
 from linearizability.search.guided_search import GuidedSearch
 from linearizability.search.just_in_time import UNLIMITED_MOVES

@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
-from linearizability._reasons import sentences
+from linearizability._reasons import marked, sentences
 from linearizability.history import OK, Operation, by_end
 from linearizability.models.intervals import end, is_informative, is_read
 from linearizability.values import is_initial, literal, shorten, sorted_for_display
@@ -18,6 +19,15 @@ from linearizability.verdict import Result, reason_of
 
 MAX_EVIDENT_ELEMENTS = 8
 """In a read of at most this many elements, the wrong one is easy to see."""
+
+
+class Repeated(NamedTuple):
+    """Marks an element that a read lists twice. No state contains this marker, so the read is always illegal."""
+
+    element: Hashable
+
+    def __repr__(self) -> str:
+        return f"a second {literal(self.element)}"
 
 
 def lacks(read: Operation, element: Hashable) -> str:
@@ -43,7 +53,10 @@ def with_wrong_element(result: Result) -> Result:
     if len(blamed.output) <= MAX_EVIDENT_ELEMENTS or not result.invalid_partition:
         return result
     sentence = _wrong_element(result.invalid_partition, blamed)
-    return replace(result, reason=sentences(sentence, reason[0].upper() + reason[1:])) if sentence else result
+    if not sentence:
+        return result
+    joined = sentences(sentence, reason[0].upper() + reason[1:])
+    return replace(result, reason=marked(joined, names_partition=reason.parts.names_partition))
 
 
 def _wrong_element(operations: Sequence[Operation], read: Operation) -> str:
@@ -59,6 +72,8 @@ def _wrong_element(operations: Sequence[Operation], read: Operation) -> str:
         if element not in read.output and (add := _final(adds[element], removes[element], read)):
             return missed_add(read, add)
     for element in sorted_for_display(read.output):
+        if isinstance(element, Repeated):
+            return f"read #{read.index} lists {shorten(literal(element.element))} more than once"
         if element not in adds:
             return f"{shows(read, element)}, which nobody had added"
         if remove := _final(removes[element], adds[element], read):

@@ -9,8 +9,11 @@ from dataclasses import replace
 import pytest
 
 from linearizability import Verdict, check
+from linearizability.command.summary import text_summary
+from linearizability.explanation.explanation import hidden_difference
 from linearizability.model import initial_operations
 from linearizability.models import find
+from linearizability.models.keyed import Keyed
 from linearizability.models.set import wrong_elements
 from linearizability.report import contradiction_text, page
 from linearizability.report.contradiction import Row, contradiction_lines
@@ -34,12 +37,22 @@ REMOVAL = ("remove", ELEMENTS[0], None)
         ([*ADDS, REMOVAL, ("read", None, WITHOUT[1:])], "read #41 lacks 40000011, which #11 had added"),
         ([*ADDS, REMOVAL, ("read", None, ELEMENTS)], "read #41 shows 40000000, which #40 had removed"),
         ([*ADDS, REMOVAL, ("read", None, [*ELEMENTS[1:], 7])], "read #41 shows 7, which nobody had added"),
+        ([*ADDS, REMOVAL, ("read", None, [*ELEMENTS[1:], ELEMENTS[5]])], "read #41 lists 40000005 more than once"),
     ],
 )
 def test_a_wrong_read_of_a_set_names_the_element_once(calls, start):
     reason = check(find("set"), in_sequence(calls)).reason
     assert reason.startswith(start)
     assert reason.lower().count("read #") == 1
+
+
+def test_the_summary_of_a_wrong_read_names_its_key_once():
+    model = Keyed(find("set"), "key")
+    operations = [replace(op, key="a") for op in in_sequence([*ADDS, REMOVAL, ("read", None, WITHOUT[1:])])]
+    operations.append(replace(done(99, 0, 900, 901, "add", 1, None), key="b"))
+    reason = text_summary(model, history(operations), check(model, operations), None, explain=False)[1]
+    assert "read #41 lacks 40000011" in reason
+    assert reason.count("in key 'a'") == 1
 
 
 def test_reads_that_contradict_each_other_name_the_element():
@@ -79,6 +92,28 @@ def test_a_long_string_of_a_store_is_quoted_where_it_is_wrong():
     reason = check(find("kv"), in_sequence([*appends, get])).reason
     assert re.search(r"the reply has \(.*40000010,40000012.*\) instead of \(.*40000010,40000011", reason)
     assert {len(number) for number in re.findall(r"\d{3,}", reason)} == {8}
+
+
+def difference(state, f, value, reply):
+    model = find("kv")
+    [[op]] = model.partition([done(0, 0, 0, 1, f, value, reply)]).values()
+    return "".join(hidden_difference(model, op, [state]))
+
+
+def test_the_quotes_of_a_long_string_keep_its_blanks_and_backticks_and_escape_its_controls():
+    sentence = difference("\x1b `a`  b" + "." * 50, "get", "k", "\x1b `a` b" + "." * 50)
+    assert "'\\x1b `a` b." in sentence
+    assert "'\\x1b `a`  b." in sentence
+    assert "<code>" not in prose(sentence)
+
+
+def test_a_difference_in_a_number_that_a_description_drops_is_quoted():
+    end = "," + "." * 34
+    assert "12345679" in difference(f"a,12345678{end}", "get", "k", f"a,12345679{end}")
+
+
+def test_the_reply_to_a_compare_and_set_is_not_compared_with_the_string():
+    assert difference("x" * 99, "cas", ("k", ("x" * 99, "y")), "mismatch") == ""
 
 
 @pytest.mark.parametrize("padding", range(10))
@@ -125,6 +160,13 @@ def test_an_initial_value_is_not_shown_as_an_operation(name, initial, calls):
     assert not re.findall(r".{0,30}(?:[ #T]-\d|process initial)", " ".join(shown))
 
 
+def test_a_client_may_be_named_initial():
+    model = find("register")
+    operations = [done(0, "initial", 0, 1, "write", 1, None), done(1, "other", 2, 3, "read", None, None)]
+    html = page.render(model, history(operations), check(model, operations))
+    assert data_of(html)["operations"]["index"] == [0, 1]
+
+
 @pytest.mark.parametrize(
     ("text", "html"),
     [
@@ -133,6 +175,7 @@ def test_an_initial_value_is_not_shown_as_an_operation(name, initial, calls):
         ("Run `sh -c 'x'`", "Run <code>sh -c &#x27;x&#x27;</code>"),
         ("read 'run `ls` now'", "read &#x27;run `ls` now&#x27;"),
         ('read "a \\" `ls`" and “`ls`”', "read &quot;a \\&quot; `ls`&quot; and “`ls`”"),
+        ('an escaped \\" opens no value: `a` "', "an escaped \\&quot; opens no value: <code>a</code> &quot;"),
         ("one ` alone", "one ` alone"),
     ],
 )
@@ -146,3 +189,9 @@ def test_the_banner_formats_code():
     result = replace(check(model, operations), warnings=("use `a`",))
     html = page.render(model, history(operations), result, notes=["see `b`", "see `c`\nmore"])
     assert re.findall("<code>(.)</code>", html) == ["b", "c", "a"]
+
+
+def test_an_integer_too_long_for_decimal_digits_does_not_prevent_the_report():
+    model = find("register")
+    operations = in_sequence([("write", ["x" * 200, 10**5000], None), ("read", None, ["x" * 200, 10**5000])])
+    assert data_of(page.render(model, history(operations), check(model, operations)))["whole"]["omitted"] == 0

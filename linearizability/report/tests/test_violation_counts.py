@@ -145,3 +145,9 @@ def test_the_page_of_a_check_names_and_counts_and_gives_the_reason_once() -> Non
     )
     banner = page[page.index('<p class="more">') :]
     assert page.lower().count(banner[len('<p class="more">') : banner.index(".</p>")].lower()) == 1
+
+
+def test_an_element_that_a_later_old_snapshot_shows_is_not_lost() -> None:
+    updates = [("add", "x", None), ("add", "y", None), ("remove", "y", None)]
+    operations = in_sequence([*updates, ("read", None, []), ("read", None, ["x", "y"])])
+    assert [anomaly for anomaly, _ in violations(find("set"), operations)] == ["stale-read", "stale-read"]
