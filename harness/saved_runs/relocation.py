@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from pathlib import Path, PurePosixPath
 
@@ -15,7 +16,7 @@ class Relocation:
     """``stored`` is the path that the run gave its folder, or empty. ``location`` is the path for today's reader."""
 
     def __init__(self, stored: str, folder: Path) -> None:
-        has_moved = not stored or Path(stored).resolve() != folder.resolve()
+        has_moved = not os.path.exists(stored) or Path(stored).resolve() != folder.resolve()
         location = portable(folder.resolve() if has_moved else stored)  # the stored path may lead through a link
         if location.startswith("-"):  # a command would take it for an option
             location = str(folder.resolve())

@@ -113,9 +113,7 @@ class _Formatter:
 
     def _value(self, value: Any, may_share: bool) -> str:
         if isinstance(value, (list, tuple)) and len(value) < MIN_SHARED_ELEMENTS:
-            with suppress(
-                TypeError, ValueError, RecursionError
-            ):  # the JSON encoder is far faster, and mostly fits
+            with suppress(TypeError, ValueError, RecursionError):  # the JSON encoder is far faster, and mostly fits
                 text = _ENCODER.encode(value)
                 if len(text) <= MAX_UNSHARED_CHARACTERS:
                     return visible(text)
