@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from linearizability.report.sections import copyable
-from linearizability.shared_output.formatting import escaped
+from linearizability.shared_output.formatting import escaped, prose
 from linearizability.shared_output.html_document import block, note, section
 from telegraft.harness.report.crash_findings import ATTACH, ShownFinding, reminders
 from telegraft.harness.verdict.result_keys import CrashOutcome
@@ -34,16 +34,17 @@ def covered_section(outcome: CrashOutcome | None) -> str:
 
 def _finding(number: int, finding: ShownFinding) -> str:
     html = f"<h3>{number}. {escaped(finding.heading)}</h3>"
-    html += _paragraph(finding.reason) + _paragraph(finding.state)
+    html += f'<p class="reason">{escaped(finding.reason)}</p>'  # it may quote a node's log, with backticks of its own
+    html += _paragraph(finding.state)
     html += "".join(listing(label, lines) for label, lines in finding.listings().items())
     if not finding.image:
         return html + note("The image was not kept. Repeat the run to get one.")
-    html += _paragraph(f"The image is in {finding.image}. {finding.start_note}")
+    html += f'<p class="reason">The image is in {escaped(finding.image)}. {prose(finding.start_note)}</p>'
     return html + copyable("", f"start-{number}", finding.start)
 
 
 def _paragraph(text: str) -> str:
-    return f'<p class="reason">{escaped(text)}</p>'
+    return f'<p class="reason">{prose(text)}</p>'
 
 
 def listing(label: str, lines: list[str]) -> str:
