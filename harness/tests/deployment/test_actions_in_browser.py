@@ -20,7 +20,7 @@ pytestmark = pytest.mark.deploy
 NOTICES = ".task-notices"
 MAY_HAVE = "This may have taken effect."
 HAS = "This has taken effect."
-HAS_NOT = "This has not taken effect."
+HAS_NOT = "This has not taken effect so far."
 SKIP_RETRIES = "() => { const { now } = Date; Date.now = () => now() + 61_000; }"
 
 
@@ -93,6 +93,7 @@ class Outage:
     def _handle(self, route):
         is_write = route.request.method != "GET" and route.request.url.endswith(self._path)
         if self._phase == "before" and is_write:
+            self._held = route.request
             if self._lands:
                 assert route.fetch().ok
             self._phase = "during"
@@ -100,13 +101,19 @@ class Outage:
             return route.abort()
         if is_write:
             self.writes.append(route.request.url)
-        return route.continue_()
+        return route.fallback()
 
     def wait_for_start(self):
         wait_until(lambda: self._page.evaluate("true") and self._phase == "during")
 
     def end(self):
         self._phase = "after"
+
+    def land_late(self):
+        """Deliver the first write, as a node does that has stalled with it."""
+        held = self._held
+        response = httpx2.request(held.method, held.url, headers=held.headers, content=held.post_data, trust_env=False)
+        assert response.is_success
 
     def remove(self):
         self._page.unroute("**/v1/**", self._handle)
@@ -142,7 +149,7 @@ def test_cancel_and_escape_stop_the_closing_of_an_account(nodes, ann):
     ann.sees(MAY_HAVE, NOTICES)
     look(ann, "unknown")
     outage.end()
-    ann.sees("This was not completed.", NOTICES)
+    ann.sees("This is not complete so far.", NOTICES)
     ann.press("Dismiss")
     assert "PUT" not in writes
     assert outage.writes == []
@@ -291,6 +298,22 @@ def test_an_account_whose_reply_was_lost_is_found_to_be_closed(ann):
     ann.sees("Your account is closed.", ".log-in")
 
 
+def test_an_account_that_a_held_attempt_closes_after_cancel_is_reported_and_leaves_nothing_stored(ann):
+    ann.page.route("**/messages/*", lambda route: route.abort())
+    ann.send("never sent")
+    confirm_closing(ann, erases=False)
+    outage = Outage(ann, "/closed", lands=False)
+    ann.press("Close account")
+    outage.wait_for_start()
+    ann.press("Cancel")
+    outage.remove()
+    ann.sees(HAS_NOT, NOTICES)
+    outage.land_late()
+    ann.sees("Your account is closed.", ".log-in")
+    ann.sees(HAS, NOTICES)
+    assert "never sent" not in ann.page.evaluate("JSON.stringify(localStorage)")
+
+
 def test_a_logout_without_a_majority_ends_all_tabs_at_once_and_the_session_at_the_next_visit(nodes, ann):
     other, token = second_tab(ann), ann.token()
     # If the remaining node were the leader, an attempt in its log could end the session before the next visit.
@@ -312,3 +335,42 @@ def test_a_logout_without_a_majority_ends_all_tabs_at_once_and_the_session_at_th
     ann.page.wait_for_function("() => !Object.keys(localStorage).some((key) => key.startsWith('telegraft.logout'))")
     ann.press("Forgot your password?")
     ann.sees("revokes your API tokens and webhooks")
+
+
+def test_what_two_tabs_have_not_sent_at_a_logout_waits_for_its_author_alone(nodes, ann):
+    other, context = second_tab(ann), ann.page.context
+    context.route("**/messages/*", lambda route: route.abort())
+    ann.send("unsent one")
+    other.sees("unsent one")
+    other.send("unsent two")
+    ann.sees("unsent two")
+    other.page.hover("[data-seq] > article")
+    other.page.get_by_title("Edit", exact=True).click()
+    other.page.fill("textarea", "unsent edit")
+    ann.page.wait_for_function("() => Object.keys(localStorage).some((key) => key.includes('.unstored.'))")
+    ann.press("Log out")
+    ann.sees("2 unsent messages will wait")
+    ann.press("Discard and log out")
+    other.page.wait_for_selector(".log-in")
+    context.unroute("**/messages/*")
+
+    bob = copy.copy(ann)
+    bob.name = f"bob-{secrets.token_hex(2)}"
+    bob.register()
+    other.page.wait_for_selector("main.chats")
+    bob.page.evaluate(f"location.hash = '{ann.chat}'")
+    bob.wait_for_message("still here")
+    bob.send("from the next user")
+    bob.wait_for_message("from the next user")
+    assert "unsent" not in get(nodes, bob.token(), f"/chats/{ann.chat}/timeline").text
+    for tab in (bob, other):
+        assert "unsent" not in tab.page.text_content("body")
+    assert "unsent edit" not in bob.page.evaluate("JSON.stringify(localStorage)")
+
+    bob.press("Log out")
+    ann.log_in()
+    ann.open_chat("tea")
+    ann.wait_for_message("unsent two")
+    items = get(nodes, ann.token(), f"/chats/{ann.chat}/timeline").json()["items"]
+    author = get(nodes, ann.token(), "/users/me").json()["user_id"]
+    assert [(item["author"], item["text"]) for item in items[-2:]] == [(author, "unsent one"), (author, "unsent two")]

@@ -11,9 +11,10 @@ import { ignoreInputMethodKeys } from "./widgets/input_method.js";
 import { JOIN_PAGE, joinPage, takeJoinSecret } from "./accounts/join_page.js";
 import { loginPage } from "./accounts/login.js";
 import { endSession, resumeLogouts } from "./accounts/logouts.js";
-import { sweepDraftFiles } from "./composing/outbox_store.js";
+import { OutboxStore, sweepDraftFiles } from "./composing/outbox_store.js";
 import { Push, endNotifications } from "./notifications/push.js";
 import { RegistrationNotice } from "./accounts/registration_notice.js";
+import { clearFinishedNotices } from "./widgets/task_notices.js";
 import { h, showActionToast, showToast } from "./widgets/dom.js";
 import { repairStyles, watchForUpgrades } from "./cluster/upgrades.js";
 import { markFollowed, markIfRestored } from "./navigation/visits.js";
@@ -134,16 +135,17 @@ async function logOut() {
   const ending = session;
   if (!ending || !(await confirmLogout(chats)) || session !== ending) return false;
   forgetOpenChat();
+  discardDraftsAndFiles(ending.user_id); // first, or other tabs would keep their edits as drafts
   leaveSession(null);
-  discardDraftsAndFiles(ending.user_id);
   endSession(cluster, ending);
   return true;
 }
 
 /** The session may have been rejected already, before it was known why. */
 function accountClosed(userId) {
-  if (!session || session.user_id === userId) leaveSession("Your account is closed.");
+  new OutboxStore(userId).clear(); // no later login can send it
   discardDraftsAndFiles(userId);
+  if (!session || session.user_id === userId) leaveSession("Your account is closed.");
 }
 
 /** Return to the login page, which shows ``reason``. No page reload: the origin node may be down, or fail in the middle of it. */
@@ -153,6 +155,7 @@ function leaveSession(reason) {
   if (storedSession()?.token === session?.token) localStorage.removeItem(SESSION); // or another tab has logged in since
   if (!storedSession()) endNotifications();
   cluster.endSession();
+  clearFinishedNotices(); // they name this user's chats
   farewell = reason;
   if (nodes && farewell) showToast(farewell); // this page needs no login, but notifications do
   setSession(null);

@@ -171,7 +171,7 @@ def test_a_logout_asks_first_although_the_storage_is_full():
         EDIT,
         f"{CHANGE_EDIT}; {TEA}.cancelSubject()",
         f"{CHANGE_EDIT}; dispatchEvent({{ type: 'pagehide' }})",
-        f"{CHANGE_EDIT}; all.stop()",
+        f"{TEA}.restoreText('x'.repeat(100_001)); all.stop()",
     ],
 )
 def test_a_logout_asks_nothing_if_nothing_would_be_lost(action):

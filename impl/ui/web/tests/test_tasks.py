@@ -7,18 +7,22 @@ from telegraft.impl.ui.web.tests.engine import Engine
 OPEN = """() => {
   Element.prototype.showModal = () => {};
   Element.prototype.close = function () { this["on close"]({}); };
-  const nodes = new cluster.Cluster("http://a");
+  globalThis.nodes = new cluster.Cluster("http://a");
   async function submit(task) {
     await nodes.request("PUT", "/first", { task });
     task.progress = "The first is done.";
     await nodes.request("PUT", "/second", { task });
   }
   const isDone = () => nodes.request("GET", "/state");
-  forms.confirmAction("Sure?", { action: "Yes", submit, isDone }).then((isDone) => (globalThis.outcome = isDone));
+  const done = ({ signal }) => (globalThis.followed = signal.aborted ? "quietly" : "yes");
+  const options = { action: "Yes", submit, isDone, done };
+  forms.confirmAction("Sure?", options).then((isDone) => (globalThis.outcome = isDone));
   document.body.all.find((one) => one.tag === "form")["on submit"]({ preventDefault() {} });
 }"""
 CLOSE = "() => document.body.all.find((one) => one.tag === 'dialog').close()"
 OK, LOST, SILENT = {"status": 200, "content": {}}, {"isCut": True}, {}
+CHECKING = "A delayed request may still arrive, so this page keeps checking."
+SO_FAR = f"Sure?This has not taken effect so far. {CHECKING}Dismiss"
 
 
 def problem(status, kind=""):
@@ -30,12 +34,14 @@ class Dialog:
 
     def __init__(self, **responses):
         self.responses, self.writes = {"state": LOST, **responses}, []
+        self.checks = 0
         self.page = Engine("forms.js", answer=self._answer)
         self.page.call(OPEN)
         self.page.run(2000)
 
     def _answer(self, request):
         path = request["url"].rpartition("/")[2]
+        self.checks += path == "state"
         if request["method"] != "GET":
             self.writes.append(path)
         return self.responses[path]
@@ -75,11 +81,54 @@ def test_closing_a_dialog_in_doubt_stops_all_writes_and_finds_out(response):
     assert dialog.text.startswith("Sure?This may have taken effect.")
     assert dialog.outcome is None
     dialog.recover(is_done=False)
-    assert (dialog.writes, dialog.text, dialog.outcome) == ([], "Sure?This has not taken effect.Dismiss", False)
+    assert (dialog.writes, dialog.text, dialog.outcome) == ([], SO_FAR, False)
+
+
+def absent_so_far():
+    dialog = Dialog(first=SILENT, state={"status": 200, "content": False})
+    dialog.close()
+    assert (dialog.text, dialog.checks) == (SO_FAR, 1)
+    return dialog
+
+
+def test_an_attempt_that_lands_late_is_reported_although_its_notice_was_dismissed():
+    dialog = absent_so_far()
+    dialog.page.call("() => task_notices.clearFinishedNotices()")
+    dialog.page.run(100_000)
+    assert dialog.text == ""
+    dialog.recover(is_done=True)
+    assert (dialog.writes, dialog.text) == ([], "Sure?This has taken effect.Dismiss")
+    assert dialog.page.call("() => globalThis.followed") == "quietly"
+
+
+def test_an_absent_effect_is_in_doubt_again_once_the_page_cannot_check_or_has_stopped():
+    dialog = absent_so_far()
+    dialog.responses["state"] = problem(403, "not-allowed")
+    dialog.page.run(6000)
+    assert dialog.text == f"Sure?This may have taken effect. {CHECKING}Dismiss"
+    dialog.recover(is_done=False)
+    assert dialog.text == SO_FAR
+    dialog.page.run(3_600_000)
+    assert (dialog.text, dialog.checks) == ("Sure?This may have taken effect. This page has stopped checking.Dismiss", 9)
 
 
 @pytest.mark.parametrize(
-    ("is_done", "text"), [(True, "This has taken effect."), (False, "This was not completed. The first is done.")]
+    "event",
+    ["nodes.endSession()", "tasks.runTask('Sure?', { submit: (task) => nodes.request('PUT', '/first', { task }) })"],
+    ids=["next user", "next try"],
+)
+def test_a_task_does_not_take_the_effect_of_another_for_its_own(event):
+    dialog = absent_so_far()
+    dialog.responses["first"] = OK
+    dialog.page.call(f"() => void {event}")
+    dialog.recover(is_done=True)
+    assert dialog.checks == 1
+    assert "This has" not in dialog.text
+
+
+@pytest.mark.parametrize(
+    ("is_done", "text"),
+    [(True, "This has taken effect."), (False, f"This is not complete so far. The first is done. {CHECKING}")],
 )
 def test_a_late_cancellation_says_what_has_been_done(is_done, text):
     dialog = Dialog(first=OK, second=LOST)

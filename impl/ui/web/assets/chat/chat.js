@@ -183,7 +183,6 @@ export class Chat {
     this.marker.hasUncounted = true;
     this.members.isStale = true;
     this.list.timeline.invalidate();
-    this.composer.subject.reload();
     this.chats.messageCopies.checkChat(this.id);
     if (this.isOpen) this.loadRoles();
   }
@@ -202,7 +201,6 @@ export class Chat {
       if (this.isOpen && departingUserOf(event) === this.chats.me.user_id) this.startOver();
     }
     if (event.kind === "delete") this.list.files.drop(event.about);
-    this.composer.subject.receive(event);
     this.updateMembers(event);
     this.updatePresence(event);
     this.outsiders.receive(event);

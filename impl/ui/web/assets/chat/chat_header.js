@@ -4,7 +4,7 @@ import { showChatMenu } from "./chat_menu.js";
 import { LEVELS, showLevelMenu } from "./level_menu.js";
 import { showMembers } from "./members_dialog.js";
 import { h, isolate } from "../widgets/dom.js";
-import { icon, privateMark } from "../widgets/icons.js";
+import { backLink, icon, privateMark } from "../widgets/icons.js";
 
 export class ChatHeader {
   constructor(chat) {
@@ -12,7 +12,7 @@ export class ChatHeader {
     this.element = h(
       "header",
       null,
-      h("a", { href: "#", className: "back", "aria-label": "All chats" }, "‹"),
+      backLink("All chats"),
       (this.title = h("h2", { "aria-level": 1 })), // a narrow screen hides the sidebar's heading
       (this.present = h("small", { className: "present" })),
       chat.other ? null : h("button", { className: "plain members", "aria-label": "Members", onclick: () => showMembers(chat) }, icon("people"), h("span", null, "Members")),

@@ -17,8 +17,8 @@ export function showLevelMenu(chat) {
       menu.close();
       return setLevel(chat, level);
     };
-    const names = { "aria-label": label, "aria-description": notes[level], "aria-pressed": String(isCurrent) };
-    return h("button", { className: "plain", value: level, autofocus: isCurrent, onclick, ...names }, label, notes[level] && h("small", null, notes[level]));
+    const names = { "aria-description": notes[level], "aria-pressed": String(isCurrent) };
+    return h("button", { className: "plain", value: level, autofocus: isCurrent, onclick, ...names }, label, notes[level] && h("small", { "aria-hidden": "true" }, notes[level]));
   };
   const menu = showModal(
     { className: "menu levels", "aria-label": "Notifications", onclick: ({ target }) => target === menu && menu.close() }, // the backdrop

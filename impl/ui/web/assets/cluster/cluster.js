@@ -203,7 +203,7 @@ export class Cluster {
     let silences = 0;
     for (let attempt = 0; ; attempt++) {
       cancels.forEach((one) => one.throwIfAborted());
-      task?.noteAttempt();
+      task?.noteAttempt(this.session.signal);
       const sent_ms = performance.now();
       const watchdog = new Watchdog(AbortSignal.any(cancels), silence_ms);
       const { url } = this;

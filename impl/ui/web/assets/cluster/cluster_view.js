@@ -2,6 +2,7 @@
 // the injected faults. Roles and latencies come from the nodes themselves, and health from the leader.
 
 import { sleep } from "./cluster.js";
+import { backLink } from "../widgets/icons.js";
 import { formatSeconds, h, reuseIfEqual, setChildren } from "../widgets/dom.js";
 
 const POLL_MS = 1000;
@@ -45,7 +46,7 @@ export class ClusterView {
     this.element = h(
       "main",
       { className: "nodes" },
-      h("header", null, h("a", { href: "#", className: "back", "aria-label": "Back" }, "‹"), h("h1", null, "Nodes")),
+      h("header", null, backLink("Back"), h("h1", null, "Nodes")),
       h("table", null, h("thead", null, h("tr", null, heads)), this.rows),
       h("p", { className: "figures" }, h("span", null, "Entries per second: ", this.rate), this.writes),
       chart,

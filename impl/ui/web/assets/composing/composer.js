@@ -2,7 +2,7 @@
 
 import { h } from "../widgets/dom.js";
 import { DraftFiles } from "../files/draft_files.js";
-import { draftOf, markUnstored, migrateDraft, replyTargetOf, saveDraft, saveReplyTarget } from "./drafts.js";
+import { draftOf, isMarkedUnstored, markUnstored, migrateDraft, replyTargetOf, saveDraft, saveReplyTarget } from "./drafts.js";
 import { confirmAction } from "../widgets/forms.js";
 import { MentionCompletion } from "./mention_completion.js";
 import { defaultTextOf, isOwn, isText, writtenTextOf } from "../messages/message_kinds.js";
@@ -123,6 +123,11 @@ export class Composer {
     saveReplyTarget(this.chat, null);
     this.cancelSubject();
     this.restoreText(changed);
+  }
+
+  /** The session ends. A changed edit waits for the next one as a draft, unless the user has discarded the drafts. */
+  stop() {
+    if (this.hasChangedEdit && isMarkedUnstored(this.chat)) this.abandonSubject();
   }
 
   abandonEdit() {

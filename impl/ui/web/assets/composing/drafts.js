@@ -91,9 +91,16 @@ export function saveDraftProgress(chat, state) {
   writeList(`${keyOf(chat)}.files.progress`, states);
 }
 
+const markKeyOf = (chat) => `${keyOf(chat)}.unstored.${TAB_ID}`;
+
 /** Record whether this tab has something for a chat that is not in its stored draft. */
 export function markUnstored(chat, hasUnstored) {
-  write(`${keyOf(chat)}.unstored.${TAB_ID}`, hasUnstored ? "yes" : "");
+  write(markKeyOf(chat), hasUnstored ? "yes" : "");
+}
+
+/** Whether that record stands. A logout in any tab removes it with the drafts. */
+export function isMarkedUnstored(chat) {
+  return localStorage.getItem(markKeyOf(chat)) !== null;
 }
 
 /** Count the chats in which any tab has a text, an edit or a file that a logout of a ``ChatList`` would discard. */

@@ -50,6 +50,10 @@ export class OutboxStore {
     localStorage.removeItem(this.prefix + one.transaction);
   }
 
+  clear() {
+    for (const one of this.read()) this.remove(one);
+  }
+
   /** Tell the other tabs that a message was posted, {txn_id, seq}. Its removal alone could mean that it was discarded. */
   announce(receipt) {
     try {

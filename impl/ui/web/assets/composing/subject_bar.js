@@ -36,11 +36,17 @@ export class SubjectBar {
     return message.author ? [lead, ...previewOf(this.chat, message)] : [lead, "a message"];
   }
 
-  /** Take an entry from the event stream. */
-  receive({ kind, about }) {
-    if (!this.kind || about !== this.message.seq) return;
-    if (kind === "delete") this.update({ seq: about, deleted: true });
-    else if (kind === "edit") this.reload();
+  /** See ``MessageCopies``. */
+  copies() {
+    const { chat, message } = this;
+    if (!message || message.deleted) return [];
+    return [{ chatId: chat.id, seq: message.seq, isCurrent: ({ text }) => text === message.text, drop: (item) => this.drop(message.seq, item) }];
+  }
+
+  drop(seq, item) {
+    if (seq !== this.message?.seq) return;
+    this.update({ seq, deleted: item?.deleted });
+    if (item) this.reload();
   }
 
   async read() {

@@ -4,7 +4,7 @@ import { copyable } from "../accounts/credentials.js";
 import { discardDraft, draftTextsOf } from "./drafts.js";
 import { h, isolate, reuseIfEqual, setChildren } from "../widgets/dom.js";
 import { uploadsOf } from "./outbox_store.js";
-import { describePending, typedTextOf } from "../messages/pending.js";
+import { describePending, describeRefusal, typedTextOf } from "../messages/pending.js";
 
 const LEFT_DRAFT = "This is your draft for a chat that you are no longer in.";
 
@@ -33,7 +33,7 @@ export class UnsentPanel {
   messageRowOf(one) {
     const texts = [typedTextOf(one), ...uploadsOf(one).map((upload) => this.textIn(upload))].filter(Boolean);
     const files = uploadsOf(one).map(({ state }) => h("p", { className: "note" }, `📎 ${isolate(state.name)}`));
-    const status = one.refusal ? problemOf(one.refusal, () => this.chats.outbox.discard(one)) : h("p", { className: "note" }, describePending(one));
+    const status = one.refusal ? problemOf(describeRefusal(one), () => this.chats.outbox.discard(one)) : h("p", { className: "note" }, describePending(one));
     return h("li", null, texts.map((text) => copyable(text, "Unsent text")), files, status);
   }
 

@@ -8,14 +8,14 @@ export class Mentions {
     this.originals = new Map(); // the texts before any edit, by sequence number; "" until they arrive
   }
 
-  /** Return the ``names`` and ``broadcasts`` of a message: none until they are known. */
-  of({ seq, text = "", edited }) {
+  /** Return the ``names`` and ``broadcasts`` of a message: none until they are known. ``unedited`` precedes a pending first edit. */
+  of({ seq, text = "", edited, unedited }) {
     const { markdown } = this.chat;
     const current = markdown.mentionsIn(text);
-    if (!edited || !current.names.length) return current;
+    if ((!edited && unedited === undefined) || !current.names.length) return current;
 
-    if (!this.originals.has(seq)) this.loadOriginal(seq);
-    const original = markdown.mentionsIn(this.originals.get(seq));
+    if (edited && !this.originals.has(seq)) this.loadOriginal(seq);
+    const original = markdown.mentionsIn(unedited ?? this.originals.get(seq));
     return {
       names: current.names.filter((name) => original.names.includes(name)),
       broadcasts: current.broadcasts.filter((name) => original.names.includes(name)),

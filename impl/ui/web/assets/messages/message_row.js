@@ -8,7 +8,7 @@ import { confirmAction } from "../widgets/forms.js";
 import { previewOf, textOf } from "./message_text.js";
 import { isUploading } from "../composing/outbox.js";
 import { uploadsOf } from "../composing/outbox_store.js";
-import { describePending, typedTextOf } from "./pending.js";
+import { describePending, describeRefusal, typedTextOf } from "./pending.js";
 import { reactionsOf, showReactions, toggleReaction } from "./reactions.js";
 import { authorAvatarOf, authorNameOf, avatarOf, botMarkOf } from "./authors.js";
 import { icon } from "../widgets/icons.js";
@@ -62,7 +62,7 @@ export function inputsOf(chat, items, before, changes) {
     canDelete(chat.roles, me.user_id, message.author),
     quote && chat.markdown.treeOf(quote.text),
     quote && chat.chats.nameOf(quote.author),
-    chat.mentions.of(message).names.join(),
+    chat.mentions.of(withPendingEdit(message, changes)).names.join(),
     ...textInputsOf(chat, writtenTextOf(withPendingEdit(message, changes))),
     ...reactions.flatMap(({ users }) => users.map((id) => chat.chats.nameOf(id))),
   ];
@@ -70,7 +70,7 @@ export function inputsOf(chat, items, before, changes) {
 
 function withPendingEdit(message, changes) {
   const edit = changes.findLast((one) => one.message.kind === "edit");
-  return edit ? { ...message, text: edit.message.text } : message;
+  return edit ? { ...message, text: edit.message.text, unedited: message.edited ? undefined : message.text } : message;
 }
 
 /** Return all that ``unsentRowOf`` depends on. */
@@ -123,9 +123,9 @@ export function unsentRowOf(chat, unsent, follows) {
   }
   const remedies = files && [button("Try again", () => outbox.retry(unsent)), button("Edit", takeBack)];
   return article(
-    h("p", { className: "text", dir: "auto" }, message.text ?? "a deletion"),
+    typedTextOf(unsent) && h("p", { className: "text", dir: "auto" }, message.text),
     files,
-    h("p", { className: "problem unsent-actions" }, refusal, " ", remedies, button("Discard", () => outbox.discard(unsent))),
+    h("p", { className: "problem unsent-actions" }, describeRefusal(unsent), " ", remedies, button("Discard", () => outbox.discard(unsent))),
   );
 }
 

@@ -18,6 +18,14 @@ export function describePending({ message, display }) {
   return "sending …";
 }
 
+/** Return what to say about a message that was refused. The reason alone would not tell which change has failed. */
+export function describeRefusal({ message, display, refusal }) {
+  if (message.kind === "edit") return `Your edit was not saved. ${refusal}`;
+  if (message.kind === "react") return `Your reaction ${message.text} was not ${display?.isRemoval ? "removed" : "added"}. ${refusal}`;
+  if (message.kind === "delete") return `A ${display?.seq ? "reaction" : "message"} was not deleted. ${refusal}`;
+  return refusal;
+}
+
 /** Return the text that the user would lose with a message. */
 export function typedTextOf({ message }) {
   return message.kind === "react" ? "" : (message.text ?? "");

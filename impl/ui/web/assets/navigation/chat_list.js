@@ -92,6 +92,7 @@ export class ChatList {
   }
 
   stop() {
+    for (const { composer } of this.chats.values()) composer.stop();
     for (const part of [this.stream, this.outbox, this.refresher, this.notifications, this.sidebar, this.pageList]) part?.stop();
     this.recent[0]?.close();
     clearInterval(this.polling);
@@ -104,7 +105,8 @@ export class ChatList {
 
   /** See ``MessageCopies``. */
   copies() {
-    return this.recent.flatMap((chat) => chat.copies());
+    const subjects = [...this.chats.values()].map(({ composer }) => composer.subject);
+    return [...this.recent, ...subjects].flatMap((holder) => holder.copies());
   }
 
   setConnected(isConnected) {

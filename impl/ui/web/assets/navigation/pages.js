@@ -2,6 +2,7 @@
 
 import { chatDirectory, peopleDirectory } from "./directories.js";
 import { h } from "../widgets/dom.js";
+import { backLink } from "../widgets/icons.js";
 import { actionButton } from "../widgets/forms.js";
 import { mentionList } from "./found_messages.js";
 import { joinLinkButton } from "../settings/settings_administration.js";
@@ -24,7 +25,7 @@ const REFUSALS = {
 };
 
 export function pageOf(title, ...children) {
-  const header = h("header", null, h("a", { href: "#", className: "back", "aria-label": "All chats" }, "‹"), h("h2", { "aria-level": 1 }, title));
+  const header = h("header", null, backLink("All chats"), h("h2", { "aria-level": 1 }, title));
   return h("section", { className: "pane", "aria-label": title }, header, h("div", { className: "page" }, ...children));
 }
 

@@ -66,7 +66,7 @@ export async function dataPage({ chats, cluster, me, accountClosed, notify }) {
 
   const contents = "Download your profile, sessions, invitations, list of chats and messages, as a file with one JSON object per line.";
   const consequence = "You leave all chats, and nobody can use your username again. Your messages stay unless you delete them.";
-  const close = async () => (await closeAccount(chats, consequence)) && accountClosed();
+  const close = () => closeAccount(chats, consequence, accountClosed);
   return [
     actionForm({ action: "Export my data", submit }, h("h3", null, "Export"), h("p", { className: "note" }, contents)),
     h("h3", null, "Close your account"),
@@ -75,7 +75,7 @@ export async function dataPage({ chats, cluster, me, accountClosed, notify }) {
   ];
 }
 
-function closeAccount(chats, consequence) {
+function closeAccount(chats, consequence, accountClosed) {
   const { cluster, me } = chats;
   const [password, deletesMessages] = [passwordField("Password"), h("input", { type: "checkbox" })];
   let body;
@@ -87,8 +87,9 @@ function closeAccount(chats, consequence) {
     await cluster.request("PUT", "/v1/users/me/closed", { body, task, ...ERASURE }).catch(explainWrongPassword);
   }
 
-  const isDone = async () => !(await hasPassword(cluster, me.username, body.password)); // it worked just before
-  const options = { note: `${consequence} This cannot be undone.`, action: "Close account", submit, isDone };
+  const hasSession = () => cluster.request("GET", "/v1/users/me", { token: me.token }).then(() => true, (error) => (error.status === 401 ? false : Promise.reject(error)));
+  const isDone = async () => !(await hasSession()) && !(await hasPassword(cluster, me.username, body.password)); // both worked just before
+  const options = { note: `${consequence} This cannot be undone.`, action: "Close account", submit, isDone, done: () => accountClosed(), endsSession: true };
   return confirmAction("Close your account?", options, password, field("Also delete all my messages", deletesMessages));
 }
 

@@ -1,5 +1,7 @@
 // Line icons, drawn in the color of the surrounding text.
 
+import { h } from "./dom.js";
+
 const SVG = "http://www.w3.org/2000/svg";
 const BELL = "M4 11.5V7a4 4 0 0 1 8 0v4.5M2.5 11.5h11M6.8 14h2.4";
 
@@ -39,3 +41,8 @@ export function icon(name, label) {
 }
 
 export const privateMark = () => icon("private", "private");
+
+/** Return the link to the list of chats. It is named by its content, which may gain a badge. */
+export function backLink(label) {
+  return h("a", { href: "#", className: "back" }, h("span", { role: "img", "aria-label": label }, "‹"));
+}

@@ -28,6 +28,10 @@ export class TaskNotice {
     this.element = h("div");
   }
 
+  get isShown() {
+    return Boolean(this.element.parentNode);
+  }
+
   /** Without ``cancel``, the notice can be dismissed. It returns with the outcome. */
   showPending(text, cancel) {
     if (cancel) this.show(text, "Cancel", cancel);
@@ -41,12 +45,12 @@ export class TaskNotice {
 
   show(text, label, onclick) {
     this.element.replaceChildren(h("p", null, h("strong", null, this.title), text), h("button", { className: "plain", onclick }, label));
-    if (!this.element.parentNode) list.append(this.element);
+    if (!this.isShown) list.append(this.element);
     placeList();
   }
 
   remove() {
-    if (!this.element.parentNode) return;
+    if (!this.isShown) return;
     finished.delete(this);
     this.element.remove();
     placeList();

@@ -4,19 +4,27 @@
 //   submit   makes the requests. It passes the task to each write, one at a time, and ``task.signal`` to other requests.
 //   isDone   finds out whether the writes have taken effect although no node has said so. It never repeats them.
 //   done     follows once they have, even if the user canceled too late.
-// Beside them, ``doubt`` can replace the sentence for an unknown outcome.
+// Beside them, ``doubt`` can replace the sentence for an unknown outcome, and ``endsSession`` says that ``isDone`` needs none.
+//
+// A stalled node can carry out an unanswered attempt at any later time. So an effect that is absent is only absent so far.
 
-import { NoResponse } from "../cluster/cluster.js";
+import { NoResponse, sleep } from "../cluster/cluster.js";
 import { setText } from "./dom.js";
 import { TaskNotice, clearFinishedNotices, frontDialog } from "./task_notices.js";
 
 const PENDING_AFTER_MS = 1000; // a prompt response needs no words
 const PLACE_CHECK_MS = 1000; // how soon a task notices that its form has left the page
+const RECHECK_DELAYS_S = [5, 10, 15, 30, 60, 120, 180, 180]; // ten minutes; a check may use up a login attempt
 const DOUBT = "This may have taken effect.";
+const KEEPS_CHECKING = "A delayed request may still arrive, so this page keeps checking.";
+const STOPPED_CHECKING = "This page has stopped checking.";
+
+const watched = new Map(); // the tasks that keep checking, by title
 
 export class Task {
   /** The task shows its state in the element ``place`` while that is on the page, and otherwise in a notice under ``title``. */
   constructor(title, place = null) {
+    this.title = title;
     this.place = place;
     this.notice = new TaskNotice(title);
     this.canceled = new AbortController();
@@ -25,12 +33,16 @@ export class Task {
     this.hasWritten = false;
     this.doubts = 0; // attempts of the current write that may have taken effect
     this.wasInDoubt = false; // whether ``isDone`` had to be asked
+    this.isAbsent = false; // whether it has found no effect of those attempts
+    this.session = null; // a signal for the end of the session in which they were made
     this.progress = ""; // the steps set this to a sentence about what remains if the task ends early
   }
 
   /** ``Cluster.request`` calls this and the next. */
-  noteAttempt() {
+  noteAttempt(session) {
     this.doubts += 1;
+    this.session = session;
+    watched.delete(this.title); // an earlier run would mistake this one's effect for its own
   }
 
   noteResponse(status) {
@@ -47,8 +59,9 @@ export class Task {
     if (this.state === "unknown") this.showUnknown();
   }
 
-  /** Return whether the task is done, once that is known. Closing ``dialog`` cancels it. */
-  async run({ submit, isDone, done, doubt = DOUBT }, dialog) {
+  /** Return whether the task is done, once a node has told. Only ``done`` learns of a later effect. Closing ``dialog`` cancels it. */
+  async run(steps, dialog) {
+    const { submit, isDone, done, doubt = DOUBT } = steps;
     const finished = new AbortController();
     dialog?.addEventListener("close", () => this.cancel(), { signal: finished.signal });
     this.doubt = doubt;
@@ -60,17 +73,22 @@ export class Task {
       } catch (error) {
         if (!(await this.findOut(isDone))) throw error;
       }
-      this.showPending();
-      await done?.(this);
-      this.show("done", this.signal.aborted && this.hasWritten && "This has taken effect."); // otherwise the page shows the result
+      await this.finish(done);
       return true;
     } catch (error) {
-      this.show("failed", ...this.explain(error));
+      if (this.doubts && this.isAbsent) this.watch(steps, error).finally(() => this.isWatched && watched.delete(this.title));
+      else this.show("failed", ...this.explain(error));
       if (error.kind === "unauthenticated") throw error; // leads to the login form
       return false;
     } finally {
       finished.abort();
     }
+  }
+
+  async finish(done) {
+    this.showPending();
+    await done?.(this);
+    this.show("done", this.signal.aborted && this.hasWritten && "This has taken effect."); // otherwise the page shows the result
   }
 
   /** Return whether a task whose ``submit`` has failed is done all the same. The doubts remain if nothing can tell. */
@@ -80,26 +98,63 @@ export class Task {
     this.showUnknown();
     for (;;) {
       try {
-        const hasTakenEffect = await isDone(this);
-        this.doubts = 0;
-        this.hasWritten ||= hasTakenEffect;
-        return hasTakenEffect;
+        return await this.check(isDone);
       } catch (error) {
         if (!(error instanceof NoResponse)) return false; // so the loop lasts as long as the outage or the session
       }
     }
   }
 
-  /** Return the sentences for a task that has ended with an error. */
-  explain(error) {
+  /** Return whether the task is done. New ``progress`` also ends the doubts: the attempt has landed, but that is not all. */
+  async check(isDone) {
+    const { progress } = this;
+    const hasTakenEffect = await isDone(this);
+    this.isAbsent = !hasTakenEffect && this.progress === progress;
+    if (!this.isAbsent) this.doubts = 0;
+    this.hasWritten ||= hasTakenEffect;
+    return hasTakenEffect;
+  }
+
+  get isWatched() {
+    return watched.get(this.title) === this;
+  }
+
+  /** Keep checking for an effect that is absent so far, and report it in a notice. The form is free for another try. */
+  async watch({ isDone, done, endsSession }, error) {
+    const soFar = [this.causeOf(error), this.progress ? "This is not complete so far." : "This has not taken effect so far.", this.progress];
+    this.show("failed");
+    this.canceled.abort(); // the user has moved on, so ``done`` must not navigate
+    this.show("failed", ...soFar, KEEPS_CHECKING);
+    watched.set(this.title, this);
+
+    const canTell = () => this.isWatched && (endsSession || !this.session.aborted);
+    for (const delay_s of RECHECK_DELAYS_S) {
+      await sleep(1000 * delay_s, this.session);
+      if (!canTell()) break;
+      const hasTakenEffect = await this.check(isDone).catch(() => null);
+      if (!canTell()) break;
+      if (hasTakenEffect) return this.finish(done).catch((late) => this.show("failed", ...this.explain(late)));
+      if (!this.doubts) return this.show("failed", ...this.explain(error));
+      const sentences = hasTakenEffect === null ? [this.doubt, this.progress] : soFar;
+      if (this.notice.isShown) this.show("failed", ...sentences, KEEPS_CHECKING);
+    }
+    if (this.notice.isShown) this.show("failed", this.doubt, this.progress, STOPPED_CHECKING);
+  }
+
+  /** Return the sentence for an error, unless the user has caused it or it is over. */
+  causeOf(error) {
     const isStopped = this.signal.aborted || error.name === "AbortError";
     const isOutageOver = this.wasInDoubt && error instanceof NoResponse;
-    const cause = !isStopped && !isOutageOver && error.message;
+    return !isStopped && !isOutageOver && error.message;
+  }
+
+  /** Return the sentences for a task that has ended with an error. */
+  explain(error) {
+    const cause = this.causeOf(error);
     if (this.doubts) return [this.doubt, this.progress];
     if (!this.hasWritten && !this.wasInDoubt) return [cause];
     if (this.progress) return [cause, "This was not completed.", this.progress];
-    if (this.hasWritten) return ["This has taken effect.", cause]; // only what follows the write has failed
-    return [cause || "This has not taken effect."];
+    return ["This has taken effect.", cause]; // only what follows the write has failed
   }
 
   showPending() {
