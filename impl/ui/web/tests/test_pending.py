@@ -94,9 +94,9 @@ def test_a_name_that_a_pending_edit_adds_is_no_mention():
     tab.post("@ann", author=ANN)
     tab.open().click("Edit")
     send(tab, "@ann @all")
-    marked = f"{CHAT}.messages.all.filter((one) => one.getAttribute('className') === 'mention me').map((one) => one.textContent)"
+    marked = f"{CHAT}.messages.all.filter((one) => one.getAttribute('className') === 'mention me')"
     assert "@ann @all" in tab.shown
-    assert tab.value(marked) == ["@ann"]
+    assert tab.value(f"{marked}.map((one) => one.textContent)") == ["@ann"]
 
 
 def test_a_change_that_is_refused_after_a_departure_says_what_has_failed(tab):

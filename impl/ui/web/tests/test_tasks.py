@@ -109,7 +109,8 @@ def test_an_absent_effect_is_in_doubt_again_once_the_page_cannot_check_or_has_st
     dialog.recover(is_done=False)
     assert dialog.text == SO_FAR
     dialog.page.run(3_600_000)
-    assert (dialog.text, dialog.checks) == ("Sure?This may have taken effect. This page has stopped checking.Dismiss", 9)
+    assert dialog.text == "Sure?This may have taken effect. This page has stopped checking.Dismiss"
+    assert dialog.checks == 9
 
 
 @pytest.mark.parametrize(
