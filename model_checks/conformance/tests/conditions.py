@@ -28,7 +28,8 @@ class Mutant(NamedTuple):
         tree = deepcopy(self.tree, {id(self.condition): deepcopy(self.replacement)})
         module = ast.fix_missing_locations(ast.Module([tree], []))
         compiled = compile(module, self.function.__code__.co_filename, "exec")
-        return next(constant for constant in compiled.co_consts if isinstance(constant, CodeType))
+        codes = (constant for constant in compiled.co_consts if isinstance(constant, CodeType))
+        return next(code for code in codes if code.co_name == tree.name)  # its annotations are a function too
 
 
 def functions_of(module: ModuleType) -> Iterator[tuple[FunctionType, ast.FunctionDef]]:
