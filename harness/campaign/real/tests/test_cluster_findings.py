@@ -68,6 +68,7 @@ def every_output(folder, verdict, record):
     (folder / "verdict.json").write_text(json.dumps(result.record()))
     page = write_report(folder).read_text()
     assert " <b> " not in page
+    page = page.replace("<code>", "`").replace("</code>", "`")  # as the other outputs mark code
     for_ci = f"{headline_text(result, HARNESS_RUN)} {details_text(result)}"
     return [" ".join(text.split()) for text in (screen(result), for_ci, html.unescape(page))]
 
