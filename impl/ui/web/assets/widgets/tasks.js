@@ -6,7 +6,7 @@
 //   done     follows once they have, even if the user canceled too late.
 // Beside them, ``doubt`` can replace the sentence for an unknown outcome, and ``endsSession`` says that ``isDone`` needs none.
 //
-// A stalled node can carry out an unanswered attempt at any later time. So an effect that is absent is only absent so far.
+// A stalled node can execute an unanswered attempt at any later time. So an effect that is absent is only absent so far.
 
 import { NoResponse, sleep } from "../cluster/cluster.js";
 import { setText } from "./dom.js";
