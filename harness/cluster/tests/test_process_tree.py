@@ -100,7 +100,7 @@ async def test_an_adapter_can_identify_terminate_and_wait_for_its_own_server(tmp
 async def test_a_process_has_exited_only_when_its_last_thread_has():
     program = "import ctypes, os, threading; threading.Thread(target=os.read, args=(0, 1)).start(); "
     program += "ctypes.CDLL(None).pthread_exit(None)"
-    with subprocess.Popen([sys.executable, "-S", "-c", program], stdin=subprocess.PIPE) as server:  # noqa: ASYNC220
+    with subprocess.Popen([sys.executable, "-I", "-c", program], stdin=subprocess.PIPE) as server:  # noqa: ASYNC220
         try:
             await until(lambda: psutil.Process(server.pid).status() == psutil.STATUS_ZOMBIE)
             assert not _has_exited(server.pid)

@@ -166,7 +166,7 @@ async def killed_at_once(tmp_path, model, *, down_ms=300, **settings):
     shape = {"nodes": 1, "duration_s": 2, "operations": system.workload().operations}
     run = system_run(system, tmp_path, io.BytesIO(), faults=("kill",), schedule=schedule, **shape)
     run.time_scale = 1
-    run.observer = SimpleNamespace(leader=lambda: 1, leader_changes=0, split_terms=[])
+    run.observer = SimpleNamespace(record_down=lambda node_id: None, leader=lambda: 1, leader_changes=0, split_terms=[])
     run.cluster = cluster
     await run_clients(run, cluster, run.params)
     run.cluster = None  # its links have carried nothing

@@ -23,7 +23,7 @@ def test_invalid_address_is_reported_in_one_line(url, capfd):
 @pytest.mark.long
 def test_the_password_prompt_does_not_wait_for_prompt_toolkit():
     code = f"import sys, {chat.__name__}; sys.exit('prompt_toolkit' in sys.modules)"
-    subprocess.run([sys.executable, "-c", code], check=True)
+    subprocess.run([sys.executable, "-P", "-c", code], check=True)
 
 
 class Client:
