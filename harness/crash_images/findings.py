@@ -69,7 +69,7 @@ def _launch(take: Take, context: Context) -> Launch | ClusterLaunch:
     assert cluster is not None
     if take.peers:
         return launch_of_cluster(context.system, cluster)
-    return launch_of(context.system, cluster.all_sites[1], cluster.nodes[1])
+    return launch_of(context.system, cluster)
 
 
 def _lost_files(trial: Trial, trials: Trials) -> list[LostFile]:

@@ -3,7 +3,7 @@
 The members' files may name the addresses of the run, so the script builds that network again. On the host, it does so
 in private namespaces, and calls itself in each: once for the ``cluster``, and once for each ``member``. The cluster's
 PID namespace ends with the script, and with it every process that a member has started. Containers get a network
-from Docker.
+from Docker. A single node with a network of its own is started as a cluster of one.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ needs() {
 # The members inherit the lock, and hold it until they exit.
 copy_image() {
   exec 9>"$copies.lock"
-  flock -n 9 || fail "The cluster of this image still runs. Stop it first."
+  flock -n 9 || fail "This image is still running. Stop it first."
   echo "Replacing $copies with a copy of $image/data." >&2
   rm -rf "$copies"
-  mkdir "$copies"
-  cp -a "$image/data/." "$copies"
+  mkdir -p "$copy_of_data"
+  cp -a "$image/data/." "$copy_of_data"
 }
 
 # Run the command after $1 in the background, and begin each line of its output with that node's number.
@@ -75,7 +75,7 @@ start() {
 }
 
 client() {
-  if [ ! -s "$copies.pid" ] || flock -n "$copies.lock" true; then fail "Start the cluster first: $again"; fi
+  if [ ! -s "$copies.pid" ] || flock -n "$copies.lock" true; then fail "Start the image first: $again"; fi
   spaces=/proc/$(cat "$copies.pid")/ns
   user=
   [ "$spaces/user" -ef /proc/self/ns/user ] || user="--user=$spaces/user --preserve-credentials"
@@ -151,8 +151,16 @@ class ClusterLaunch:
     def _has_own_networks(self) -> bool:
         return bool(self.members[0].host_name)
 
+    @property
+    def _is_single(self) -> bool:
+        return len(self.members) == 1
+
+    @property
+    def _subject(self) -> str:
+        return "the node" if self._is_single else f"all {len(self.members)} members"
+
     def write(self, folder: Path) -> None:
-        """Write the script into the folder that has the images ``data/1``, ``data/2`` and so on."""
+        """Write the script beside the images ``data/1``, ``data/2`` and so on, or a single node's ``data``."""
         for member in self.members:
             member.launch.write_files(folder)
         if self.routes:
@@ -163,12 +171,13 @@ class ClusterLaunch:
 
         lines = [
             "#!/bin/sh",
-            f"# Starts all {len(self.members)} members on a new copy of the crash image beside this file.",
+            f"# Starts {self._subject} on a new copy of the crash image beside this file.",
             "set -e",
             *FIND_IMAGE,
             'copies="$image/copy-of-image"',
             "# In its run, this folder stays as it is, since it may yet be sent to someone.",
             f'if [ "$image" = {shlex.quote(str(folder))} ]; then copies="$image-copy"; fi',
+            'copy_of_data="$copies/1"' if self._is_single else 'copy_of_data="$copies"',
             COMMON_FUNCTIONS,
             *(self._in_containers() if self._container_image else self._in_namespaces()),
         ]
@@ -176,16 +185,16 @@ class ClusterLaunch:
 
     def note(self) -> str:
         """Say what the script does, and what it needs."""
-        text = f"The script starts all {len(self.members)} members on a copy of the image"
+        text = f"The script starts {self._subject} on a copy of the image"
         if image := self._container_image:
             return (
-                f"{text}, in a Docker network of their own, and prints their addresses. "
+                f"{text}, in a private Docker network, and prints the addresses for clients. "
                 f"Load {image.name} into Docker first, and set IMAGE to its name."
             )
         return (
-            f"{text}, in a private network, and says how a client reaches them. "
+            f"{text}, in a private network, and says how to run a client there. "
             f"It needs Linux with user namespaces, but not root. It uses {', '.join(self._tools())}. "
-            "The members' programs are not in the folder, and must be at the same paths as in the run."
+            "The programs are not in the folder, and must be at the same paths as in the run."
         )
 
     def _tools(self) -> list[str]:
@@ -197,7 +206,7 @@ class ClusterLaunch:
         return tools
 
     def _greeting(self, for_clients: str) -> Iterator[str]:
-        yield f'echo "Starting {len(self.members)} members. Stop them with Ctrl-C. Clients connect to:" >&2'
+        yield f'echo "Starting {self._subject}. Press Ctrl-C to stop. Clients connect to:" >&2'
         for member in self.members:
             name = f" ({member.host_name})" if member.host_name else ""
             line = f"  node {member.number}: {member.address}:{member.port}{name}"
@@ -243,7 +252,7 @@ class ClusterLaunch:
         machine = "unshare --net --uts --ipc --mount " if self._has_own_networks else ""
         yield from (f'watch {member.number} {machine}sh "$script" member {member.number}' for member in self.members)
         yield "wait"
-        yield 'fail "All members have exited."'
+        yield 'fail "No node is running any more."'
 
     def _member(self, member: Member) -> Iterator[str]:
         if member.host_name:
@@ -270,10 +279,10 @@ class ClusterLaunch:
         stop = f'docker rm --force {" ".join(names)} >/dev/null 2>&1 || true; docker network rm "$network" >/dev/null'
         yield f"trap '{stop}' EXIT"
         yield "trap 'exit 130' INT TERM HUP"
-        yield from self._greeting("To run a client in their network: docker run --rm -it --network $network CLIENT")
+        yield from self._greeting("To run a client in that network: docker run --rm -it --network $network CLIENT")
         yield from (f"watch {member.number} member_{member.number}" for member in self.members)
         yield "wait"
-        yield 'fail "All members have exited."'
+        yield 'fail "No node is running any more."'
 
 
 def _function(name: str, body: Iterable[str], *, in_subshell: bool = False) -> Iterator[str]:

@@ -1,4 +1,8 @@
-"""Writes the shell script that starts a node on a copy of a crash image, without the harness."""
+"""Writes the shell script that starts a node on a copy of a crash image, without the harness.
+
+The script uses the host's network, so it is only for a node that did so in its run.
+``telegraft.harness.crash_images.reproduction.cluster_script`` starts all others.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +14,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-
-from telegraft.harness.cluster.node import HOST
 
 SCRIPT = "start.sh"
 
@@ -71,7 +73,6 @@ class Launch:
     commands: Sequence[Sequence[str]]
     ports: Sequence[int] = ()
     variables: Mapping[str, str] = field(default_factory=dict)
-    address: str = ""  # in the run's own network, which ends with the run
     volumes: Sequence[Path] = ()
     files: dict[Path, str] = field(default_factory=dict)  # those outside the directory and the volumes
     user: tuple[int, int] | None = None  # with its group
@@ -100,24 +101,19 @@ class Launch:
             'cp -a "$image/data/." "$copy"',
             'cd "$copy"',
             f'echo "Starting the node{self._on_ports()}. Stop it with Ctrl-C." >&2',
-            *(self.in_container("--network host") if self.container_image else self.on_host()),
+            *self.on_host(),
         ]
         (folder / SCRIPT).write_bytes(os.fsencode("\n".join(lines) + "\n"))
 
     def write_files(self, folder: Path) -> None:
         for number, text in enumerate(self.files.values(), 1):
             file = folder / f"{self.file_prefix}-{number}"
-            file.write_text(self._local(text), encoding="utf-8")
+            file.write_text(text, encoding="utf-8")
             file.chmod(0o755 if text.startswith("#!") else 0o644)
 
     def note(self) -> str:
-        """Say what the script does, and what it needs."""
-        text = f"The script replaces the node's files with a copy of the image, and starts it{self._on_ports()}."
-        if self.container_image:
-            return f"{text} Load {self.container_image.name} into Docker first, and set IMAGE to its name."
-        if targets := [str(target) for _, target in self._mounts()]:
-            text += f" It uses unshare, so that only the node sees its own {', '.join(targets)}."
-        return text
+        """Say what the script does."""
+        return f"The script replaces the node's files with a copy of the image, and starts it{self._on_ports()}."
 
     def _on_ports(self) -> str:
         return f" on port {', '.join(map(str, self.ports))}" if self.ports else ""
@@ -177,10 +173,7 @@ class Launch:
         return [self._word(f"{name}={value}") for name, value in self.variables.items()]
 
     def _word(self, text: str) -> str:
-        return '"$copy"'.join(map(shlex.quote, self._local(text).split(str(self.directory))))
-
-    def _local(self, text: str) -> str:
-        return re.sub(rf"\b{re.escape(self.address)}\b", HOST, text) if self.address else text
+        return '"$copy"'.join(map(shlex.quote, text.split(str(self.directory))))
 
 
 def _program_folders(texts: Sequence[str]) -> list[str]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 
 from telegraft.harness.cluster.node import HOST, SupervisedNode
 from telegraft.harness.crash_images.reproduction.cluster_script import ClusterLaunch, Member, Route
@@ -16,21 +15,18 @@ from telegraft.harness.systems.system import Site, System
 __all__ = ["SCRIPT", "Launch", "launch_of", "launch_of_cluster"]
 
 
-def launch_of(system: System, site: Site, node: SupervisedNode) -> Launch:
-    """Return how the node is restarted. An adapter's first start may have other commands, which create its files."""
-    launch, texts = _as_in_run(system, site, node)
-    if machine := node.machine:
-        launch.address = site.advertise_host
-        if any(machine.host_name in text for text in texts):
-            launch.files[Path("/etc/hosts")] = f"{HOST} localhost {machine.host_name}\n"
-    return launch
+def launch_of(system: System, cluster: SystemCluster) -> Launch | ClusterLaunch:
+    """Return how the only node is restarted. It keeps a network of its own, since it may listen at 0.0.0.0."""
+    if cluster.nodes[1].machine:
+        return launch_of_cluster(system, cluster)
+    return _as_in_run(system, cluster.all_sites[1], cluster.nodes[1])
 
 
 def launch_of_cluster(system: System, cluster: SystemCluster) -> ClusterLaunch:
     """Return how all members are restarted. They keep the addresses of the run, since their files may name them."""
     members = []
     for number, site in sorted(cluster.all_sites.items()):
-        launch, _ = _as_in_run(system, site, cluster.nodes[number])
+        launch = _as_in_run(system, site, cluster.nodes[number])
         launch.file_prefix = f"node{number}-file"
         if not launch.user and os.geteuid():  # the script's namespace makes its user root, which some servers refuse
             launch.user = os.geteuid(), os.getegid()
@@ -40,26 +36,24 @@ def launch_of_cluster(system: System, cluster: SystemCluster) -> ClusterLaunch:
     return ClusterLaunch(members, list(routes))
 
 
-def _as_in_run(system: System, site: Site, node: SupervisedNode) -> tuple[Launch, list[str]]:
-    """Return the launch, and the texts in which a node with a network of its own may name a host."""
+def _as_in_run(system: System, site: Site, node: SupervisedNode) -> Launch:
+    """An adapter's first start may have other commands, which create its files."""
     commands = list(map(_without_parent, node.commands()))
     launch = Launch(site.directory, commands, sorted(set(site.bind.values())))
     if not (machine := node.machine):
-        return launch, []
+        return launch
 
     launch.variables = {"HOSTNAME": machine.host_name, **machine.variables}
     launch.volumes = machine.root.volumes
     launch.user = machine.root.user_ids
-    texts = [*machine.variables.values(), *(word for command in launch.commands for word in command)]
     if isinstance(system, DescribedService):
         program = system.program_of(site)
         launch.container_image = program.image
         for name in program.keys.files:
             path = machine.root.working_directory / program.expand(name, site)
-            texts.append(program.file_content(name, site))
             if not any(map(path.is_relative_to, (site.directory, *launch.volumes))):
-                launch.files[path] = texts[-1]
-    return launch, texts
+                launch.files[path] = program.file_content(name, site)
+    return launch
 
 
 def _without_parent(command: Sequence[str]) -> Sequence[str]:

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from telegraft.harness.crash_images.reproduction.cluster_script import ClusterLaunch, Member, Route
-from telegraft.harness.crash_images.reproduction.start_script import SCRIPT, Launch, launch_of_cluster
+from telegraft.harness.crash_images.reproduction.start_script import SCRIPT, Launch, launch_of, launch_of_cluster
 from telegraft.harness.systems.system import Site
 
 PYTHON = [sys.executable, "-P", "-S", "-u", "-c"]
@@ -59,13 +59,13 @@ def image_of(tmp_path):
 
 
 @contextmanager
-def started(folder):
-    """Yield the script's process and its output, once both members are ready."""
+def started(folder, members=2):
+    """Yield the script's process and its output, once all members are ready."""
     command = ["sh", folder / SCRIPT]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as script:
         try:
             output = ""
-            while output.count("| ready") < 2:
+            while output.count("| ready") < members:
                 line = script.stdout.readline()
                 assert line, output
                 assert "exited" not in line, output + line
@@ -121,13 +121,31 @@ def test_advertised_addresses_lead_to_the_members_and_are_not_on_the_host(tmp_pa
             assert ask(output, "127.0.0.1", port).startswith("pong saved 1")
 
 
+@pytest.mark.long
+def test_single_node_that_listens_at_all_addresses_is_not_on_the_host(tmp_path):
+    folder = image_of(tmp_path)
+    (folder / "data").rename(tmp_path / "both")
+    (tmp_path / "both/1").rename(folder / "data")
+    with socket.create_server(("127.0.0.1", 0)) as on_host:  # on the host's network, the node could not listen
+        port = on_host.getsockname()[1]
+        ports = {"client": port}
+        site = Site(1, tmp_path / "pruned/1", ports, ports, {}, advertise_host="10.77.0.1", host_name="node1")
+        machine = SimpleNamespace(host_name="node1", variables={}, root=SimpleNamespace(volumes=(), user_ids=None))
+        node = SimpleNamespace(commands=lambda: [[*PYTHON, SERVER, "0.0.0.0", str(port)]], machine=machine)
+        system = SimpleNamespace(ports=("client",), own_network=True)
+        launch_of(system, SimpleNamespace(all_sites={1: site}, nodes={1: node})).write(folder)
+        with started(folder, members=1) as (_, output):
+            assert ask(output, "node1", port) == "pong saved 1 on node1\n"
+    assert (folder / "data/log").read_text() == "saved 1"
+
+
 @pytest.mark.parametrize("arguments", [["cluster"], ["member", "1"], ["client", "true"]])
 def test_inner_stages_do_not_run_without_their_namespaces(tmp_path, arguments):
     folder = image_of(tmp_path)
     ClusterLaunch([Member(1, Launch(tmp_path, [["true"]]), "127.0.0.1", 80)]).write(folder)
     tools = stubs(tmp_path, ["ip", "mount", "nsenter", "unshare"])
     done = subprocess.run(["sh", folder / SCRIPT, *arguments], env=tools, capture_output=True, check=False, timeout=60)
-    assert done.stderr.startswith((b"Usage: ", b"Start the cluster first"))
+    assert done.stderr.startswith((b"Usage: ", b"Start the image first"))
     assert not (tmp_path / "calls").exists()
 
 

@@ -17,7 +17,7 @@ def test_each_start_has_the_image_the_variables_and_all_commands(tmp_path, has_m
     directory = tmp_path / "pruned nodes/1"
     server = 'until [ -e helped ]; do sleep 0.01; done; cat "$0"; echo "$BIND"; echo more >> log'
     commands = [["sh", "-c", server, f"{directory}/log"], ["touch", "helped"]]
-    Launch(directory, commands, variables={"BIND": "10.0.0.1:80 $x"}, address="10.0.0.1").write(folder)
+    Launch(directory, commands, variables={"BIND": "127.0.0.1:80 $x"}).write(folder)
     if has_moved:
         folder = folder.rename(tmp_path / "download")
 
