@@ -3,6 +3,7 @@
 import json
 import signal
 from contextlib import contextmanager
+from itertools import count
 
 import pytest
 
@@ -14,6 +15,7 @@ from telegraft.harness.tests.deployment.test_tabs_in_browser import FLAGS, Reade
 
 pytestmark = pytest.mark.deploy
 
+USER_NUMBERS = count()
 MESSAGES = "**/messages/*"
 BLANK_PAGE_ERROR = "Access is denied for this document"  # the script that logs a tab in also runs in about:blank
 TEXTS = "(selector) => [...document.querySelectorAll(selector)].map((one) => one.textContent)"
@@ -34,8 +36,8 @@ def nodes(tmp_path_factory):
 
 
 @pytest.fixture
-def reader(nodes, request):
-    name = f"user{request.node.function.__code__.co_firstlineno}"
+def reader(nodes):
+    name = f"user{next(USER_NUMBERS)}"
     with chromium(FLAGS) as browser:
         reader = Reader(browser, nodes.urls[0], name, viewport=SIZES["desk"])
         errors = []
@@ -177,6 +179,41 @@ def test_changes_are_pending_in_their_place(nodes, reader, tmp_path):
     for one in (tab, other):
         shows(one, ".text, .pending, .reactions", ["reworded", "to like", "👍 1", "This message was deleted."])
     assert [kind for kind, _ in log_of(reader)[3:]] == ["edit", "react", "delete"]
+
+
+@pytest.mark.parametrize("is_edit", [False, True])
+def test_what_the_nodes_keep_failing_on_can_be_discarded_and_frees_the_others(reader, tmp_path, is_edit):
+    tab, other = reader.open(reader.direct), reader.open(reader.direct)
+    send(tab, "before")
+    wait_for_message(tab, "before")
+
+    def fail_on_poison(route):
+        if "poison" in (route.request.post_data or ""):
+            return route.fulfill(status=500, json={"type": "urn:telegraft:problem:internal-error"})
+        return route.continue_()
+
+    reader.context.route(MESSAGES, fail_on_poison)
+    if is_edit:
+        press(tab, "before", "Edit")
+    send(tab, "poison")
+    send(tab, "after")
+    for one in (tab, other):
+        one.wait_for_selector(".waiting >> text=keeps failing")
+        shows(one, ".waiting .text", ["poison", "after"])
+        shows(one, ".unsent pre", ["poison"])
+    inspect_layout(tab, "stuck_message", tmp_path)
+    assert log_of(reader) == [("text", "before")]
+
+    tab.get_by_role("button", name="Log out").click()
+    counts = "1 unsent message and 1 unsent change" if is_edit else "2 unsent messages"
+    tab.wait_for_selector(f"dialog >> text={counts} will wait")
+    tab.click("dialog >> text=Cancel")
+
+    other.locator(".waiting" if is_edit else ".unsent").get_by_role("button", name="Discard").click()
+    for one in (tab, other):
+        shows(one, ".messages .text", ["before", "after"])
+        shows(one, ".waiting article, .unsent li", [])
+    assert log_of(reader) == [("text", "before"), ("text", "after")]
 
 
 def test_texts_for_a_lost_chat_can_be_copied_until_they_are_discarded(reader, tmp_path):

@@ -5,14 +5,18 @@
 // one effect, and no message overtakes another. To save requests, a tab first leaves another's messages to that tab.
 //
 // A message with files waits until they are uploaded. Only later messages of its chat wait with it.
+//
+// A message is *stuck* while the nodes keep answering it with an internal error. It is still retried, but can be discarded.
 
 import { RequestRejected, newTransactionId } from "../cluster/cluster.js";
 import { isChange } from "../messages/message_kinds.js";
+import { kindOf } from "../cluster/problems.js";
 import { OutboxStore, uploadsOf } from "./outbox_store.js";
 import { Upload, isUploadGone } from "../files/upload.js";
 
 const TAKEOVER_MS = 2000; // without progress in the other tabs, which may be closed or frozen
 const UPLOAD_TAKEOVER_MS = 20_000; // longer than a run of chunks takes
+const STUCK_AFTER_ERRORS = 3; // in a row; another node may succeed where one has failed
 const FILE_FAILED = "A file could not be uploaded, so its message was not sent.";
 
 export const isUploading = (one) => uploadsOf(one).some((upload) => !upload.isComplete);
@@ -35,7 +39,7 @@ export class Outbox {
     this.storage = new OutboxStore(userId);
     this.unstored = new Set();
     this.isSending = false;
-    this.delivery = null; // the last request: {txnId, canceled}
+    this.delivery = null; // the last request: {txnId, canceled, internalErrors}
     this.takeoverTimer = null;
     this.ended = new AbortController();
     this.waiting = this.storage.read().map((stored) => this.revive(stored));
@@ -52,9 +56,13 @@ export class Outbox {
     return this.waiting.filter((one) => one.chatId === chatId);
   }
 
-  /** Count the unsent messages, also those that this tab has not been told of yet. */
-  countInAllTabs() {
-    return this.storage.read([...this.unstored]).length;
+  /** Return the unsent messages, also those that this tab has not been told of yet. */
+  inAllTabs() {
+    return this.storage.read([...this.unstored]);
+  }
+
+  isStuck(one) {
+    return this.delivery?.txnId === txnIdOf(one) && this.delivery.internalErrors >= STUCK_AFTER_ERRORS;
   }
 
   // --- Other tabs ---
@@ -75,7 +83,7 @@ export class Outbox {
   sync() {
     const before = new Map(this.waiting.map((one) => [one.transaction, one]));
     const looks = new Map(this.waiting.map((one) => [one, JSON.stringify(one)]));
-    this.waiting = this.storage.read([...this.unstored]).map((stored) => {
+    this.waiting = this.inAllTabs().map((stored) => {
       const known = before.get(stored.transaction);
       return known ? this.update(known, stored) : this.revive(stored);
     });
@@ -215,7 +223,7 @@ export class Outbox {
   async deliver(one) {
     const { chatId, message, epoch = "0" } = one;
     const txnId = txnIdOf(one);
-    this.delivery = { txnId, canceled: new AbortController() };
+    this.delivery = { txnId, canceled: new AbortController(), internalErrors: 0 };
     const signal = AbortSignal.any([this.ended.signal, this.delivery.canceled.signal]);
     const isDeletion = message.kind === "delete";
     const place = isDeletion ? `messages-by-seq/${message.about}` : `messages/${txnId}`;
@@ -226,6 +234,7 @@ export class Outbox {
         transaction: txnId,
         timeout_ms: Infinity,
         signal,
+        onRetry: (problem) => this.noteProblem(one, problem),
         onFailure: () => this.sync(),
       });
       this.acknowledge({ txn_id: txnId, seq });
@@ -235,6 +244,12 @@ export class Outbox {
       if (!(error instanceof RequestRejected) || error.status === 401) throw error; // 401: keep the message for the next session
       this.handleRejection(one, error);
     }
+  }
+
+  noteProblem(one, problem) {
+    const wasStuck = this.isStuck(one);
+    this.delivery.internalErrors = kindOf(problem) === "internal-error" ? this.delivery.internalErrors + 1 : 0;
+    if (this.isStuck(one) !== wasStuck) this.changed(one.chatId, null);
   }
 
   handleRejection(one, error) {

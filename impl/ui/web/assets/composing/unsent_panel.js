@@ -1,10 +1,11 @@
 // Shows the unsent texts that no chat can show: the list of chats has not loaded, or the user is no longer in theirs.
+// It also shows a stuck message, because that holds up all chats.
 
 import { copyable } from "../accounts/credentials.js";
 import { discardDraft, draftTextsOf } from "./drafts.js";
 import { h, isolate, reuseIfEqual, setChildren } from "../widgets/dom.js";
 import { uploadsOf } from "./outbox_store.js";
-import { describePending, describeRefusal, typedTextOf } from "../messages/pending.js";
+import { describePending, describeTrouble, typedTextOf } from "../messages/pending.js";
 
 const LEFT_DRAFT = "This is your draft for a chat that you are no longer in.";
 
@@ -20,7 +21,7 @@ export class UnsentPanel {
 
   draw() {
     const { chats, outbox, isLoaded, me } = this.chats;
-    const messages = outbox.waiting.filter(({ chatId }) => !chats.has(chatId));
+    const messages = outbox.waiting.filter((one) => !chats.has(one.chatId) || outbox.isStuck(one));
     const drafts = isLoaded ? draftTextsOf(me.user_id).filter(({ chatId }) => !chats.has(chatId)) : [];
     const rows = [
       ...messages.map((one) => reuseIfEqual(this.rows, one, this.messageRowOf(one))),
@@ -33,7 +34,8 @@ export class UnsentPanel {
   messageRowOf(one) {
     const texts = [typedTextOf(one), ...uploadsOf(one).map((upload) => this.textIn(upload))].filter(Boolean);
     const files = uploadsOf(one).map(({ state }) => h("p", { className: "note" }, `📎 ${isolate(state.name)}`));
-    const status = one.refusal ? problemOf(describeRefusal(one), () => this.chats.outbox.discard(one)) : h("p", { className: "note" }, describePending(one));
+    const trouble = describeTrouble(this.chats.outbox, one);
+    const status = trouble ? problemOf(trouble, () => this.chats.outbox.discard(one)) : h("p", { className: "note" }, describePending(one));
     return h("li", null, texts.map((text) => copyable(text, "Unsent text")), files, status);
   }
 

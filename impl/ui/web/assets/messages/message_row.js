@@ -8,7 +8,7 @@ import { confirmAction } from "../widgets/forms.js";
 import { previewOf, textOf } from "./message_text.js";
 import { isUploading } from "../composing/outbox.js";
 import { uploadsOf } from "../composing/outbox_store.js";
-import { describePending, describeRefusal, typedTextOf } from "./pending.js";
+import { describePending, describeTrouble, typedTextOf } from "./pending.js";
 import { reactionsOf, showReactions, toggleReaction } from "./reactions.js";
 import { authorAvatarOf, authorNameOf, avatarOf, botMarkOf } from "./authors.js";
 import { icon } from "../widgets/icons.js";
@@ -75,7 +75,7 @@ function withPendingEdit(message, changes) {
 
 /** Return all that ``unsentRowOf`` depends on. */
 export function unsentInputsOf(chat, unsent, follows) {
-  return [follows, chat.chats.nameOf(chat.chats.me.user_id), unsent.refusal, isUploading(unsent), ...textInputsOf(chat, unsent.message.text ?? "")];
+  return [follows, chat.chats.nameOf(chat.chats.me.user_id), describeTrouble(chat.chats.outbox, unsent), isUploading(unsent), ...textInputsOf(chat, unsent.message.text ?? "")];
 }
 
 function textInputsOf(chat, text) {
@@ -110,6 +110,7 @@ export function rowOf(chat, items, before, changes) {
 export function unsentRowOf(chat, unsent, follows) {
   const { message, refusal } = unsent;
   const { outbox, me } = chat.chats;
+  const trouble = describeTrouble(outbox, unsent);
   const cards = uploadsOf(unsent).map(({ card }) => card.element);
   const files = cards.length > 0 && h("ul", { className: "uploads", "aria-label": "Files" }, cards);
   const button = (label, onclick) => h("button", { className: "plain", onclick }, label);
@@ -117,15 +118,15 @@ export function unsentRowOf(chat, unsent, follows) {
   const heading = !follows && [avatarOf(chat.chats, me.user_id), h("p", { className: "by" }, h("b", null, chat.chats.nameOf(me.user_id)))];
   const article = (...children) => h("article", { className: follows ? "message mine follows" : "message mine" }, heading, ...children);
 
-  if (!refusal) {
+  if (!trouble) {
     const status = h("p", { className: "unsent-actions" }, h("small", null, describePending(unsent)), isUploading(unsent) && button("Cancel", takeBack));
     return article(typedTextOf(unsent) && textOf(chat, message.text), files, status);
   }
-  const remedies = files && [button("Try again", () => outbox.retry(unsent)), button("Edit", takeBack)];
+  const remedies = refusal && files && [button("Try again", () => outbox.retry(unsent)), button("Edit", takeBack)];
   return article(
     typedTextOf(unsent) && h("p", { className: "text", dir: "auto" }, message.text),
     files,
-    h("p", { className: "problem unsent-actions" }, describeRefusal(unsent), " ", remedies, button("Discard", () => outbox.discard(unsent))),
+    h("p", { className: "problem unsent-actions" }, trouble, " ", remedies, button("Discard", () => outbox.discard(unsent))),
   );
 }
 

@@ -8,6 +8,8 @@
 import { isChange } from "./message_kinds.js";
 import { txnIdOf } from "../composing/outbox.js";
 
+const STUCK = "The server keeps failing on this, and later messages wait for it. It may take effect even if you discard it.";
+
 const placeOf = ({ message, display }) => display?.seq ?? message.about;
 
 /** Return what to say about a message that is on its way. */
@@ -18,8 +20,14 @@ export function describePending({ message, display }) {
   return "sending …";
 }
 
-/** Return what to say about a message that was refused. The reason alone would not tell which change has failed. */
-export function describeRefusal({ message, display, refusal }) {
+/** Return what to say about a message that was refused or is stuck, or "" for any other. */
+export function describeTrouble(outbox, one) {
+  if (one.refusal) return describeRefusal(one);
+  return outbox.isStuck(one) ? `Still ${describePending(one)} ${STUCK}` : "";
+}
+
+/** The reason alone would not tell which change has failed. */
+function describeRefusal({ message, display, refusal }) {
   if (message.kind === "edit") return `Your edit was not saved. ${refusal}`;
   if (message.kind === "react") return `Your reaction ${message.text} was not ${display?.isRemoval ? "removed" : "added"}. ${refusal}`;
   if (message.kind === "delete") return `A ${display?.seq ? "reaction" : "message"} was not deleted. ${refusal}`;
@@ -53,9 +61,10 @@ export class Pending {
     this.posted = this.posted.filter(({ seq }) => seq > timeline.asOf);
     const changes = new Map();
     const others = [];
-    for (const one of [...this.posted.map((kept) => kept.one), ...chat.chats.outbox.of(chat.id)]) {
+    const { outbox } = chat.chats;
+    for (const one of [...this.posted.map((kept) => kept.one), ...outbox.of(chat.id)]) {
       const seq = placeOf(one);
-      const isInPlace = isChange(one.message) && !one.refusal && timeline.items.some((item) => item.seq === seq && !item.deleted);
+      const isInPlace = isChange(one.message) && !describeTrouble(outbox, one) && timeline.items.some((item) => item.seq === seq && !item.deleted);
       if (isInPlace) changes.set(seq, [...(changes.get(seq) ?? []), one]);
       else if (!timeline.items.some((item) => item.txn_id === txnIdOf(one))) others.push(one);
     }
