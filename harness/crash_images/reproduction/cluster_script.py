@@ -85,19 +85,22 @@ client() {
 
 # The files may name a member's directory in the run, so show its copy $1 at that path $2 too.
 show_as_in_run() {
-  if [ -d "$2" ] || grep -rqsF -- "$2" "$1" "$image"/node*-file-*; then show "$1" "$2"; fi
+  if [ -n "$in_run" ] || [ -d "$2" ] || grep -rqsF -- "$2" "$1" "$image"/node*-file-*; then show "$1" "$2"; fi
 }
 """
 
-MACHINE_FUNCTION = rf"""
-# Connect this new network namespace to the cluster's bridge, as the host $1 with the address $2.
+MACHINE_FUNCTIONS = rf"""
+# Connect this new network namespace to the cluster's bridge, with the address $1.
 connect() {{
-  hostname "$1"
   ip link set lo up
   ip link add eth0 type veth peer name "$port" netns 1
   nsenter --net=/proc/self/fd/8 ip link set "$port" master members up
-  ip address add "$2/{PREFIX_BITS}" dev eth0
+  ip address add "$1/{PREFIX_BITS}" dev eth0
   ip link set eth0 up
+}}
+
+become_host() {{
+  hostname "$1"
   {{ echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start; }} 2>/dev/null || true
   case "$image" in /dev/shm/*) ;; *) mount -t tmpfs tmpfs /dev/shm ;; esac
 }}
@@ -156,6 +159,11 @@ class ClusterLaunch:
         return len(self.members) == 1
 
     @property
+    def _has_bridge(self) -> bool:
+        """A single node shares its network with the clients instead, so that they reach it at localhost too."""
+        return self._has_own_networks and not self._is_single
+
+    @property
     def _subject(self) -> str:
         return "the node" if self._is_single else f"all {len(self.members)} members"
 
@@ -174,9 +182,9 @@ class ClusterLaunch:
             f"# Starts {self._subject} on a new copy of the crash image beside this file.",
             "set -e",
             *FIND_IMAGE,
-            'copies="$image/copy-of-image"',
+            'copies="$image/copy-of-image" in_run=',
             "# In its run, this folder stays as it is, since it may yet be sent to someone.",
-            f'if [ "$image" = {shlex.quote(str(folder))} ]; then copies="$image-copy"; fi',
+            f'if [ "$image" = {shlex.quote(str(folder))} ]; then copies="$image-copy" in_run=yes; fi',
             'copy_of_data="$copies/1"' if self._is_single else 'copy_of_data="$copies"',
             COMMON_FUNCTIONS,
             *(self._in_containers() if self._container_image else self._in_namespaces()),
@@ -185,7 +193,7 @@ class ClusterLaunch:
 
     def note(self) -> str:
         """Say what the script does, and what it needs."""
-        text = f"The script starts {self._subject} on a copy of the image"
+        text = f"{SCRIPT} starts {self._subject} on a copy of the image"
         if image := self._container_image:
             return (
                 f"{text}, in a private Docker network, and prints the addresses for clients. "
@@ -194,7 +202,8 @@ class ClusterLaunch:
         return (
             f"{text}, in a private network, and says how to run a client there. "
             f"It needs Linux with user namespaces, but not root. It uses {', '.join(self._tools())}. "
-            "The programs are not in the folder, and must be at the same paths as in the run."
+            "The folder has neither the programs nor your own scripts, which must be at the same paths as in the run. "
+            "Set the run's environment variables again."
         )
 
     def _tools(self) -> list[str]:
@@ -223,7 +232,7 @@ class ClusterLaunch:
         yield "unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY"
         yield NAMESPACE_FUNCTIONS
         if self._has_own_networks:
-            yield MACHINE_FUNCTION.lstrip()
+            yield MACHINE_FUNCTIONS.lstrip()
         yield from _function("cluster", self._cluster())
         for member in self.members:
             yield from _function(f"member_{member.number}", self._member(member))
@@ -240,6 +249,9 @@ class ClusterLaunch:
         yield "ip link set lo up"
         if self._has_own_networks:
             yield f'show "$image/{HOSTS}" /etc/hosts'
+        if self._has_own_networks and self._is_single:
+            yield f"ip address add {self.members[0].address}/{PREFIX_BITS} dev lo"
+        if self._has_bridge:
             yield "ip link add members type bridge"
             yield f"ip address add {GATEWAY}/{PREFIX_BITS} dev members"
             yield "ip link set members up"
@@ -249,16 +261,20 @@ class ClusterLaunch:
 
         yield from self._greeting("The network is private. To run a client in it: $again client COMMAND")
         yield 'export IN_CLUSTER="$image"'
-        machine = "unshare --net --uts --ipc --mount " if self._has_own_networks else ""
+        network = "--net " if self._has_bridge else ""
+        machine = f"unshare {network}--uts --ipc --mount " if self._has_own_networks else ""
         yield from (f'watch {member.number} {machine}sh "$script" member {member.number}' for member in self.members)
         yield "wait"
         yield 'fail "No node is running any more."'
 
     def _member(self, member: Member) -> Iterator[str]:
-        if member.host_name:
+        if self._has_bridge:
             yield f"port=member{member.number}"
-            yield f"connect {shlex.quote(member.host_name)} {member.address}"
+            yield f"connect {member.address}"
+        if member.host_name:
+            yield f"become_host {shlex.quote(member.host_name)}"
         yield f'copy="$copies/{member.number}"'
+        yield f'if [ -n "$in_run" ]; then copy={shlex.quote(str(member.launch.directory))}; fi'
         yield 'cd "$copy"'
         yield from member.launch.on_host()
 

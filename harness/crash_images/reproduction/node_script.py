@@ -81,7 +81,6 @@ class Launch:
 
     def write(self, folder: Path) -> None:
         """Write the script into the folder that has the image ``data``."""
-        self.write_files(folder)
         lines = [
             "#!/bin/sh",
             "# Starts the node on a new copy of the crash image beside this file.",
@@ -113,7 +112,7 @@ class Launch:
 
     def note(self) -> str:
         """Say what the script does."""
-        return f"The script replaces the node's files with a copy of the image, and starts it{self._on_ports()}."
+        return f"{SCRIPT} replaces the node's files with a copy of the image, and starts it{self._on_ports()}."
 
     def _on_ports(self) -> str:
         return f" on port {', '.join(map(str, self.ports))}" if self.ports else ""

@@ -136,7 +136,49 @@ def test_single_node_that_listens_at_all_addresses_is_not_on_the_host(tmp_path):
         launch_of(system, SimpleNamespace(all_sites={1: site}, nodes={1: node})).write(folder)
         with started(folder, members=1) as (_, output):
             assert ask(output, "node1", port) == "pong saved 1 on node1\n"
+            assert ask(output, "localhost", port) == "pong saved 1 on node1\n"
     assert (folder / "data/log").read_text() == "saved 1"
+
+
+def output_of_single_node(launch, folder):
+    ClusterLaunch([Member(1, launch, "10.77.0.1", 80, "node1")]).write(folder)
+    done = subprocess.run(["sh", folder / SCRIPT], capture_output=True, text=True, check=False, timeout=60)
+    return done.stdout.removeprefix("node 1 | ").removesuffix("*** exited with status 0 ***\n")
+
+
+@pytest.mark.long
+def test_node_has_the_path_of_its_run_although_that_is_gone(tmp_path):
+    folder = tmp_path / "jörg/1"
+    directory = tmp_path / "jörg/nodes/1"
+    (folder / "data").mkdir(parents=True)
+    (folder / "data/log").write_text("saved ")
+    (folder / "data/current").symlink_to(directory / "log")
+    launch = Launch(
+        directory, [["sh", "-c", f'cat {directory}/current; printf %s "$X$(pwd -P)"']], variables={"X": "$x"}
+    )
+    assert output_of_single_node(launch, folder) == f"saved $x{directory}"
+    assert not directory.exists()
+
+
+@pytest.mark.long
+def test_files_and_volumes_need_no_path_on_the_host_and_leave_none(tmp_path):
+    folder = tmp_path / "1"
+    volume = Path("/volume-of-a-test")
+    (folder / f"data{volume}").mkdir(parents=True)
+    (folder / f"data{volume}/log").write_text("saved ")
+    settings = tmp_path / "etc"
+    settings.mkdir()
+    (settings / ".other").write_text("other ")
+    (settings / "link").symlink_to(".other")
+    (settings / "old").write_text("of the host")
+    files = {settings / "new": "new ", settings / "a b/deep": "deep ", settings / "old": "covered"}
+
+    command = ["cat", f"{volume}/log", f"{settings}/link", *map(str, files)]
+    launch = Launch(tmp_path / "node", [command], volumes=[volume], files=files)
+    assert output_of_single_node(launch, folder) == "saved other new deep covered"
+    assert sorted(os.listdir(settings)) == [".other", "link", "old"]
+    assert (settings / "old").read_text() == "of the host"
+    assert not volume.exists()
 
 
 @pytest.mark.parametrize("arguments", [["cluster"], ["member", "1"], ["client", "true"]])

@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -10,19 +9,19 @@ from telegraft.harness.crash_images.reproduction.start_script import SCRIPT, Lau
 
 
 @pytest.mark.parametrize("has_moved", [False, True])
-def test_each_start_has_the_image_the_variables_and_all_commands(tmp_path, has_moved):
+def test_each_start_has_the_image_and_all_commands(tmp_path, has_moved):
     folder = tmp_path / "it's 1"
     (folder / "data").mkdir(parents=True)
     (folder / "data/log").write_text("saved ")
     directory = tmp_path / "pruned nodes/1"
-    server = 'until [ -e helped ]; do sleep 0.01; done; cat "$0"; echo "$BIND"; echo more >> log'
+    server = 'until [ -e helped ]; do sleep 0.01; done; cat "$0"; echo more >> log'
     commands = [["sh", "-c", server, f"{directory}/log"], ["touch", "helped"]]
-    Launch(directory, commands, variables={"BIND": "127.0.0.1:80 $x"}).write(folder)
+    Launch(directory, commands).write(folder)
     if has_moved:
         folder = folder.rename(tmp_path / "download")
 
     for _ in range(2):
-        assert subprocess.check_output(["sh", folder / SCRIPT], timeout=60) == b"saved 127.0.0.1:80 $x\n"
+        assert subprocess.check_output(["sh", folder / SCRIPT], timeout=60) == b"saved "
     assert directory.exists() != has_moved
 
 
@@ -39,26 +38,6 @@ def test_path_of_the_folder_is_never_executed(tmp_path, is_in_script, output):
     done = subprocess.run(["sh", folder / SCRIPT], capture_output=True, timeout=60, cwd=tmp_path, check=False)
     assert (done.stdout, done.returncode) == (output, int(is_in_script))
     assert not list(tmp_path.rglob("executed"))
-
-
-@pytest.mark.long
-def test_files_and_volumes_need_no_path_on_the_host_and_leave_none(tmp_path):
-    volume = Path("/volume-of-a-test")
-    (tmp_path / f"data{volume}").mkdir(parents=True)
-    (tmp_path / f"data{volume}/log").write_text("saved ")
-    settings = tmp_path / "etc"
-    settings.mkdir()
-    (settings / ".other").write_text("other ")
-    (settings / "link").symlink_to(".other")
-    (settings / "old").write_text("of the host")
-    files = {settings / "new": "new ", settings / "a b/deep": "deep ", settings / "old": "covered"}
-
-    command = ["cat", f"{volume}/log", f"{settings}/link", *map(str, files)]
-    Launch(tmp_path / "node", [command], volumes=[volume], files=files).write(tmp_path)
-    assert subprocess.check_output(["sh", tmp_path / SCRIPT], timeout=60) == b"saved other new deep covered"
-    assert sorted(os.listdir(settings)) == [".other", "link", "old"]
-    assert (settings / "old").read_text() == "of the host"
-    assert not volume.exists()
 
 
 def test_second_start_leaves_the_files_of_a_running_node(tmp_path):
