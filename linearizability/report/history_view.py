@@ -45,6 +45,9 @@ OTHER_KINDS = "other"
 
 JSON_CONSTANTS = {None: "null", True: "true", False: "false"}
 
+MAX_DECIMAL_BITS = 14_000
+"""Python refuses to write an integer of more than 4,300 decimal digits."""
+
 DISPLAY_OUTCOMES = {
     Outcome.OK: DisplayOutcome.OK,
     Outcome.FAIL: DisplayOutcome.FAIL,
@@ -239,6 +242,10 @@ def display_value(value: Any, text: str = "") -> str:
     return display_text(text)
 
 
+def number_text(number: float) -> str:
+    return hex(number) if isinstance(number, int) and number.bit_length() > MAX_DECIMAL_BITS else repr(number)
+
+
 def format_value(value: Any) -> str:
     """Format a value as JSON if possible, abbreviating long lists and strings."""
     return "".join(_pieces(value, VALUE_DEPTH))
@@ -251,7 +258,7 @@ def _pieces(value: Any, depth: int, before: str = "") -> Iterable[str]:
     if value is None or isinstance(value, bool):
         return (before + JSON_CONSTANTS[value],)
     if isinstance(value, (int, float)):
-        return (before + repr(value),)
+        return (before + number_text(value),)
     if depth == 0:
         return (before + "…",)
     if isinstance(value, (list, tuple)):  # most collections, and faster to tell than a ``Sequence``

@@ -25,7 +25,7 @@ from operator import is_, ne, sub
 from typing import Any, NamedTuple
 
 from linearizability.history import Operation
-from linearizability.report.history_view import JSON_CONSTANTS
+from linearizability.report.history_view import JSON_CONSTANTS, number_text
 from linearizability.shared_output.formatting import visible
 from linearizability.values import ByContent, sorted_for_display
 
@@ -42,9 +42,6 @@ MAX_ORDERED_RUNS = 16
 
 MAX_DEPTH = 100
 """The levels of nested lists and objects that are kept."""
-
-MAX_DECIMAL_BITS = 14_000
-"""Python refuses to write an integer of more than 4,300 decimal digits."""
 
 RUNS_MARK = "\x01"
 """No other text has it, since ``visible`` escapes control characters."""
@@ -121,7 +118,7 @@ class _Formatter:
 
     def _text(self, value: Any, depth: int, may_share: bool) -> str:
         if type(value) is int:
-            return repr(value) if value.bit_length() <= MAX_DECIMAL_BITS else hex(value)
+            return number_text(value)
         if isinstance(value, str):
             return visible(encode_basestring(value))
         if value is None or type(value) is bool:

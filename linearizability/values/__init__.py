@@ -130,7 +130,7 @@ def _near(text: str, place: int) -> str:
     after = head(text[place:], CONTEXT_CHARACTERS)
     if ", " in before:
         before = before.partition(", ")[2]
-    if ", " in after:
+    if ", " in after[1:]:  # the character at ``place`` must stay
         after = after.rpartition(", ")[0]
     return before + after
 

@@ -22,7 +22,7 @@ from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.tests.fixtures import data_of, done, history, lost, without_script
 from linearizability.report.tests.test_violation_counts import in_sequence
 from linearizability.shared_output.formatting import prose, shortened
-from linearizability.values import shorten
+from linearizability.values import shorten, string_difference
 
 ELEMENTS = list(range(40_000_000, 40_000_040))
 ADDS = [("add", element, None) for element in ELEMENTS]
@@ -191,7 +191,15 @@ def test_the_banner_formats_code():
     assert re.findall("<code>(.)</code>", html) == ["b", "c", "a"]
 
 
-def test_an_integer_too_long_for_decimal_digits_does_not_prevent_the_report():
+def test_a_quoted_difference_includes_a_comma_that_differs():
+    texts = [f"{'p' * 200}{mark} {'b' * 200}" for mark in ",;"]
+    with_comma, with_semicolon = string_difference(texts[0], texts[1:])
+    assert "p, b" in with_comma
+    assert "p; b" in with_semicolon
+
+
+@pytest.mark.parametrize("value", [10**5000, ["x" * 200, 10**5000]], ids=["alone", "late"])
+def test_an_integer_too_long_for_decimal_digits_does_not_prevent_the_report(value):
     model = find("register")
-    operations = in_sequence([("write", ["x" * 200, 10**5000], None), ("read", None, ["x" * 200, 10**5000])])
+    operations = in_sequence([("write", value, None), ("read", None, value)])
     assert data_of(page.render(model, history(operations), check(model, operations)))["whole"]["omitted"] == 0
