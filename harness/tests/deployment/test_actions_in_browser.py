@@ -314,6 +314,38 @@ def test_an_account_that_a_held_attempt_closes_after_cancel_is_reported_and_leav
     assert "never sent" not in ann.page.evaluate("JSON.stringify(localStorage)")
 
 
+def test_a_mistyped_password_and_a_logout_are_not_taken_for_a_closed_account(ann):
+    ann.page.route("**/messages/*", lambda route: route.abort())
+    ann.send("never sent")
+    confirm_closing(ann, erases=False)
+    refusal = {"type": "urn:telegraft:problem:invalid-request"}
+    ann.page.route("**/closed", lambda route: route.fulfill(status=422, json=refusal))
+    ann.page.route("**/closed", lambda route: route.abort(), times=1)  # the first attempt stays in doubt
+    ann.press("Close account")
+    ann.sees(HAS_NOT, NOTICES)
+    ann.fill("Password", "mistyped password")
+    ann.page.click("dialog button[value=yes]")
+    ann.sees("Your current password is wrong.")
+    for _ in range(2):
+        ann.page.keyboard.press("Escape")
+    ann.press("Log out")
+    with ann.page.expect_response(lambda response: response.url.endswith("/v1/sessions")) as check:
+        ann.press("Log out anyway")
+    assert check.value.ok  # the page has asked with the right password
+    assert "never sent" in ann.page.evaluate("JSON.stringify(localStorage)")
+
+
+def test_an_action_that_is_unknown_at_a_logout_does_not_name_its_chat(ann):
+    ann.page.route("**/v1/**", lambda route: route.abort())
+    for button in ("More", "Delete chat", "Delete"):
+        ann.press(button)
+    ann.page.keyboard.press("Escape")
+    ann.sees("tea", NOTICES)
+    ann.press("Log out")
+    ann.sees("An action before the logout", NOTICES)
+    assert "tea" not in ann.page.inner_text(NOTICES)
+
+
 def test_a_logout_without_a_majority_ends_all_tabs_at_once_and_the_session_at_the_next_visit(nodes, ann):
     other, token = second_tab(ann), ann.token()
     # If the remaining node were the leader, an attempt in its log could end the session before the next visit.

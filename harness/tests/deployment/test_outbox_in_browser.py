@@ -3,7 +3,7 @@
 import json
 import signal
 from contextlib import contextmanager
-from itertools import count
+from itertools import count, cycle
 
 import pytest
 
@@ -187,9 +187,12 @@ def test_what_the_nodes_keep_failing_on_can_be_discarded_and_frees_the_others(re
     send(tab, "before")
     wait_for_message(tab, "before")
 
+    problems = cycle([(500, "internal-error"), (500, "internal-error"), (503, "not-done")])  # one node is isolated
+
     def fail_on_poison(route):
         if "poison" in (route.request.post_data or ""):
-            return route.fulfill(status=500, json={"type": "urn:telegraft:problem:internal-error"})
+            status, kind = next(problems)
+            return route.fulfill(status=status, json={"type": f"urn:telegraft:problem:{kind}"})
         return route.continue_()
 
     reader.context.route(MESSAGES, fail_on_poison)

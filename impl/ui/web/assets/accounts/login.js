@@ -32,20 +32,26 @@ export function loginPage(cluster, onLogin, farewell) {
 
   /** Return the steps of a task that logs in with what these fields hold, once ``prepare`` has made that possible. */
   function loginSteps(username, password, prepare) {
-    let entered; // the fields may change meanwhile
+    const entries = new WeakMap(); // by task; the fields may change while it is still checking
 
     function submit(task) {
-      entered = { username: username.read(), password: password.read() };
-      return prepare(entered, task);
+      entries.set(task, { username: username.read(), password: password.read() });
+      return prepare(entries.get(task), task);
+    }
+
+    function isDone(task) {
+      const entered = entries.get(task);
+      return hasPassword(cluster, entered.username, entered.password);
     }
 
     async function done(task) {
       if (task.signal.aborted) return;
       task.progress = "Your password is set. Log in with it."; // shown only if ``prepare`` has written
+      const entered = entries.get(task);
       onLogin(await openSession(cluster, entered.username, entered.password, task.signal));
     }
 
-    return { submit, isDone: () => hasPassword(cluster, entered.username, entered.password), done };
+    return { submit, isDone, done };
   }
 
   function show(form) {

@@ -6,7 +6,7 @@
 //
 // A message with files waits until they are uploaded. Only later messages of its chat wait with it.
 //
-// A message is *stuck* while the nodes keep answering it with an internal error. It is still retried, but can be discarded.
+// A message is *stuck* once the nodes have answered it with several internal errors. It is still retried, but can be discarded.
 
 import { RequestRejected, newTransactionId } from "../cluster/cluster.js";
 import { isChange } from "../messages/message_kinds.js";
@@ -16,7 +16,7 @@ import { Upload, isUploadGone } from "../files/upload.js";
 
 const TAKEOVER_MS = 2000; // without progress in the other tabs, which may be closed or frozen
 const UPLOAD_TAKEOVER_MS = 20_000; // longer than a run of chunks takes
-const STUCK_AFTER_ERRORS = 3; // in a row; another node may succeed where one has failed
+const STUCK_AFTER_ERRORS = 3; // another node may succeed where one has failed
 const FILE_FAILED = "A file could not be uploaded, so its message was not sent.";
 
 export const isUploading = (one) => uploadsOf(one).some((upload) => !upload.isComplete);
@@ -247,9 +247,9 @@ export class Outbox {
   }
 
   noteProblem(one, problem) {
-    const wasStuck = this.isStuck(one);
-    this.delivery.internalErrors = kindOf(problem) === "internal-error" ? this.delivery.internalErrors + 1 : 0;
-    if (this.isStuck(one) !== wasStuck) this.changed(one.chatId, null);
+    if (kindOf(problem) !== "internal-error") return;
+    this.delivery.internalErrors += 1;
+    if (this.delivery.internalErrors === STUCK_AFTER_ERRORS) this.changed(one.chatId, null);
   }
 
   handleRejection(one, error) {

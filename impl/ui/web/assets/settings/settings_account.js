@@ -81,8 +81,9 @@ function closeAccount(chats, consequence, accountClosed) {
   let body;
 
   async function submit(task) {
-    body = { password: password.read() };
-    await checkClosable(chats, body.password, task.signal);
+    const entered = password.read();
+    await checkClosable(chats, entered, task.signal);
+    body = { password: entered }; // an earlier task may still be checking, and would take a wrong one for a closed account
     if (deletesMessages.checked) await eraseMessages(cluster, "me", task);
     await cluster.request("PUT", "/v1/users/me/closed", { body, task, ...ERASURE }).catch(explainWrongPassword);
   }

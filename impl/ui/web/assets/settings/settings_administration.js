@@ -6,6 +6,7 @@ import { actionButton, actionForm, confirmAction, field, formDialog } from "../w
 import { formatDay, formatTime, h, isolate } from "../widgets/dom.js";
 import { filesSection } from "./settings_files.js";
 import { createJoinLink, joinLinksSection, revocationOffer } from "./settings_join_links.js";
+import { ifLate } from "../widgets/tasks.js";
 
 export const ERASURE = { timeout_ms: 60_000 }; // for requests that erase in steps; a retry continues
 const PAGE = 50;
@@ -93,7 +94,8 @@ async function createAccount({ cluster, reload }) {
   }
 
   const isDone = () => hasPassword(cluster, entered.username, entered.password);
-  if (await formDialog("New account", { action: "Create account", submit, isDone }, username, password, note)) await reload(`The account ${entered.username} is created.`);
+  const show = () => reload(`The account ${entered.username} is created.`);
+  if (await formDialog("New account", { action: "Create account", submit, isDone, done: ifLate(show) }, username, password, note)) await show();
 }
 
 async function accountList(context, administrators) {
@@ -120,7 +122,8 @@ function accountRow({ chats, cluster, me, reload }, { user_id, username, name },
       : [`Make ${username} an administrator?`, "Administrators can reset any password, close any account and delete any chat.", "Make administrator", "PUT", "is an administrator"];
     const submit = (task) => cluster.request(method, `/v1/administrators/${user_id}`, { task });
     const isDone = async () => (await listAdministrators(chats)).includes(user_id) !== hasRole;
-    if (await confirmAction(question, { note, action, submit, isDone })) await reload(`${username} ${notice}.`);
+    const show = () => reload(`${username} ${notice}.`);
+    if (await confirmAction(question, { note, action, submit, isDone, done: ifLate(show) })) await show();
   }
 
   function resetPassword() {

@@ -3,6 +3,7 @@
 import { formatDay, formatSize, formatTime, h, isolate, plural } from "../widgets/dom.js";
 import { actionButton, confirmAction, field, formDialog, showPanel } from "../widgets/forms.js";
 import { PagedList, listRow } from "../widgets/paged_list.js";
+import { ifLate } from "../widgets/tasks.js";
 
 const PAGE = 100; // also the most that one request removes
 const DAY_MS = 86_400_000;
@@ -84,7 +85,8 @@ async function removeOld(context) {
   };
   const isDone = () => isGone(context.cluster, old.before_ms);
   const files = plural(old.count, "file");
-  const areRemoved = await confirmAction(`Remove ${files}?`, { note: `This frees ${formatSize(old.bytes)}. ${CONSEQUENCE}`, action: "Remove", submit, isDone });
+  const done = ifLate(() => context.reload(`Removed ${files}.`));
+  const areRemoved = await confirmAction(`Remove ${files}?`, { note: `This frees ${formatSize(old.bytes)}. ${CONSEQUENCE}`, action: "Remove", submit, isDone, done });
   await context.reload(areRemoved ? `Removed ${files}.` : "");
 }
 
@@ -105,7 +107,7 @@ function showFiles(context) {
     const onclick = async () => {
       const submit = (task) => remove(context, [file], task);
       const isDone = () => isGone(cluster, Infinity, ({ file_id }) => file_id === file.file_id);
-      if (!(await confirmAction(`Remove ${title}?`, { note: CONSEQUENCE, action: "Remove", submit, isDone }))) return;
+      if (!(await confirmAction(`Remove ${title}?`, { note: CONSEQUENCE, action: "Remove", submit, isDone, done: ifLate(() => list.refresh()) }))) return;
       list.status.focus({ preventScroll: true }); // the button is about to disappear
       await list.refresh();
     };

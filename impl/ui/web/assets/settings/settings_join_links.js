@@ -4,6 +4,7 @@ import { showSecret } from "../accounts/credentials.js";
 import { formatDay, formatTime, h, isolate, plural } from "../widgets/dom.js";
 import { confirmAction, field, formDialog } from "../widgets/forms.js";
 import { listRow } from "../widgets/paged_list.js";
+import { ifLate } from "../widgets/tasks.js";
 
 const LINKS = "/v1/join-links";
 const MAX_LINK_CHATS = 20;
@@ -51,7 +52,8 @@ function linkRow({ chats, cluster, reload }, link) {
     const submit = (task) => cluster.request("DELETE", `${LINKS}/${link.link_id}`, { task });
     const isDone = async () => (await listLinks(cluster)).every(({ link_id }) => link_id !== link.link_id);
     const note = "It stops working at once. People who have used it keep their accounts.";
-    if (await confirmAction(`Revoke ${label}?`, { note, action: "Revoke", submit, isDone })) await reload("The link is revoked.");
+    const show = () => reload("The link is revoked.");
+    if (await confirmAction(`Revoke ${label}?`, { note, action: "Revoke", submit, isDone, done: ifLate(show) })) await show();
   }
 
   return listRow(label, details.join(" · "), h("button", { className: "plain danger", onclick: revoke }, "Revoke"));

@@ -18,6 +18,7 @@ const RECHECK_DELAYS_S = [5, 10, 15, 30, 60, 120, 180, 180]; // ten minutes; a c
 const DOUBT = "This may have taken effect.";
 const KEEPS_CHECKING = "A delayed request may still arrive, so this page keeps checking.";
 const STOPPED_CHECKING = "This page has stopped checking.";
+const ANONYMOUS_TITLE = "An action before the logout"; // a task's own title may name a private chat
 
 const watched = new Map(); // the tasks that keep checking, by title
 
@@ -65,6 +66,7 @@ export class Task {
     const finished = new AbortController();
     dialog?.addEventListener("close", () => this.cancel(), { signal: finished.signal });
     this.doubt = doubt;
+    this.endsSession = steps.endsSession;
     clearFinishedNotices();
     this.showPending();
     try {
@@ -120,14 +122,14 @@ export class Task {
   }
 
   /** Keep checking for an effect that is absent so far, and report it in a notice. The form is free for another try. */
-  async watch({ isDone, done, endsSession }, error) {
+  async watch({ isDone, done }, error) {
     const soFar = [this.causeOf(error), this.progress ? "This is not complete so far." : "This has not taken effect so far.", this.progress];
     this.show("failed");
     this.canceled.abort(); // the user has moved on, so ``done`` must not navigate
     this.show("failed", ...soFar, KEEPS_CHECKING);
     watched.set(this.title, this);
 
-    const canTell = () => this.isWatched && (endsSession || !this.session.aborted);
+    const canTell = () => this.isWatched && (this.endsSession || !this.session.aborted);
     for (const delay_s of RECHECK_DELAYS_S) {
       await sleep(1000 * delay_s, this.session);
       if (!canTell()) break;
@@ -172,6 +174,7 @@ export class Task {
     clearTimeout(this.timer);
     this.state = state;
     const text = sentences.filter(Boolean).join(" ");
+    if (this.session?.aborted && !this.endsSession) this.notice.title = ANONYMOUS_TITLE;
     const isFinished = state === "done" || state === "failed";
     if (this.place?.isConnected && !this.signal.aborted) {
       this.place.setAttribute("data-state", state);
@@ -182,6 +185,9 @@ export class Task {
     else this.notice.showPending(text, state === "pending" && !this.signal.aborted ? () => this.cancel() : null);
   }
 }
+
+/** Return a step ``done`` that calls ``follow`` only for an effect that has landed after ``run`` has returned. */
+export const ifLate = (follow) => (task) => task.isWatched && follow();
 
 /** Run a task that has no form, and return whether it is done. Closing the dialog in front cancels it. */
 export function runTask(title, steps) {
