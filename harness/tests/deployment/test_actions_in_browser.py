@@ -324,7 +324,7 @@ def test_a_mistyped_password_and_a_logout_are_not_taken_for_a_closed_account(ann
     ann.press("Close account")
     ann.sees(HAS_NOT, NOTICES)
     ann.fill("Password", "mistyped password")
-    ann.page.click("dialog button[value=yes]")
+    ann.press("Close account")
     ann.sees("Your current password is wrong.")
     for _ in range(2):
         ann.page.keyboard.press("Escape")
