@@ -169,7 +169,7 @@ class Person:
         level = others[action.choice % len(others)]
         self._page.click("button[title^='Notifications: ']")
         button = self._page.locator(f"dialog[open] button[value={level}]")
-        label = button.get_attribute("aria-label")
+        label = button.evaluate("(button) => button.firstChild.textContent")  # a note may follow
         button.click()
         self._page.wait_for_selector(f"button[title='Notifications: {label}']")
 
