@@ -104,10 +104,11 @@ class _QueuedStandardError(io.TextIOBase):
     def __init__(self, original: TextIO) -> None:
         self._original = original
         self._unfinished = ""
+        self.is_muted = False
 
     def write(self, text: str) -> int:
         lines, newline, self._unfinished = (self._unfinished + text).rpartition("\n")
-        if newline:
+        if newline and not self.is_muted:
             ERROR.write_line(lines)
         return len(text)
 
@@ -133,18 +134,21 @@ def queued_output() -> Iterator[None]:
     errors = OutputQueue(ERROR)
     OUT.enqueue = output.put
     ERROR.enqueue = errors.put
+    standard_error = _QueuedStandardError(original)
     has_crashed = False
-    try:
-        with redirect_stderr(cast("TextIO", _QueuedStandardError(original))), crash_guard():
-            yield
-    except SystemExit as ended:
-        has_crashed = ended.code == EXIT_CRASHED
-        raise
-    finally:
-        errors.drain()
-        output.drain()
-        if has_crashed:
-            os._exit(EXIT_CRASHED)
+    with redirect_stderr(cast("TextIO", standard_error)):
+        try:
+            with crash_guard():
+                yield
+        except SystemExit as ended:
+            has_crashed = ended.code == EXIT_CRASHED
+            standard_error.is_muted = has_crashed  # the tracebacks of abandoned threads would bury the cause
+            raise
+        finally:
+            errors.drain()
+            output.drain()
+            if has_crashed:
+                os._exit(EXIT_CRASHED)
 
 
 def relay_lines(pipe: IO[bytes]) -> threading.Thread:

@@ -102,6 +102,27 @@ def test_a_reader_that_returns_gets_the_last_lines_of_a_crash():
     assert lines[-2] == "RuntimeError: last words"
 
 
+LATE_THREAD = """
+import sys, threading
+from telegraft.impl.runtime import output_queue
+
+def drain_after_a_thread_has_printed(queue, drain=output_queue.OutputQueue.drain):
+    drain(queue)
+    thread = threading.Thread(target=print, args=["late"], kwargs={"file": sys.stderr})
+    thread.start()
+    thread.join()
+
+output_queue.OutputQueue.drain = drain_after_a_thread_has_printed
+with output_queue.queued_output():
+    raise RuntimeError
+"""
+
+
+def test_an_abandoned_thread_prints_nothing_after_the_cause_of_a_crash():
+    ended = subprocess.run([sys.executable, "-P", "-c", LATE_THREAD], capture_output=True, text=True, check=False)
+    assert ended.stderr.endswith("the command ended without a result\n")
+
+
 @pytest.mark.long
 def test_a_plugin_can_print_although_the_log_is_blocked(tmp_path):
     program = tmp_path / "talkative.py"
