@@ -217,6 +217,17 @@ def test_other_dialogs_find_out_that_they_were_closed_too_late(browser, tmp_path
         ann.open_settings("Administration")
         cancel_too_late(ann, bob["user_id"], "Make administrator", "Make administrator")
         ann.sees(f"{name} is an administrator.")
+        outage = Outage(ann, bob["user_id"], lands=False)
+        ann.page.get_by_role("group", name=name).get_by_role("button", name="Remove role").click()
+        ann.press("Remove role")
+        outage.wait_for_start()
+        ann.page.keyboard.press("Escape")
+        outage.remove()
+        ann.sees(HAS_NOT, NOTICES)
+        outage.land_late()
+        ann.sees(f"{name} is no longer an administrator.")
+        ann.press("Dismiss")
+
         cancel_too_late(ann, "/closed", "Close account", "Close account")
         ann.sees(f"The account {name} is closed.")
         assert ann.page.get_by_role("group", name=name).count() == 0
