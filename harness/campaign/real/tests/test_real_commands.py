@@ -31,6 +31,14 @@ pytestmark = pytest.mark.long
 
 STORE = small_system.__file__
 
+NEVER_HEALTHY = """
+from telegraft.harness.systems.tests import small_system
+
+class NeverHealthy(small_system.SmallStore):
+    def is_healthy(self, sites):
+        return False
+"""
+
 WRONG_ROUTE = """
 import os
 from telegraft.harness.systems import NotDone
@@ -148,7 +156,9 @@ def test_ctrl_c_ends_parallel_runs_and_their_nodes(tmp_path):
 
 @pytest.mark.nightly
 def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_one(tmp_path):
-    params = params_for(ChatParams(seed=1, duration_s=600, nodes=1, faults=()), STORE, "", [], chose_faults=True)
+    adapter = tmp_path / "never_healthy.py"
+    adapter.write_text(NEVER_HEALTHY)  # a run that has started would shorten its workload, and end in time
+    params = params_for(ChatParams(seed=1, duration_s=600, nodes=1, faults=()), str(adapter), "", [], chose_faults=True)
     plans = [RunPlan(params, tmp_path / str(limit_s), deadline=time.time() + limit_s) for limit_s in (120, 3)]
     try:
         with closing(run_plans(plans, 2)) as results:
