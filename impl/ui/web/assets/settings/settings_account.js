@@ -90,7 +90,7 @@ function closeAccount(chats, consequence, accountClosed) {
 
   const hasSession = () => cluster.request("GET", "/v1/users/me", { token: me.token }).then(() => true, (error) => (error.status === 401 ? false : Promise.reject(error)));
   const isDone = async () => !(await hasSession()) && !(await hasPassword(cluster, me.username, body.password)); // both worked just before
-  const options = { note: `${consequence} This cannot be undone.`, action: "Close account", submit, isDone, done: () => accountClosed(), endsSession: true };
+  const options = { note: `${consequence} Drafts and unsent messages in this browser are discarded. This cannot be undone.`, action: "Close account", submit, isDone, done: () => accountClosed(), endsSession: true };
   return confirmAction("Close your account?", options, password, field("Also delete all my messages", deletesMessages));
 }
 
