@@ -4,6 +4,7 @@ Theory of operation
 -------------------
 A tap on each client link sees a request as its last byte reaches the instance. The same bytes then go to an
 instance, on a connection of their own and past all link faults. The script never sees the copy or its response.
+The original waits until that connection is open, or the copy would trail it by a handshake.
 
 A *route* is a method and a path without its ids. Each route gets ``ENOUGH`` copies soon. After that, its requests are
 copied only while no other copy is open, so that a frequent route cannot crowd out a rare one. The choice is random,
@@ -77,6 +78,9 @@ RESPONSE_S = 10.0
 
 DELAY_S = 2.0
 """How long one copy may keep the tiers delayed. A long poll or a paused instance would otherwise slow down the run."""
+
+HOLD_S = 1.0
+"""How long an original waits for the connection of its copy."""
 
 PATH_CHARACTERS = 100
 
@@ -231,7 +235,7 @@ class RequestCopier:
         for request in reader.add(data):
             self._has_seen_request = True
             if request.method in METHODS:
-                self._consider(request, node)
+                self._consider(request, node, stream)
 
         if reader.other_protocol is OtherProtocol.WEBSOCKET:
             self._ignored.add("WebSocket messages")
@@ -253,7 +257,7 @@ class RequestCopier:
     def _reader_of(self, stream: Stream) -> RequestReader:
         return self._readers.get(stream) or self._readers.setdefault(stream, RequestReader())
 
-    def _consider(self, request: Request, node: int) -> None:
+    def _consider(self, request: Request, node: int, stream: Stream) -> None:
         route = self._route_of(request)
         route.requests += 1
         fault = next(reversed(self._faults.values()), None)
@@ -268,7 +272,8 @@ class RequestCopier:
         receiver = node if stays else self._next_running(node)
         route.attempts += 1
         self._open += 1
-        self._nursery.start_soon(self._copy, request, route, node, receiver, fault.delay_s)
+        stream.release = trio.Event()
+        self._nursery.start_soon(self._copy, request, route, node, receiver, fault.delay_s, stream.release)
 
     def _route_of(self, request: Request) -> Route:
         path = "/".join("*" if ID.fullmatch(part) else part for part in request.path.split("/"))
@@ -288,14 +293,18 @@ class RequestCopier:
 
     # --- sending ---
 
-    async def _copy(self, request: Request, route: Route, node: int, receiver: int, delay_s: float) -> None:
+    async def _copy(
+        self, request: Request, route: Route, node: int, receiver: int, delay_s: float, release: trio.Event
+    ) -> None:
         began_ns = self._now_ns()
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._delay_tiers, delay_s)
-                status = await self._send(request, receiver)
+                nursery.start_soon(_limit_hold, release)
+                status = await self._send(request, receiver, release)
                 nursery.cancel_scope.cancel()
         finally:
+            release.set()
             self._open -= 1
         if not status:
             route.attempts -= 1
@@ -307,13 +316,14 @@ class RequestCopier:
         text = f"{copy.method} {copy.path} for node {node} also went to node {receiver}: {status}"
         log.warning("at %.3f s, %s", began_ns / NS_PER_S, text)
 
-    async def _send(self, request: Request, receiver: int) -> str:
+    async def _send(self, request: Request, receiver: int, release: trio.Event) -> str:
         """Return the status of the response, or "" if the request could not be sent."""
         status = ""
         reader = ResponseReader(request.method)
         with trio.move_on_after(RESPONSE_S), suppress(OSError, trio.BrokenResourceError):
             stream = await connect(self._addresses[receiver])
             with closing(stream):
+                release.set()
                 await stream.send_all(request.without_upgrade)
                 status = NO_RESPONSE
                 self.sent += 1
@@ -339,6 +349,11 @@ class RequestCopier:
             self._delaying -= 1
             if not self._delaying:
                 self._delay.close()
+
+
+async def _limit_hold(release: trio.Event) -> None:
+    await trio.sleep(HOLD_S)
+    release.set()
 
 
 async def _receive(stream: DirectStream, reader: ResponseReader) -> None:

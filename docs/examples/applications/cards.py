@@ -17,7 +17,7 @@ lock = threading.Lock()
 
 def redeem(card: str) -> bool:
     was_paid = card in payouts
-    time.sleep(0.2)  # stands for a call to a service that knows the exchange rate
+    time.sleep(0.02)  # stands for a call to a service that knows the exchange rate
     with lock:
         if BUG != "check-then-pay":
             was_paid = card in payouts

@@ -286,20 +286,33 @@ class Forwarder(Links):
             await lane.valve.wait_open()
 
             lane.waiting.popleft()
-            has_power = sender.has_power and self.has_power(lane.receiver)
-            if has_power and (flow is None or not flow.is_reset):
-                self._deliver(lane, packet, flow)
+            self._deliver_late(lane, packet, flow, sender)
 
     def _deliver(self, lane: _Lane, packet: bytes, flow: _Flow | None) -> None:
+        size = packets.payload_bytes(packet) if flow is not None else 0
+        if flow is not None and size and (tap := lane.link.taps.get(lane.direction)):
+            _show_new_bytes(tap, flow, packet, size)
+            release = flow.stream.release if flow.stream else None
+            if release is not None and not release.is_set():
+                self._nursery.start_soon(self._deliver_after, release, packet, flow, self._boots[lane.sender])
+                return
+
         os.write(self._boots[lane.receiver].device, packet)
         if flow is not None:
-            if size := packets.payload_bytes(packet):
+            if size:
                 lane.link.count_bytes(lane.direction, size)
-                if tap := lane.link.taps.get(lane.direction):
-                    _show_new_bytes(tap, flow, packet, size)
                 flow.delivery_number = next(self._data_numbers)
             if packet[TCP_FLAGS] & (FIN | RST):
                 self._end(flow, packet)
+
+    async def _deliver_after(self, release: trio.Event, segment: bytes, flow: _Flow, sender: _Boot) -> None:
+        await release.wait()
+        self._deliver_late(flow.lane, segment, flow, sender)
+
+    def _deliver_late(self, lane: _Lane, packet: bytes, flow: _Flow | None, sender: _Boot) -> None:
+        has_power = sender.has_power and self.has_power(lane.receiver)
+        if has_power and (flow is None or not flow.is_reset):
+            self._deliver(lane, packet, flow)
 
     def _end(self, flow: _Flow, segment: bytes) -> None:
         """Forget a connection once both directions have ended."""

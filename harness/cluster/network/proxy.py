@@ -99,10 +99,12 @@ class Stream:
     def __init__(self, *, follows_gap: bool = False) -> None:
         self.follows_gap = follows_gap
         """Whether the connection has had earlier bytes, so that this may begin in the middle of a message."""
+        self.release: trio.Event | None = None
+        """If a tap assigns it, a forwarder holds the stream's data until it is set, beginning with the tap's bytes."""
 
 
 Tap: TypeAlias = Callable[[Stream, bytes], None]
-"""Gets the next bytes of a stream, once they have been delivered."""
+"""Gets the next bytes of a stream as they are delivered."""
 
 
 class Valve:

@@ -249,6 +249,26 @@ async def test_tap_sees_each_byte_once_and_what_follows_a_gap_as_another_stream(
     assert [stream.follows_gap for stream in streams] == [False, True]
 
 
+@pytest.mark.parametrize("loses_power", [False, True])
+async def test_tap_can_hold_the_bytes_that_it_sees(autojump_clock, hosts, loses_power):
+    release = trio.Event()
+    seen = []
+
+    def hold(stream, data):
+        seen.append(data)
+        stream.release = release
+
+    hosts.links.routes[CLIENTS, 1, "peer"].taps[Direction.FORWARD] = hold
+    await hosts.after(segment(CLIENTS, 1, TO_PEER_PORT, SYN))
+    packet = segment(CLIENTS, 1, TO_PEER_PORT, ACK | PSH, b"request")
+    assert await hosts.after(packet) == []
+    if loses_power:
+        hosts.links.cut_power(1)
+    release.set()
+    assert ((1, packet) in await hosts.after()) is not loses_power
+    assert seen == [b"request"]
+
+
 async def test_tap_is_told_if_it_has_not_seen_the_connection_open(autojump_clock, hosts):
     streams = []
     hosts.links.routes[CLIENTS, 1, "peer"].taps[Direction.FORWARD] = lambda stream, data: streams.append(stream)

@@ -108,6 +108,25 @@ async def app(nursery, monkeypatch):
     return application
 
 
+@pytest.mark.parametrize(("connect_s", "is_refused"), [(0.5, False), (0.5, True), (5, False)])
+async def test_original_waits_for_the_connection_of_its_copy_but_not_for_long(
+    autojump_clock, app, monkeypatch, connect_s, is_refused
+):
+    async def connect(address):
+        await trio.sleep(connect_s)
+        if is_refused:
+            raise ConnectionRefusedError
+        return await app.connect(address)
+
+    monkeypatch.setattr(request_copier, "connect", connect)
+    app.begin()
+    stream = Stream()
+    began_s = trio.current_time()
+    app.links.client[1].taps[Direction.FORWARD](stream, request())
+    await stream.release.wait()
+    assert trio.current_time() - began_s == pytest.approx(min(connect_s, request_copier.HOLD_S))
+
+
 async def test_only_updates_during_a_fault_are_copied_and_to_the_next_running_instance(autojump_clock, app):
     await app.repeat(request())
     assert not app.received
