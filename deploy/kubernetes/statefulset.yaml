@@ -46,7 +46,7 @@ spec:
                     app.kubernetes.io/name: telegraft
       containers:
         - name: telegraft
-          image: telegraft:0.11.0
+          image: telegraft:0.12.0
           args: [node, --bootstrap]
           env:
             - name: POD_NAME

@@ -31,10 +31,11 @@ CHAT_VERSIONS: Final = {
     10: ChatVersions(database=10, snapshot=9, commands=9),  # backup tokens
     11: ChatVersions(database=10, snapshot=9, commands=9),  # unchanged
     12: ChatVersions(database=11, snapshot=10, commands=10),  # opened registration, standby claims
+    13: ChatVersions(database=11, snapshot=10, commands=10),  # unchanged
 }
 """By format."""
 
-FORMAT: Final = 12
+FORMAT: Final = 13
 """The format of this release."""
 
 OLDEST_PEER_FORMAT: Final = 11
