@@ -24,6 +24,9 @@ CONCURRENT_MESSAGES = 12
 LARGE_FILE = b"\xef\xbb\xbf" + bytes(range(256)) * (CHUNK_BYTES // 256)
 """Has a byte order mark, and two chunks."""
 
+LINK_LASTS_S = 30 * 24 * 60 * 60
+"""Must reach past the fixed date at which simulated clusters start."""
+
 
 class Recording:
     """Calls a cluster in the name of its users, and collects requests with their expected responses."""
@@ -203,9 +206,8 @@ def _join_links(api: Recording, phase: str) -> None:
     if api.cluster.format < 9:
         return
     chat_id = api.write("ann", "POST /v1/chats", {"name": f"gate {phase}", "private": True})["chat_id"]
-    lasts_s = 30 * 24 * 60 * 60  # must reach past the fixed date at which simulated clusters start
     for name, status in (("kept", 201), ("revoked", 403)):
-        link = api.call("ann", "POST /v1/join-links", {"chat_ids": [chat_id], "label": name, "lasts_s": lasts_s})
+        link = api.call("ann", "POST /v1/join-links", {"chat_ids": [chat_id], "label": name, "lasts_s": LINK_LASTS_S})
         registration = {"password": PASSWORD, "join_secret": link["secret"]}
         api.write("", "POST /v1/users", registration | {"username": f"{name}_{phase}"})
         api.later("", "POST /v1/users", registration | {"username": f"later_{name}_{phase}"}, status=status)
@@ -263,7 +265,41 @@ def _repeated_invitation(api: Recording, phase: str) -> None:
     api.later(name, f"PUT /v1/chats/{chat_id}/members/me", status=200)
 
 
+def _registration(api: Recording, phase: str) -> None:
+    """Close registration and open it again. The other features need it open, so this one comes first."""
+    if api.cluster.format < 12:
+        return
+    api.call("ann", "PUT /v1/registration/closed")
+    api.call("", "POST /v1/users", {"username": f"stranger_{phase}", "password": PASSWORD}, status=403)
+    api.call("ann", "DELETE /v1/registration/closed")
+    api.call("", "POST /v1/users", {"username": "everyone", "password": PASSWORD}, status=409)  # reserved
+    api.later("", "POST /v1/users", {"username": f"stranger_{phase}", "password": PASSWORD}, status=201)
+
+
+def _leaving(api: Recording, phase: str) -> None:
+    """Have a member leave a private chat, which ends their webhook. Remove another, which takes it out of a link."""
+    if api.cluster.format < 12:
+        return
+    chat_id = api.write("ann", "POST /v1/chats", {"name": f"cellar {phase}", "private": True})["chat_id"]
+    chat = f"/v1/chats/{chat_id}"
+    for user in ("bob", "cid"):
+        api.write("ann", f"PUT {chat}/invitations/{api.users[user]}")
+        api.write(user, f"PUT {chat}/members/me")
+
+    hook = api.call("bob", "POST /v1/tokens", {"label": "ended", "scope": "webhook", "chat_id": chat_id})
+    api.write("bob", f"DELETE {chat}/members/me")
+    api.later("", f"POST /v1/webhooks/{hook['token']}", {"text": "damp"}, status=401)
+    api.later("bob", f"PUT {chat}/members/me", status=403)
+
+    chat_ids = [chat_id, api.open_chat(f"yard {phase}")]
+    link = api.call("ann", "POST /v1/join-links", {"chat_ids": chat_ids, "label": "narrowed", "lasts_s": LINK_LASTS_S})
+    api.write("ann", f"DELETE {chat}/members/{api.users['cid']}")
+    api.write("", "POST /v1/users", {"username": f"late_{phase}", "password": PASSWORD, "join_secret": link["secret"]})
+    api.reads += [("ann", f"/v1/chats/{linked}/members") for linked in chat_ids]
+
+
 FEATURES = (
+    _registration,
     _conversation,
     _invitations_and_bans,
     _tokens,
@@ -275,6 +311,7 @@ FEATURES = (
     _push_subscription,
     _backup_tokens,
     _repeated_invitation,
+    _leaving,
 )
 """Add what a new format stores here, for ``api.cluster.format`` from that one on."""
 
