@@ -107,7 +107,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} refuses a process that claims to be node {{ $labels.peer }}"
           description: >-
-            Its data directory is not the one that the cluster knows, or its version is older than 0.8.0. The log of the
+            Its data directory is not the one that the cluster knows, or its version is older than 0.11.0. The log of the
             other nodes says which. Stop that process, and replace or upgrade the node
             (see `telegraft manual operations/operating`).
 

@@ -247,7 +247,7 @@ tests:
             exp_annotations:
               summary: telegraft refuses a process that claims to be node 2
               description: >-
-                Its data directory is not the one that the cluster knows, or its version is older than 0.8.0. The log of the
+                Its data directory is not the one that the cluster knows, or its version is older than 0.11.0. The log of the
                 other nodes says which. Stop that process, and replace or upgrade the node
                 (see `telegraft manual operations/operating`).
 

@@ -149,7 +149,7 @@ def prepare_node(
     }
     options = own | config
     if not options["trust_user_header"]:
-        del options["trust_user_header"]  # it is the default, and the last release rejects the key
+        del options["trust_user_header"]  # it is the default, and a benchmark's baseline may reject the key
     config_path.write_text(tomli_w.dumps(options))
     log = log or home / f"{node_id}.log"
     return Node(node_id, http, peer, config_path, log, data_dir=data_dir, command=node_command(config_path))

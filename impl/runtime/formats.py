@@ -38,8 +38,8 @@ CHAT_VERSIONS: Final = {
 FORMAT: Final = 13
 """The format of this release."""
 
-OLDEST_PEER_FORMAT: Final = 11
-OLDEST_PEER_VERSION: Final = "0.8.0"
+OLDEST_PEER_FORMAT: Final = 12
+OLDEST_PEER_VERSION: Final = "0.11.0"
 """The oldest format that a peer may announce, and the first version that has it. Stored data may be older."""
 
 FORMAT_12: Final = 12

@@ -31,11 +31,6 @@ from telegraft.impl.transport.peer_tls import check_cluster_name
 
 MANUAL = "`telegraft manual operations/encryption`"
 
-UPGRADE_ADVICE = (
-    "Releases up to 0.10.0 reject *_allow_plain without a certificate, so set it at the restart that upgrades the "
-    "node, and not before."
-)
-
 SWITCH_URLS = "Write https:// in peer_urls and advertise_url."
 SWITCH_CLIENTS = "Clients need https://, and ca.pem in TELEGRAFT_CA."
 
@@ -134,11 +129,7 @@ def _peer_addresses(config: NodeConfig) -> dict[str, str]:
 
 
 def _accepting_steps(source: OptionSource, allowance: list[str]) -> list[str]:
-    return [
-        f"To accept the risk instead, as on a private network or behind a proxy, set {source.place}:",
-        *allowance,
-        UPGRADE_ADVICE,
-    ]
+    return [f"To accept the risk instead, as on a private network or behind a proxy, set {source.place}:", *allowance]
 
 
 def _first_steps(config: NodeConfig, source: OptionSource, sides: Collection[str], allowance: list[str]) -> list[str]:
@@ -158,7 +149,6 @@ def _rolling_steps(config: NodeConfig, source: OptionSource, sides: Collection[s
         "This node already has data. To move its cluster to TLS without an outage, restart one node at a time.",
         f"Step 1: accept the risk for now, or for good behind a proxy. On every node, set {source.place}:",
         *allowance,
-        UPGRADE_ADVICE,
         "Step 2: restart every node with a certificate, and keep the options of step 1.",
         *_certificate_steps(config, source, sides),
         f"Step 3: check that nothing needs plaintext. {' '.join(checks[side] for side in sides)}",

@@ -13,12 +13,11 @@ from telegraft.impl.api.tests.asgi import call
 from telegraft.impl.chat.commands import CreateChat, CreateUser, DeleteChat, LogIn, ReadMessages, Register, Send
 from telegraft.impl.chat.snowflake import decode
 from telegraft.impl.chat.state_machine import ChatStateMachine
-from telegraft.impl.chat.store.database import DATABASE_VERSION, FORMAT_4_USER_VERSION, Origin, read_pragma
+from telegraft.impl.chat.store.database import Origin
 from telegraft.impl.cli.backups.backup import save
 from telegraft.impl.cli.backups.recover import recover
 from telegraft.impl.cli.backups.restore import restore
 from telegraft.impl.cli.node.init import format_node
-from telegraft.impl.node.tests.chatting import LAST_RELEASE
 from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, ask
 from telegraft.impl.storage.disk import RealDisk
 from telegraft.impl.storage.identity import read_identity
@@ -273,10 +272,8 @@ async def test_branches_of_one_history_are_distinguished_despite_overlapping_tim
 
 
 @pytest.mark.parametrize("is_restored", [False, True])
-async def test_only_a_restored_cluster_has_files_that_earlier_releases_refuse(tmp_path, virtual_clock, is_restored):
+async def test_only_a_restored_cluster_has_an_epoch_in_its_database(tmp_path, virtual_clock, is_restored):
     cluster = ClusterOnDisk(tmp_path / "old", 2)
-    for machine in cluster.machines.values():
-        machine.release = LAST_RELEASE
     async with cluster.running():
         await Chat().create(cluster)
         backup = await cluster.back_up(1, "backup")
@@ -284,7 +281,6 @@ async def test_only_a_restored_cluster_has_files_that_earlier_releases_refuse(tm
         cluster = ClusterOnDisk(tmp_path / "new", 1, backup)
     path = cluster.config(1).data_dir / "chat.db"
     with closing(sqlite3.connect(path)) as connection:
-        assert read_pragma(connection, "user_version") == (FORMAT_4_USER_VERSION if is_restored else DATABASE_VERSION)
         origin = connection.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone()
         if not is_restored:
             connection.execute("DROP TABLE epochs")  # as in format 3

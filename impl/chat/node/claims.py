@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 import trio
 
-from telegraft.impl.chat.commands import RULES_V10, Done, FindRegistration, OfferClaim
+from telegraft.impl.chat.commands import Done, FindRegistration, OfferClaim
 from telegraft.impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of, new_secret
 from telegraft.impl.node.environment import Environment
 from telegraft.impl.node.node import Node
@@ -37,11 +37,6 @@ if TYPE_CHECKING:
 POLL_S: Final = 1.0
 OFFER_TIMEOUT_S: Final = 5.0
 
-UNTIL_UPGRADED: Final = (
-    "upgrade all members, after which this node writes a claim secret. Until then, run `telegraft auth require NAME` "
-    "at a node of the earlier release, or at one with the option trust_user_header"
-)
-
 _SECRET: Final = re.compile(rb"[\w-]{43}")
 
 log = structlog.get_logger()
@@ -50,15 +45,12 @@ log = structlog.get_logger()
 class Claims:
     """The claim secret of one node. Methods raise ``StorageError``."""
 
-    def __init__(self, node: Node[AnyMachine], environment: Environment, supports: Callable[[int], bool]) -> None:
-        """Manage the node's claim file. ``supports`` returns whether every member knows a schema version."""
+    def __init__(self, node: Node[AnyMachine], environment: Environment) -> None:
         self._node = node
         self._environment = environment
-        self._supports = supports
         self._file = node.config.data_dir / CLAIM_FILE
         self._request_file = node.config.data_dir / CLAIM_REQUEST_FILE
         self._announced_secret = ""
-        self._has_announced_wait = False
 
     async def run(self) -> None:
         """Background task: provide a claim secret until there is an administrator, and later on request."""
@@ -96,9 +88,6 @@ class Claims:
             return
 
         if digest_of(secret) not in machine.auth.claims:
-            if not machine.auth.claim and not self._supports(RULES_V10):
-                self._announce_wait()  # the earlier rules would reject the secret
-                return
             secret = new_secret(self._environment.entropy)
             if not await self._offer(secret, is_requested=False):
                 return
@@ -114,11 +103,6 @@ class Claims:
             if_registration_is_closed="telegraft auth register NEW-NAME --link -, and paste the contents of that file",
             then_for_users_without_a_password="telegraft auth reset-code USERNAME",
         )
-
-    def _announce_wait(self) -> None:
-        if not self._has_announced_wait:
-            self._has_announced_wait = True
-            log.warning("login is required, and there is no administrator", do=UNTIL_UPGRADED)
 
     async def _catch_up(self) -> bool:
         """Try once to apply all that the cluster has committed, and return whether that succeeded."""

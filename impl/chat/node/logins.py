@@ -9,7 +9,6 @@ administrator then needs a secret from a node's disk (``telegraft.impl.chat.node
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
@@ -17,13 +16,11 @@ import structlog
 import trio
 
 from telegraft.impl.chat import commands
-from telegraft.impl.chat.commands import RULES_V10, Command, Registration, Rejected, Reply, in_session
-from telegraft.impl.chat.node.maintenance import PROPOSAL_TIMEOUT_S
+from telegraft.impl.chat.commands import Command, Registration, Rejected, Reply, in_session
 from telegraft.impl.chat.rules import join_links, registration
 from telegraft.impl.chat.rules.accounts import SESSIONLESS
-from telegraft.impl.chat.store.logical_state import NEVER_AN_ID
 from telegraft.impl.node.node import Node
-from telegraft.impl.node.service import Consistency, NotDone, OutcomeUnknown
+from telegraft.impl.node.service import Consistency
 from telegraft.impl.raft.messages import Entry
 
 if TYPE_CHECKING:
@@ -33,8 +30,6 @@ Execute: TypeAlias = Callable[[Command, Consistency], Awaitable[Reply]]
 
 POLL_S: Final = 0.1
 """Interval between checks whether a trusting node has replayed its log."""
-
-ADOPTION_POLL_S: Final = 1.0
 
 SESSION_NEEDED: Final = Rejected("session-needed", 0)
 
@@ -70,11 +65,9 @@ log = structlog.get_logger()
 class Logins:
     """Decides who may call one node."""
 
-    def __init__(self, node: Node[AnyMachine], supports: Callable[[int], bool]) -> None:
-        """``supports`` returns whether every member knows a schema version."""
+    def __init__(self, node: Node[AnyMachine]) -> None:
         self._node = node
         self._machine = node.machine
-        self._supports = supports
         self._is_trusting: Final = node.config.trust_user_header
 
         self.need_session: Final = frozenset() if self._is_trusting else frozenset(commands.DECLARATIONS) - SESSIONLESS
@@ -95,19 +88,7 @@ class Logins:
         """Background task, which also runs ``Claims.run``."""
         if self._is_trusting:
             await self._confirm_trust()
-            await keep_claims()
-        else:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._close_registration)
-                await keep_claims()
-
-    async def _close_registration(self) -> None:
-        """Put ``RULES_V10`` into the log once all members know them. Without an administrator, a claim does that."""
-        while self._machine.auth.rules_version < RULES_V10:
-            await trio.sleep(ADOPTION_POLL_S)
-            if self._machine.needs_sessions and self._node.driver.core.role == "leader" and self._supports(RULES_V10):
-                with suppress(NotDone, OutcomeUnknown):
-                    await self._node.execute(commands.UseSession(NEVER_AN_ID), trio.current_time() + PROPOSAL_TIMEOUT_S)
+        await keep_claims()
 
     async def _confirm_trust(self) -> None:
         """Wait until the log is replayed, and report if this node still trusts callers."""
@@ -150,11 +131,10 @@ class Logins:
         return registration.CLOSED if stored == join_links.INVALID else stored
 
     def _as_enforced(self, reply: Reply) -> Reply:
-        """Adapt the reply to ``FindRegistration`` to this node, and to members that keep the earlier rules."""
+        """Adapt the reply to ``FindRegistration`` to this node."""
         if not isinstance(reply, Registration) or not reply.closes_by_default:
             return reply
-        is_closed = self.is_required() and self._supports(RULES_V10)
-        return Registration(open=not is_closed)
+        return Registration(open=not self.is_required())
 
 
 def _probe_for(request: Any) -> commands.FindRegistration | commands.MayOperate:

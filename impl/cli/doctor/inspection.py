@@ -62,11 +62,7 @@ REPAIR_ADVICE = "Start the node and its peers. If no majority is intact, stop al
 
 NEEDS_SESSIONS = "EXISTS (SELECT 1 FROM claims) OR EXISTS (SELECT 1 FROM administrators)"
 NOBODY_CLOSED_REGISTRATION = f"NOT EXISTS (SELECT 1 FROM closed_names WHERE name = '{EVERY_NAME}')"
-REGISTRATION_CLOSED_BY_DEFAULT = """
-    EXISTS (SELECT 1 FROM adopted_rules)
-    AND NOT EXISTS (SELECT 1 FROM opened_registration)
-    AND EXISTS (SELECT 1 FROM administrators UNION ALL SELECT 1 FROM chats)
-"""
+REGISTRATION_CLOSED_BY_DEFAULT = "NOT EXISTS (SELECT 1 FROM opened_registration)"
 
 
 class SegmentReport(msgspec.Struct):
@@ -127,7 +123,7 @@ class Report(msgspec.Struct):
     state_differences: list[str] | None = None  # between the state and the log; None if not compared
     certificates: list[CertificateReport] = []
     needs_sessions: bool | None = None  # whether login is required; None if unknown
-    is_registration_open: bool | None = None  # None if unknown
+    is_registration_open: bool | None = None  # where login is required; None if unknown
     safety_copies: list[SafetyCopy] = []
     # The Unix time of the last write up to each of these indexes; None if it is unknown.
     applied_time_ms: int | None = None

@@ -16,11 +16,11 @@ from telegraft.impl.cli.path_limits import check_paths
 from telegraft.impl.client.operator import InvalidUrl, is_url_of_a_node
 from telegraft.impl.node.disk.data_directory import check_owner
 from telegraft.impl.runtime.config import ConfigError, NodeConfig, load_config
-from telegraft.impl.runtime.output import print_error, print_result, print_warning
+from telegraft.impl.runtime.output import print_error, print_result
 from telegraft.impl.storage.disk import RealDisk
 from telegraft.impl.storage.errors import NotFormatted, QuarantineInterrupted
 from telegraft.impl.transport.peer_tls import peer_security
-from telegraft.impl.transport.plaintext import UPGRADE_ADVICE, check_encryption, option_source
+from telegraft.impl.transport.plaintext import check_encryption, option_source
 
 
 def _check_https(config: NodeConfig) -> None:
@@ -70,14 +70,6 @@ def _check_push(config: NodeConfig) -> None:
         tls_context()
 
 
-def _warn_about_earlier_releases(config: NodeConfig) -> None:
-    """The node that runs beside this command may be older, and would not come back from a crash with these options."""
-    has_plain_peers = config.peer_allow_plain and config.peer_certificate is None
-    has_plain_clients = config.http_allow_plain and config.http_certificate is None
-    if has_plain_peers or has_plain_clients:
-        print_warning(f"this node allows plaintext, and has no certificate for it. {UPGRADE_ADVICE}")
-
-
 CHECKS: tuple[Callable[[NodeConfig], object], ...] = (
     peer_security,
     _check_https,
@@ -106,7 +98,6 @@ def main(config_path: Path | None, *, join: bool = False) -> int:
             check(config)
         except OPERATOR_ERRORS as error:
             status = print_error(error)
-    _warn_about_earlier_releases(config)
     return status or print_result(
         f"valid: node {config.node_id} of cluster {config.cluster!r}, data in {config.data_dir}, "
         f"clients at {config.url}, peers at {config.reply_to}"

@@ -10,7 +10,6 @@ import trio
 
 from telegraft.harness.simulation.cluster.machines import START_MS
 from telegraft.impl.chat.commands import (
-    RULES_V10,
     CreateChat,
     CreateUser,
     LogIn,
@@ -26,8 +25,10 @@ from telegraft.impl.chat.commands import (
 )
 from telegraft.impl.chat.node.node import ChatNode
 from telegraft.impl.chat.secrets import digest_of
+from telegraft.impl.node.membership.member_versions import OLDEST_PEER_SCHEMA
 from telegraft.impl.node.state_machine import Application
 from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from telegraft.impl.runtime.formats import OLDEST_PEER_FORMAT
 
 OFTEN: dict[str, Any] = {"snapshot_entries": 40, "keep_entries": 5}
 """Settings under which a node takes snapshots all the time, and keeps next to nothing of its log."""
@@ -98,8 +99,8 @@ class Chat:
         return [message.text for message in reply.items]
 
 
-LAST_RELEASE = {"format": 11, "schema": RULES_V10 - 1}
-"""What a node of 0.10.0 announces. A cluster with such a member adopts no rules for good."""
+LAST_RELEASE = {"format": OLDEST_PEER_FORMAT, "schema": OLDEST_PEER_SCHEMA}
+"""What a node of the oldest release that can be a peer announces."""
 
 
 async def readable(subscriber):

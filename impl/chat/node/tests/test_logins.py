@@ -8,8 +8,6 @@ from structlog.testing import capture_logs
 
 from telegraft.harness.simulation.chat.claims import secret_on
 from telegraft.impl.chat.commands import (
-    RULES_V10,
-    AskForSessions,
     ClaimAdministration,
     CreateChat,
     CreateUser,
@@ -22,11 +20,9 @@ from telegraft.impl.chat.commands import (
     Registration,
     Rejected,
     SetAdministrator,
-    SetRegistration,
     UserCreated,
     WriteInSession,
 )
-from telegraft.impl.chat.node.claims import UNTIL_UPGRADED
 from telegraft.impl.chat.node.tests.secured_cluster import Secured
 from telegraft.impl.chat.secrets import CLAIM_FILE, digest_of
 from telegraft.impl.node.service import NotDone, OutcomeUnknown
@@ -99,53 +95,6 @@ async def test_the_first_chat_closes_registration_and_a_claim_admits_one_adminis
             assert (await ask(follower, RegisterByLink("t", "bob", "hash", digest))).reason == "invalid-join-link"
         assert (await cluster.leader()).raft.machine.auth.administrators == {ann}
         await assert_specified(cluster)
-
-
-async def test_registration_closes_once_the_last_member_is_upgraded(tmp_path, virtual_clock):
-    cluster = Secured(tmp_path, 3, seed=1)
-    cluster.machines[3].release = {"schema": RULES_V10 - 1}
-    with capture_logs() as logs:
-        async with cluster.running():
-            await cluster.settled()
-            ann, session = await cluster.log_in("ann")
-            await cluster.ask(WriteInSession(session, CreateChat(ann, "t", "tea")))
-            assert await cluster.ask(FindRegistration()) == Registration(open=True)
-            assert type(await cluster.ask(Register("t", "bob", "hash"))) is UserCreated
-            await trio.sleep(3)
-            assert secret_on(cluster.machines[1]) == ""
-            assert sum(line.get("do") == UNTIL_UPGRADED for line in logs) == 2
-
-            await cluster.stop(3)
-            cluster.machines[3].release = None
-            await cluster.start(3)
-            digest = await cluster.digest_on(1)
-            assert await cluster.ask(Register("t", "cat", "hash")) == CLOSED
-            assert await cluster.ask(WriteInSession(session, ClaimAdministration(ann, digest))) == Done()
-            assert await cluster.ask(Register("t", "cat", "hash")) == CLOSED
-            await cluster.ask(WriteInSession(session, SetRegistration(ann, is_open=True)))
-            assert type(await cluster.ask(Register("t", "cat", "hash"))) is UserCreated
-
-
-async def test_a_member_of_the_earlier_release_does_not_reopen_registration(tmp_path, virtual_clock):
-    async def run_release(schema):
-        await cluster.stop(3)
-        cluster.machines[3].release = {"schema": schema}
-        await cluster.start(3)
-        await trio.sleep(3)
-
-    cluster = Secured(tmp_path, 3, seed=1)
-    cluster.machines[3].release = {"schema": RULES_V10 - 1}
-    async with cluster.running():
-        await cluster.settled()
-        await cluster.commit(AskForSessions("claim"))
-        ann, session = await cluster.log_in("ann")
-        assert await cluster.ask(WriteInSession(session, ClaimAdministration(ann, "claim"))) == Done()
-        assert await cluster.ask(FindRegistration()) == Registration(open=True)
-
-        await run_release(RULES_V10)
-        await run_release(RULES_V10 - 1)
-        assert await cluster.ask(FindRegistration()) == Registration(open=False)
-        assert await cluster.ask(Register("t", "eve", "hash")) == CLOSED
 
 
 async def test_a_node_logs_the_secrets_path_at_each_start_until_it_is_claimed(tmp_path, virtual_clock):

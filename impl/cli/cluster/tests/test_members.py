@@ -40,7 +40,7 @@ async def test_node_added_as_a_learner_is_not_promoted(played, autojump_clock):
     ("field", "value", "words"),
     [
         ("cluster", "coffee", "belongs to cluster 'coffee'"),
-        ("version", "0.7.0", "refuse any before 0.8.0"),
+        ("version", "0.10.0", "refuse any before 0.11.0"),
         ("membership", "removed", "was a member once"),
         ("membership", "superseded", "was a member once"),
         ("membership", "voter", "formatted as an initial member"),

@@ -8,7 +8,6 @@ from telegraft.impl.chat.state_machine import ChatStateMachine
 from telegraft.impl.chat.store.migration import FORMAT_12_SCHEMA
 from telegraft.impl.cli.doctor.inspection import _is_registration_open
 
-ADOPT = "INSERT INTO adopted_rules VALUES (10)"
 APPOINT = "INSERT INTO administrators VALUES (1)"
 OPEN = "INSERT INTO opened_registration VALUES (1)"
 CLOSE = "INSERT INTO closed_names VALUES ('*')"
@@ -18,10 +17,9 @@ AS_FORMAT_11 = [f"DROP TABLE {table}" for table in FORMAT_12_SCHEMA]
 @pytest.mark.parametrize(
     ("statements", "is_open"),
     [
-        ([ADOPT], True),
-        ([ADOPT, APPOINT], False),
-        ([ADOPT, APPOINT, OPEN], True),
-        ([APPOINT], True),
+        ([], False),
+        ([APPOINT], False),
+        ([APPOINT, OPEN], True),
         ([APPOINT, *AS_FORMAT_11], True),
         ([APPOINT, CLOSE, *AS_FORMAT_11], False),
     ],

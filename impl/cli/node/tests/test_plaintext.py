@@ -11,7 +11,6 @@ from telegraft.impl.cli.app import app
 from telegraft.impl.cli.node import node_process
 from telegraft.impl.runtime.config import load_config
 from telegraft.impl.storage.initialization import PINS_FILE
-from telegraft.impl.transport.tls.tests.authority import files_of_node
 
 LOCAL = {"cluster": "tea", "node_id": 1, "data_dir": "data", "http": "127.0.0.1:1", "peer": "127.0.0.1:2"}
 REMOTE = {"http": "10.0.0.1:1", "peer": "10.0.0.1:2"}
@@ -140,21 +139,8 @@ def test_only_a_node_that_has_run_prints_the_rolling_steps(file):
 
     (file.parent / "data" / PINS_FILE).touch()
     code, output = telegraft("validate", "--config", file)
-    assert (code, "one node at a time" in output, "0.10.0" in output) == (2, True, True)
+    assert (code, "one node at a time" in output) == (2, True)
     assert indented(output)[:2] == ["peer_allow_plain = true", "http_allow_plain = true"]
-
-
-def test_validation_warns_that_the_last_release_rejects_the_options_without_a_certificate(file):
-    write(file, **REMOTE, peer_allow_plain=True, http_allow_plain=True)
-    code, output = telegraft("validate", "--config", file)
-    assert (code, "0.10.0" in output) == (0, True)
-
-    made = files_of_node(file.parent, 1)
-    write(
-        file, http="10.0.0.1:1", http_allow_plain=True, http_certificate=str(made.certificate), http_key=str(made.key)
-    )
-    code, output = telegraft("validate", "--config", file)
-    assert (code, "0.10.0" in output) == (0, False)
 
 
 def test_a_cluster_whose_name_fits_no_certificate_can_accept_the_risk(file):

@@ -33,7 +33,8 @@ async def restart(cluster, *node_ids):
 def is_upgraded(cluster):
     """Return what all running nodes agree on."""
     (answer,) = {node.raft.versions.supports(FORMAT) for node in cluster.nodes.values()}
-    assert {node._versions.supports(SCHEMA_VERSION) for node in cluster.nodes.values()} == {answer}
+    has_same_schema = SCHEMA_VERSION == OLDEST_PEER_SCHEMA
+    assert {node._versions.supports(SCHEMA_VERSION) for node in cluster.nodes.values()} == {answer or has_same_schema}
     return answer
 
 
@@ -63,7 +64,7 @@ async def test_peer_that_is_too_old_is_refused_with_the_reason_until_it_is_upgra
 
     refusals = [line for line in logs if line["event"].startswith(PEER_REFUSED)]
     assert [line["peer"] for line in refusals] == [3, 3]
-    assert all("before 0.8.0" in line["event"] and "stop node 3" in line["do"] for line in refusals)
+    assert all("before 0.11.0" in line["event"] and "stop node 3" in line["do"] for line in refusals)
 
 
 @pytest.mark.long
