@@ -219,8 +219,7 @@ class Application:
     announce: Callable[[Hello], Hello] = lambda hello: hello
     """Fill in the application's fields of the handshake that this node sends to a peer."""
     record_peer: Callable[[Hello], Awaitable[None]] = _ignore
-    """Durably record what a peer of this cluster announces, before its messages are delivered. If this raises
-    ``DiskFull``, the peer is rejected and retries."""
+    """Note the handshake of a peer of this cluster, before its messages are delivered."""
     on_applied: Callable[[], None] = lambda: None
     """Called after each batch of entries."""
     on_restored: Callable[[], None] = lambda: None

@@ -9,9 +9,6 @@ the whole directory, including the chat state. The lock ends with its process, s
 - The *directory id* is chosen at random when formatting. All initial members have incarnation 1, as they must agree
   before they connect, so only this id exposes one that was initialized twice (see ``peer_pins``). It is new in format
   3; a format 2 directory is upgraded at its next start.
-- ``has_accounts`` records that the cluster was bootstrapped by a release with accounts. Initial members get it when
-  formatted; joining nodes learn it from peers. Without it, a member of 0.10.0 would trust the user id header on
-  any address.
 """
 
 from __future__ import annotations
@@ -91,7 +88,6 @@ class IdentityFile(msgspec.Struct, frozen=True):
     identity: Identity
     directory_id: str  # empty in format 2
     format: int = IDENTITY_FORMAT
-    has_accounts: bool = False  # the cluster was bootstrapped by a release with accounts
 
 
 class _IdentityLine(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -101,12 +97,9 @@ class _IdentityLine(msgspec.Struct, frozen=True, omit_defaults=True):
     group: int
     incarnation: int
     directory_id: str = ""
-    has_accounts: bool = False
 
 
-def encode_identity(
-    identity: Identity, directory_id: str, *, version: int = IDENTITY_FORMAT, has_accounts: bool = False
-) -> bytes:
+def encode_identity(identity: Identity, directory_id: str, *, version: int = IDENTITY_FORMAT) -> bytes:
     line = _IdentityLine(
         format=version,
         cluster=identity.cluster,
@@ -114,7 +107,6 @@ def encode_identity(
         group=identity.group,
         incarnation=identity.incarnation,
         directory_id=directory_id,
-        has_accounts=has_accounts,
     )
     return encode_line(line)
 
@@ -127,7 +119,7 @@ def decode_identity(file: Path, content: bytes) -> IdentityFile:
         if not line.directory_id and line.format > OLDEST_IDENTITY_FORMAT:
             raise ValueError("the directory id is missing")
         identity = Identity(line.cluster, line.node_id, line.group, line.incarnation)
-        return IdentityFile(identity, line.directory_id, line.format, line.has_accounts)
+        return IdentityFile(identity, line.directory_id, line.format)
     except ValueError as error:
         raise LogDamaged(file, 0, f"{what} cannot be read: {error}") from error
 
@@ -186,17 +178,6 @@ def ensure_directory_id(disk: Disk, directory: Path) -> str:
     content = encode_identity(found.identity, drawn)
     replace_file_and_copy(disk, directory / IDENTITY_FILE, content)
     return drawn
-
-
-def note_accounts(disk: Disk, directory: Path) -> None:
-    """Set ``has_accounts`` in the identity file. The caller must hold the lock, and the directory must have an id.
-
-    Raises ``DiskFull`` without effect, and the errors of ``read_identity``.
-    """
-    found = read_identity_file(disk, directory)
-    assert found is not None
-    content = encode_identity(found.identity, found.directory_id, has_accounts=True)
-    replace_file_and_copy(disk, directory / IDENTITY_FILE, content)
 
 
 def check_identity(disk: Disk, directory: Path, identity: Identity) -> None:

@@ -74,12 +74,11 @@ def format_directory(
     *,
     segment_bytes: int = DEFAULT_LIMITS.segment_bytes,
     directory_id: str = "",
-    has_accounts: bool = False,
 ) -> None:
     """Create the directory, its parents, and an empty log owned by ``identity``. Atomic with respect to crashes.
 
     ``base`` holds the initial configuration at index 0 for an initial member, is ``Base()`` for a joining node, or is
-    None for a log without a base. ``directory_id`` defaults to a random id. For ``has_accounts``, see ``identity``.
+    None for a log without a base. ``directory_id`` defaults to a random id.
 
     Raises ``AlreadyFormatted``, ``LogDamaged`` (a log without an identity), ``OrphanedNodeFiles``,
     ``QuarantineInterrupted`` (for an initial member), ``DirectoryInUse``, ``DiskFull``, ``StorageFailed``.
@@ -101,7 +100,7 @@ def format_directory(
         identity_draft = directory / IDENTITY_DRAFT
         first = _first_segment(identity, base, segment_bytes)
         write_draft(disk, draft, first, max(segment_bytes, len(first)))
-        line = encode_identity(identity, directory_id or new_directory_id(), has_accounts=has_accounts)
+        line = encode_identity(identity, directory_id or new_directory_id())
         write_draft(disk, identity_draft, line, len(line))
         sync_directory(disk, directory)
 

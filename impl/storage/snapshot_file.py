@@ -41,7 +41,7 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
     cluster: str
     group: int
     base: Base
-    has_accounts: bool = False  # copied from the identity file of the node that took the snapshot
+    has_accounts: bool = False  # unused; it holds the position of a flag that earlier releases set
     is_lossless: bool = False  # the file was written by a recovery that reported no loss
 
 

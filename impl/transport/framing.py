@@ -65,7 +65,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
     expects: int = 0  # the target's incarnation in that configuration; 0: not a member
     schema: int = 1  # the newest schema of commands that the sender knows
     has_program: bool = False  # whether the sender has a custom state machine
-    has_accounts: bool = False  # as in the sender's identity file: see ``telegraft.impl.storage.identity``
+    has_accounts: bool = False  # unused; it keeps the later fields at their positions
     format: int = 0  # the newest format that the sender can read; 0: not announced
     versions: tuple[PeerVersion, ...] = ()  # of the other nodes, as far as the sender knows them
     lineage: Lineage | None = None  # None from a node that has no data directory yet

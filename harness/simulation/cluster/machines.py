@@ -187,7 +187,6 @@ class Machine(ABC):
             base,
             segment_bytes=self.cluster.limits.segment_bytes,
             directory_id=f"{self._random.getrandbits(128):032x}",
-            has_accounts=not joins,
         )
 
     @property

@@ -49,7 +49,7 @@ from telegraft.impl.runtime.config import ConfigError, NodeConfig
 from telegraft.impl.runtime.limits import DEFAULT_LIMITS, Limits
 from telegraft.impl.storage.disk import Disk, RealDisk, full_sync
 from telegraft.impl.storage.errors import DiskFull, SnapshotDamaged, is_out_of_space
-from telegraft.impl.storage.identity import Identity, read_identity_file
+from telegraft.impl.storage.identity import Identity
 from telegraft.impl.storage.initialization import STATE_FILE
 from telegraft.impl.storage.repair.safety_copies import SET_ASIDE_SUFFIX, copies_of
 
@@ -144,7 +144,6 @@ def open_chat_directory(
     def stored_index(identity: Identity) -> int:
         return applied_in(database, origin_of(identity))
 
-    identity_file = read_identity_file(disk, config.data_dir)
     find_databases = partial(stored_databases, Path(database), Path(database))
     was_state_replaced = False
     while True:  # each further pass follows the removal of a damaged file
@@ -165,7 +164,6 @@ def open_chat_directory(
             retire(RealDisk(), Path(database), opened.machine.origin, last_index(opened.base, opened.entries))
             was_state_replaced = True
 
-    opened.snapshots.has_accounts = identity_file is not None and identity_file.has_accounts
     return msgspec.structs.replace(opened, was_state_replaced=was_state_replaced)
 
 

@@ -87,10 +87,6 @@ from telegraft.impl.node.state_machine import Application, Bulk
 from telegraft.impl.raft.messages import NOBODY
 from telegraft.impl.runtime.config import NodeConfig
 from telegraft.impl.runtime.event_loop import Wakeup, current_time
-from telegraft.impl.storage.disk import Disk
-from telegraft.impl.storage.identity import note_accounts
-from telegraft.impl.storage.snapshots import SnapshotStore
-from telegraft.impl.transport.framing import Hello
 
 BATCH_KIND = 4
 CHUNK_KIND = 5
@@ -186,10 +182,7 @@ class ChatNode:
             ),
             effects=recorded_effects if has_program else lambda _: frozenset(),
             has_subscribers=self.subscriptions.has_subscribers,
-            announce=lambda hello: msgspec.structs.replace(
-                hello, schema=SCHEMA_VERSION, has_program=has_program, has_accounts=opened.snapshots.has_accounts
-            ),
-            record_peer=partial(self._note_accounts, disk, opened.snapshots),
+            announce=lambda hello: msgspec.structs.replace(hello, schema=SCHEMA_VERSION, has_program=has_program),
             on_applied=self.subscriptions.applied,
             on_restored=self._on_restored,
         )
@@ -273,12 +266,6 @@ class ChatNode:
         finally:
             self._search.close()
             raft.close()
-
-    async def _note_accounts(self, disk: Disk, snapshots: SnapshotStore, hello: Hello) -> None:
-        """Copy a peer's ``has_accounts`` into the identity file and future snapshots. Raises ``DiskFull``."""
-        if hello.has_accounts and not snapshots.has_accounts:
-            await self.raft.run_blocking(note_accounts, disk, self.config.data_dir)
-            snapshots.has_accounts = True
 
     def _on_alarms_changed(self) -> None:
         if self.raft.alarms.blocking is not None:

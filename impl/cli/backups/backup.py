@@ -258,8 +258,7 @@ def save_inventories(
     """
     disk = RealDisk()
     identity = inventories[0].identity
-    has_accounts = any(inventory.has_accounts for inventory in inventories)
-    store = SnapshotStore(disk, folder, identity, has_accounts=has_accounts)
+    store = SnapshotStore(disk, folder, identity)
     states = [state for inventory in inventories for state in inventory.states]
     agreement = Agreement.TRUSTED  # of the last copy that was replayed from checksummed data
 

@@ -126,7 +126,7 @@ def import_state(
     prepared = prepare_state(database, blocks, origin)
     assert prepared.path is not None
     place_database(RealDisk(), prepared.path, database)
-    store = SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=header.has_accounts)
+    store = SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity)
     with closing(ChatStateMachine.open(database, origin)) as machine:
         if base.index:  # otherwise the backup is empty, and nodes would join without receiving the snapshot
             machine.database.conn.execute("PRAGMA synchronous = FULL")  # no log entry could replay this write

@@ -46,7 +46,7 @@ def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_
         advice = f"it bootstraps cluster {config.cluster!r} " + (
             f"together with nodes {others}" if others else "alone; to join an existing cluster, format with --join"
         )
-    format_directory(RealDisk(), config.data_dir, owner, base, segment_bytes=segment_bytes, has_accounts=not join)
+    format_directory(RealDisk(), config.data_dir, owner, base, segment_bytes=segment_bytes)
     return f"formatted {config.data_dir} for node {config.node_id}; {advice}"
 
 

@@ -61,7 +61,6 @@ class OnlineBackups:
                 # No majority confirms the state now, which is when an operator needs a backup most.
                 await stack.enter_async_context(self.snapshots.unconfirmed_lock)
                 stack.push_async_callback(self._remove_unconfirmed)
-                self.snapshots.unconfirmed.has_accounts = self.snapshots.store.has_accounts
                 with suppress(NotDone), self.fatal_errors.stopping_node():
                     return await self.alone.take(self.snapshots.unconfirmed, BACKUP_ATTEMPTS)
             return snapshot

@@ -62,7 +62,7 @@ async def rescue_on_request(node: RescuedNode, disk: Disk, snapshots: SnapshotSt
         if isinstance(state, Exception):
             raise state
         with closing(state):
-            store = SnapshotStore(disk, folder, node.identity, has_accounts=snapshots.has_accounts)
+            store = SnapshotStore(disk, folder, node.identity)
             base = node.driver.core.base_at(state.applied_index)
             saved = await node.run_blocking(store.save, base, state.write_to)
         log.warning("rescued the state into a backup", file=str(saved.path), index=saved.base.index)

@@ -2,8 +2,7 @@
 
 Every initial member is restored from the same snapshot file, with its own configuration. Its log starts at the
 snapshot's index, with the new membership. Incarnations are derived from the backup and the new cluster name, so members
-agree on them without communicating and cannot be confused with surviving nodes of the old cluster. The ``has_accounts``
-flag is inherited (``telegraft.impl.storage.identity``).
+agree on them without communicating and cannot be confused with surviving nodes of the old cluster.
 
 The backup is verified before anything is written. Files are staged inside the data directory, which may be a mount
 point, and ``identity`` is moved into place last, so an interrupted restore leaves nothing that can start.
@@ -105,7 +104,6 @@ def restore_directory(
                 base,
                 segment_bytes=environment.limits.segment_bytes,
                 directory_id=new_directory_id(environment.entropy),
-                has_accounts=header.has_accounts,
             )
             write_term(disk, staging_folder, identity, base.term)
             import_state(disk, staging_folder, backup, header, identity, base)

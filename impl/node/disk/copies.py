@@ -132,8 +132,6 @@ class Inventory:
         """Whether the node may have stored entries of which no trace is left."""
         self.damage = ""
         """Why the snapshot and the log alone do not hold all that the node had; empty if they do."""
-        self.has_accounts = False
-        """See ``telegraft.impl.storage.identity``."""
         self.own_pin: Pin | None = None
         self.pins: tuple[Pin, ...] = ()
         """Its own and those of its peers, or none if they are unknown."""
@@ -226,7 +224,6 @@ class Inventory:
         with suppress(LogDamaged):
             owner = read_identity_file(self._disk, self.directory)
             if owner is not None and owner.directory_id:
-                self.has_accounts = owner.has_accounts
                 self.own_pin = Pin(self.identity.node_id, self.identity.incarnation, owner.directory_id)
                 self.pins = (self.own_pin, *Pins(self._disk, self.directory).all)
 
@@ -280,7 +277,6 @@ class Inventory:
             except SnapshotDamaged:
                 continue
             self.states.append(StoredState(Position.of(header.base), partial(payload, disk, path)))
-            self.has_accounts |= header.has_accounts
 
             # A node that stopped just after receiving a snapshot has not reset its log yet.
             self.end = max(self.end, header.base, key=Position.of)

@@ -27,7 +27,7 @@ from telegraft.impl.runtime.config import NodeConfig
 from telegraft.impl.runtime.limits import Limits
 from telegraft.impl.storage.disk import Disk
 from telegraft.impl.storage.errors import EntriesLost, LogDamaged, SnapshotNeeded, StorageError
-from telegraft.impl.storage.identity import FIRST_INCARNATION, Identity, read_identity_file
+from telegraft.impl.storage.identity import FIRST_INCARNATION, Identity
 from telegraft.impl.storage.incarnation_file import IncarnationFile
 from telegraft.impl.storage.initialization import SNAPSHOTS_FOLDER
 from telegraft.impl.storage.peer_pins import Pins
@@ -67,9 +67,7 @@ class LogRepair:
             if not state.is_set_aside and state.position.term <= self._salvage.max_term
         ]
 
-        owner = read_identity_file(disk, directory)
-        has_accounts = owner is not None and owner.has_accounts
-        self._snapshots = SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=has_accounts)
+        self._snapshots = SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity)
         newest = self._snapshots.newest_intact()
         base = newest.base if newest is not None else self._salvage.initial_base()
         self._newest = newest

@@ -179,7 +179,7 @@ class PeerVerifier:
                 await self._remember(presented, new_pins)
             await self._record_announcement(hello)
             if is_same_cluster or not configuration.members:
-                await self._write(presented, self._record_peer(hello))
+                await self._record_peer(hello)
 
         if is_same_cluster:
             self.reported = max(self.reported, MemberAt(hello.configuration_index, hello.expects))
@@ -210,18 +210,13 @@ class PeerVerifier:
             self._present[presented.node_id] = claimed
 
     async def _remember(self, presented: Pin, new_pins: list[Pin]) -> None:
-        """Durably record the data directories that a peer's handshake has made known."""
-        assert self._lock.locked(), "one handshake at a time changes the pins"
-        await self._write(presented, self._run_blocking(self._pins.add, new_pins))
-        for pin in new_pins:
-            log.info("peer recorded", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
-        if self._foreign:
-            await self._foreign.check_superseded()
+        """Durably record the data directories that a peer's handshake has made known.
 
-    async def _write(self, presented: Pin, write: Awaitable[None]) -> None:
-        """Persist information about a peer. Raises ``NotAdmitted`` if the disk is full."""
+        Raises ``NotAdmitted`` if the disk is full.
+        """
+        assert self._lock.locked(), "one handshake at a time changes the pins"
         try:
-            await write
+            await self._run_blocking(self._pins.add, new_pins)
         except DiskFull as error:
             log.warning(
                 f"{log_events.PEER_REFUSED} until its directory can be recorded",
@@ -229,6 +224,11 @@ class PeerVerifier:
                 error=str(error),
             )
             raise NotAdmitted from error
+
+        for pin in new_pins:
+            log.info("peer recorded", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
+        if self._foreign:
+            await self._foreign.check_superseded()
 
     def _refuse(self, presented: Pin, problem: str, advice: str, **known: str | int) -> NoReturn:
         """Reject a peer by raising ``NotAdmitted``. The peer keeps retrying, so log the problem only once."""

@@ -116,7 +116,6 @@ async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_pa
             configuration_index=status.configuration_index,
             expects=1,
             schema=SCHEMA_VERSION,
-            has_accounts=True,  # as its peers have told it
             format=FORMAT,
             versions=node.raft.versions.known(),
             lineage=Lineage((), (1, 2), 2, is_established=True, last_index=status.last_index),

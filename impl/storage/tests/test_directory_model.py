@@ -21,7 +21,7 @@ from telegraft.impl.runtime import formats
 from telegraft.impl.runtime.checksum import crc32c
 from telegraft.impl.runtime.limits import Limits
 from telegraft.impl.storage import errors
-from telegraft.impl.storage.identity import Identity, note_accounts, read_identity, read_identity_file
+from telegraft.impl.storage.identity import Identity, read_identity, read_identity_file
 from telegraft.impl.storage.initialization import check_formatted, format_directory
 from telegraft.impl.storage.peer_pins import MAX_PINS_PER_NODE, PeerVersion, Pin
 from telegraft.impl.storage.repair.integrity_file import Integrity, Mark
@@ -86,13 +86,13 @@ class DirectoryMachine(RuleBasedStateMachine):
 
     # Formatting and opening
 
-    @initialize(owner=owners, has_accounts=st.booleans(), faults=fault_lists, seed=seeds)
-    def create(self, owner=OWNER, has_accounts=False, faults=(), seed=0):
+    @initialize(owner=owners, is_id_given=st.booleans(), faults=fault_lists, seed=seeds)
+    def create(self, owner=OWNER, is_id_given=False, faults=(), seed=0):
         host = self.host
         host.random.seed(seed)
         host.faults += faults
         self.owner = owner
-        options = {"has_accounts": True, "directory_id": "d" * 32} if has_accounts else {}
+        options = {"directory_id": "d" * 32} if is_id_given else {}
         while "identity" not in host.files():
             with host.refusing(errors.NotFormatted):
                 self.open()
@@ -126,7 +126,6 @@ class DirectoryMachine(RuleBasedStateMachine):
         return {
             "identity": opened.identity,
             "directory_id": opened.directory_id,
-            "has_accounts": stored.has_accounts,
             "base": opened.base,
             "pins": opened.pins.all,
             "versions": opened.pins.versions,
@@ -139,7 +138,6 @@ class DirectoryMachine(RuleBasedStateMachine):
         """Open a new directory, whose formatting may have been killed just before its last sync, and use its log."""
         self.expected = {
             "identity": self.owner,
-            "has_accounts": False,
             "base": base,
             "pins": (),
             "versions": (),
@@ -234,10 +232,6 @@ class DirectoryMachine(RuleBasedStateMachine):
     def mark_superseded(self):
         self.change("is_superseded", True, self.opened.pins.mark_superseded)
 
-    @rule()
-    def note_accounts(self):
-        self.change("has_accounts", True, partial(note_accounts, self.host.view, DIRECTORY), "identity")
-
     @rule(runs=numbers)
     def save_integrity(self, runs):
         integrity = Integrity(formats.INTEGRITY, runs=runs, marks={4: Mark(1, "run", 2, 3, runs)})
@@ -260,9 +254,8 @@ class DirectoryMachine(RuleBasedStateMachine):
     @rule()
     def downgrade(self):
         """Give the identity the oldest format, which has no directory id and no copy."""
-        self.host.put("identity", edited(self.host.files()["identity"], format=2, directory_id="", has_accounts=False))
+        self.host.put("identity", edited(self.host.files()["identity"], format=2, directory_id=""))
         self.host.put("identity.copy", None)
-        self.expected["has_accounts"] = False
         del self.expected["directory_id"]
         self.reopen()
 
@@ -335,7 +328,7 @@ def test_directory_matches_its_model_after_any_steps():
 
 WORK = {
     "format": DirectoryMachine.create,
-    "change": DirectoryMachine.note_accounts,
+    "change": partial(DirectoryMachine.set_versions, revision=1),
     "restore a copy": partial(DirectoryMachine.damage_one_copy, name="identity"),
     "quarantine": DirectoryMachine.quarantine,
 }

@@ -13,7 +13,7 @@ from telegraft.impl.raft.configuration import initial_configuration
 from telegraft.impl.raft.messages import Base, Entry, HardState
 from telegraft.impl.storage.checksummed_file import read_if_exists, replace_file
 from telegraft.impl.storage.errors import AlreadyFormatted, DiskFull, StorageFailed
-from telegraft.impl.storage.identity import Identity, note_accounts, read_identity_file
+from telegraft.impl.storage.identity import Identity
 from telegraft.impl.storage.initialization import format_directory
 from telegraft.impl.storage.peer_pins import Pin, Pins
 from telegraft.impl.storage.snapshots import SnapshotStore
@@ -50,9 +50,8 @@ class Process:
 
     def content(self):
         snapshot = self.snapshots.newest() and b"".join(self.snapshots.open(BASE))
-        has_accounts = read_identity_file(self.disk, DIRECTORY).has_accounts
         secret = read_if_exists(self.disk, DIRECTORY / "secret")
-        return self.wal.statistics().last_index, snapshot, self.pins.all, has_accounts, secret
+        return self.wal.statistics().last_index, snapshot, self.pins.all, secret
 
 
 def fill_segments(process):
@@ -81,8 +80,6 @@ def receive_snapshot(process):
 def write_small_files(process):
     if not process.pins.all:
         process.pins.add([Pin(2, 1, "directory")])
-    if not read_identity_file(process.disk, DIRECTORY).has_accounts:
-        note_accounts(process.disk, DIRECTORY)
     if read_if_exists(process.disk, DIRECTORY / "secret") is None:
         replace_file(process.disk, DIRECTORY / "secret", DIRECTORY / "secret.draft", b"claim")
 

@@ -81,16 +81,14 @@ def index_of(name):
 class StoreMachine(RuleBasedStateMachine):
     @initialize(
         block_bytes=st.sampled_from((MAX_BLOCK_BYTES, 40)),
-        has_accounts=st.booleans(),
         taken=st.lists(indexes, min_size=2, max_size=3),
         faults=fault_lists,
         seed=seeds,
     )
-    def create(self, block_bytes=MAX_BLOCK_BYTES, has_accounts=False, taken=(), faults=(), seed=0):
+    def create(self, block_bytes=MAX_BLOCK_BYTES, taken=(), faults=(), seed=0):
         self.host = Host(seed)
         self.host.use(new_disk(seed=seed))
         self.block_bytes = block_bytes
-        self.options = {"has_accounts": True} if has_accounts else {}
         self.contents = {index: self.encode(index) for index in PAYLOADS}
         self.damaged = set()  # contents
         self.promised = set()  # indexes
@@ -104,7 +102,7 @@ class StoreMachine(RuleBasedStateMachine):
     def restart(self, crash=None):
         self.host.restart(crash)
         limits = Limits(snapshot_block_bytes=self.block_bytes)
-        self.store = SnapshotStore(self.host.view, DIRECTORY, IDENTITY, limits=limits, **self.options)
+        self.store = SnapshotStore(self.host.view, DIRECTORY, IDENTITY, limits=limits)
         self.counts = Counter()
         self.verified = set()
         self.received_bytes = {}
@@ -116,7 +114,6 @@ class StoreMachine(RuleBasedStateMachine):
             "other" if flaw == "cluster" else IDENTITY.cluster,
             0 if flaw == "group" else IDENTITY.group,
             other_bases.get(flaw, base(index)),
-            *self.options.values(),
         ]
         if flaw == "header":
             header = UNREADABLE_HEADERS[place % len(UNREADABLE_HEADERS)]
@@ -448,7 +445,7 @@ def test_damaged_file_is_neither_accepted_nor_served(flaw):
 
 @pytest.mark.parametrize("flaw", ["format", *FOREIGN])
 def test_foreign_file_is_neither_accepted_nor_opened(flaw):
-    machine = new_machine(has_accounts=True)
+    machine = new_machine()
     if flaw in FOREIGN:
         machine.receive(1, flaw=flaw)
     machine.copy_from_sibling(1)

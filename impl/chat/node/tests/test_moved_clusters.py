@@ -13,7 +13,6 @@ from telegraft.impl.chat.commands import CreateChat, CreateUser, LogIn, Register
 from telegraft.impl.chat.secrets import digest_of
 from telegraft.impl.http.header_formats import token_of
 from telegraft.impl.node.tests.scripted_cluster import ScriptedCluster, ask
-from telegraft.impl.storage.identity import read_identity_file
 
 pytestmark = pytest.mark.long
 
@@ -104,14 +103,6 @@ async def test_proxied_request_is_not_trusted(tmp_path, virtual_clock):
             assert await status_of(node, user=ann, **{name.decode(): "10.0.0.7"}) == 403
             assert await status_of_page(node, ann, (name, b"10.0.0.7")) == 403
         assert await status_of(node, user=ann) == 200
-
-
-async def test_a_node_that_joins_learns_that_its_cluster_has_accounts(tmp_path, virtual_clock):
-    async with Moving(tmp_path, 1, seed=1).running() as cluster:
-        await cluster.leader()
-        node = await cluster.join(2)
-        await cluster.crash(2)
-        assert read_identity_file(cluster.machines[2].disk, node.config.data_dir).has_accounts
 
 
 @pytest.fixture

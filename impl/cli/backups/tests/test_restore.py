@@ -31,7 +31,7 @@ from telegraft.impl.runtime.config import ConfigError
 from telegraft.impl.runtime.formats import FORMAT
 from telegraft.impl.storage.disk import RealDisk
 from telegraft.impl.storage.errors import DiskFull, LogDamaged, StorageError
-from telegraft.impl.storage.identity import Identity, note_accounts, read_identity
+from telegraft.impl.storage.identity import Identity, read_identity
 from telegraft.impl.storage.peer_pins import Pins
 from telegraft.impl.storage.snapshots import SnapshotStore
 from telegraft.impl.transport.framing import WIRE_VERSION, Hello
@@ -67,21 +67,6 @@ def test_a_node_that_is_stopped_is_backed_up_from_its_disk(tmp_path, backup):
     assert (tmp_path / "saved").stat().st_mode & 0o077 == 0
     assert [path.name for path in tmp_path.glob("saved*")] == ["saved"]
     assert restore(config(tmp_path, 2, "later"), tmp_path / "saved").base.index == 10
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("has_accounts", [True, False])
-def test_restored_cluster_keeps_the_authentication_mode(tmp_path, backup, has_accounts):
-    """A cluster that is moved through a backup must not become accessible without login."""
-    at, later = config(tmp_path, 1), config(tmp_path, 2, "later")
-    restore(at, backup)
-    if has_accounts:
-        note_accounts(RealDisk(), at.data_dir)
-    save(at, tmp_path / "saved")
-    restore(later, tmp_path / "saved")
-    opened = open_chat_directory(RealDisk(), later, later.data_dir / DATABASE)
-    opened.close()
-    assert opened.snapshots.has_accounts is has_accounts
 
 
 @pytest.mark.long

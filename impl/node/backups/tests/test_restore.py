@@ -224,7 +224,6 @@ async def test_restored_cluster_has_the_state_and_a_new_epoch_but_no_old_secret(
         for machine in await cluster.by_role():
             assert machine.node.status().epoch == ReplayedLog(machine, state).commands[0].proposed_id
             assert machine.node.status().needs_sessions
-            assert machine.raft.introduce(0).has_accounts
 
         assert await cluster.commit(retried) == Rejected("session-ended", 0)
         (password,) = state.passwords
