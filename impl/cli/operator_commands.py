@@ -47,6 +47,9 @@ NodeIdArgument = Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID, help="The
 ForceOption = Annotated[
     bool, typer.Option("--force", help="Make the change even if it leaves no reachable quorum; risks an outage.")
 ]
+KeepTokensOption = Annotated[
+    bool, typer.Option("--keep-tokens", help="Keep sessions and API tokens, even those revoked after the backup.")
+]
 
 
 @app.command()
@@ -497,10 +500,7 @@ def restore(
     same_name: Annotated[
         bool, typer.Option("--same-name", help="Allow reusing the name of the old cluster, if it is gone.")
     ] = False,
-    keep_tokens: Annotated[
-        bool,
-        typer.Option("--keep-tokens", help="Keep sessions and API tokens, even those revoked after the backup."),
-    ] = False,
+    keep_tokens: KeepTokensOption = False,
 ) -> None:
     """Create the data directory of an initial member of a new cluster from a backup.
 
@@ -530,11 +530,12 @@ def recover(
         list[Path] | None,
         typer.Option("--copy", metavar="DIR", help="A copy of another node's data directory; may be repeated."),
     ] = None,
+    keep_tokens: KeepTokensOption = False,
 ) -> None:
     """Rebuild a cluster that has no intact majority from the best copies, and say what may be lost.
 
     Stop all nodes first. Their old files are kept. Repeat the command with the same file on each other machine.
-    If a write may be lost, all sessions and API tokens end.
+    All sessions and API tokens end, unless every member gets --keep-tokens.
 
     Examples:
         telegraft recover chat.backup --config node.toml --copy data-of-node-2
@@ -542,7 +543,7 @@ def recover(
     """
     from telegraft.impl.cli.backups import recover as command
 
-    raise typer.Exit(command.main(file, config or (), copy or ()))
+    raise typer.Exit(command.main(file, config or (), copy or (), keep_tokens=keep_tokens))
 
 
 @app.command()

@@ -42,7 +42,7 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
     group: int
     base: Base
     has_accounts: bool = False  # unused; it holds the position of a flag that earlier releases set
-    is_lossless: bool = False  # the file was written by a recovery that reported no loss
+    is_lossless: bool = False  # likewise
 
 
 _encoder = msgspec.msgpack.Encoder()

@@ -36,7 +36,7 @@ from telegraft.impl.cli.path_limits import check_path_length
 from telegraft.impl.client.operator import NodeApi, OperatorError, error_from_response
 from telegraft.impl.http import header_formats
 from telegraft.impl.node.backups.backup_file import backup_draft, publish_backup
-from telegraft.impl.node.backups.offline_backup import Recovered, all_copies, inventories_of, losses_of, save_best_copy
+from telegraft.impl.node.backups.offline_backup import Recovered, all_copies, inventories_of, save_best_copy
 from telegraft.impl.node.disk.copies import Copy, FindDatabases, Inventory, StateUnreadable
 from telegraft.impl.node.disk.data_directory import check_owner
 from telegraft.impl.plugin.process import ProcessFailed, running_plugin
@@ -254,7 +254,7 @@ def save_inventories(
 ) -> tuple[Snapshot, Recovered]:
     """Replay the best copy in ``folder``, and write the result to ``file``. Raises like ``save``.
 
-    A recovery accepts a partial copy. If it finds no loss, the file says so, for the machines that get only the file.
+    A recovery accepts a partial copy.
     """
     disk = RealDisk()
     identity = inventories[0].identity
@@ -305,8 +305,6 @@ def save_inventories(
         with replay(copy) as machine:
             if machine.last_id < min_id:
                 raise StateUnreadable(f"{copy.state.database} holds less than it claims")
-            may_have_lost = any(losses_of(copy, inventories)) or agreement in PLUGIN_DOUBTS
-            store.is_lossless = is_recovery and not may_have_lost
             store.save(end, export)
 
     try:

@@ -3,8 +3,8 @@
 It joins an offline backup of all the directories with a restore of each. The backup file is the commit point: once it
 exists, the command only restores, so it can be repeated after a failure and on the other machines.
 
-A lost write may have revoked a session or token, so they all end unless the recovery reports no loss. The file records
-which it is, because every member must restore the same state, whatever its own directory shows.
+Sessions and API tokens end as in a restore, even if no loss is found: the directories may be copies from before a
+revocation, and nothing in them shows that.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pathlib import Path
 from telegraft.impl.chat.node.write_times import time_of_backup, time_of_copy
 from telegraft.impl.chat.store.database import StateUnusable, check_sqlite_version
 from telegraft.impl.cli.backups.backup import CannotSave, chat_inventories, owner_of, progress_display, save_inventories
-from telegraft.impl.cli.backups.restore import TOKENS_ENDED, restore_chat
+from telegraft.impl.cli.backups.restore import TOKENS_ENDED, TOKENS_KEPT, restore_chat
 from telegraft.impl.cli.ownership import keeping_owner
 from telegraft.impl.node.backups.offline_backup import (
     CHOOSE_HISTORY,
@@ -45,7 +45,7 @@ from telegraft.impl.storage.errors import (
 from telegraft.impl.storage.identity import IDENTITY_FILE, list_data_directory
 from telegraft.impl.storage.initialization import last_quarantine_number
 from telegraft.impl.storage.peer_pins import PINS_FILE
-from telegraft.impl.storage.snapshot_file import payload, read_header
+from telegraft.impl.storage.snapshot_file import payload
 from telegraft.impl.storage.spans import Position
 from telegraft.impl.storage.spare_copy import COPY_SUFFIX
 from telegraft.impl.storage.sync_marker import SYNC_MARKER_FILE
@@ -59,18 +59,10 @@ FIRST_COPY = "the moment when the first of these directories was stopped or copi
 
 IF_COPIES = "if these directories are copies of nodes that went on running, such as volume snapshots"
 
-TOKENS_KEPT = (
-    "Sessions and API tokens are kept. If the directories or the file are older copies, that includes those which "
-    "were revoked since: see `telegraft manual operations/backups`."
-)
 
-RECOVER_AGAIN = (
-    "Nothing was changed. Recover into a new file, with this directory among the sources; or, to give up those "
-    "writes, move the directory away"
-)
-
-
-def recover(configs: Sequence[NodeConfig], file: Path, copies: Sequence[Path] = ()) -> None:
+def recover(
+    configs: Sequence[NodeConfig], file: Path, copies: Sequence[Path] = (), *, keep_tokens: bool = False
+) -> None:
     """Restore the configured nodes from ``file``, which is first written from their directories and ``copies``.
 
     Prints its progress. Raises ``CannotSave``, ``CannotRestore``, ``ConfigError``, ``StorageError`` and ``OSError``.
@@ -83,15 +75,14 @@ def recover(configs: Sequence[NodeConfig], file: Path, copies: Sequence[Path] = 
     else:
         _save(file, configs[0], directories)
 
-    header, _ = read_header(RealDisk(), file)
     for config in configs:
         with keeping_owner(config.data_dir):
-            restore_chat(Environment(), config, file, same_name=True, keep_tokens=header.is_lossless, replaces=True)
+            restore_chat(Environment(), config, file, same_name=True, keep_tokens=keep_tokens, replaces=True)
         number = last_quarantine_number(list_data_directory(RealDisk(), config.data_dir))
         kept = f" The files that it had are in {config.data_dir / f'damaged-{number}'}." if number else ""
         print_confirmation(f"Node {config.node_id} is restored.{kept}")
 
-    print_confirmation(TOKENS_KEPT if header.is_lossless else f"A lost write may have been a logout. {TOKENS_ENDED}")
+    print_confirmation(TOKENS_KEPT if keep_tokens else TOKENS_ENDED)
     voters = configs[0].voters
     print_confirmation(f"The voters of the new cluster: {_names(voters)}.")
     others = sorted(set(voters) - {config.node_id for config in configs})
@@ -227,16 +218,12 @@ def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) 
             reached = describe_entry(best.end.log_index, time_of_copy(best))
             raise CannotRestore(
                 f"{directory} reaches {reached} of term {best.end.term}, but {file} ends at {last} "
-                f"of term {end.term}. {RECOVER_AGAIN}"
-            )
-        if inventory.reached > end and header.is_lossless:  # this member alone cannot end the tokens
-            raise CannotRestore(
-                f"{file} comes from a recovery that reported no loss, but ends at {last}, and {directory} had reached "
-                f"{inventory.describe(inventory.reached)}. {RECOVER_AGAIN}"
+                f"of term {end.term}. Nothing was changed. Recover into a new file, with this directory among the "
+                "sources; or, to give up those writes, move the directory away"
             )
         if inventory.reached > end:
             losses.append(known_loss(last, inventory))
-        elif inventory.may_lack_end and not header.is_lossless:
+        elif inventory.may_lack_end:
             losses.append(
                 f"The end of the log in {directory} is unknown. Later writes may be lost, unless the recovery that "
                 "wrote the file has ruled that out."
@@ -251,12 +238,12 @@ def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) 
         print_confirmation(loss)
 
 
-def main(file: Path, config_paths: Sequence[Path], copies: Sequence[Path]) -> int:
+def main(file: Path, config_paths: Sequence[Path], copies: Sequence[Path], *, keep_tokens: bool) -> int:
     """Run ``telegraft recover`` and return the exit status."""
     try:
         check_sqlite_version()
         configs = [load_config(path) for path in config_paths] or [load_config(None)]
-        recover(configs, file, copies)
+        recover(configs, file, copies, keep_tokens=keep_tokens)
     except Exception as raised:
         known = (CannotSave, CannotRestore, ConfigError, StorageError, StateUnusable, OSError)
         return report_errors(raised, known, (StorageFailed, DiskFull))

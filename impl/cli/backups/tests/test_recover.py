@@ -6,6 +6,7 @@ import re
 import shutil
 import sqlite3
 from contextlib import closing, suppress
+from functools import partial
 from itertools import count
 
 import pytest
@@ -14,8 +15,8 @@ from telegraft.impl.chat import commands
 from telegraft.impl.chat.node.data_directory import DATABASE, open_chat_directory
 from telegraft.impl.chat.snowflake import EPOCH_MS
 from telegraft.impl.cli.backups.backup import save
-from telegraft.impl.cli.backups.recover import FIRST_COPY, IF_COPIES, NOTHING_LOST, TOKENS_KEPT, recover
-from telegraft.impl.cli.backups.restore import TOKENS_ENDED, restore
+from telegraft.impl.cli.backups.recover import FIRST_COPY, IF_COPIES, NOTHING_LOST, recover
+from telegraft.impl.cli.backups.restore import TOKENS_ENDED, TOKENS_KEPT
 from telegraft.impl.cli.doctor.inspection import examine
 from telegraft.impl.cli.doctor.report import format_report
 from telegraft.impl.cli.node.init import format_node
@@ -32,6 +33,7 @@ from telegraft.impl.storage.identity import lock_directory
 from telegraft.impl.storage.peer_pins import Pin, Pins
 from telegraft.impl.storage.repair.integrity_file import Integrity, IntegrityFile, Mark
 from telegraft.impl.storage.repair.quarantine import set_aside
+from telegraft.impl.storage.snapshot_file import Header
 from telegraft.impl.storage.snapshots import SnapshotStore
 from telegraft.impl.storage.sync_marker import SYNC_MARKER_FILE
 
@@ -268,38 +270,50 @@ def sessions_in(node):
         return connection.execute("SELECT count(*) FROM sessions").fetchone()[0]
 
 
-@pytest.mark.parametrize(("sources", "are_kept"), [(1, False), (2, True)])
-def test_every_machine_keeps_the_tokens_only_if_the_recovery_reports_no_loss(tmp_path, capfd, sources, are_kept):
+@pytest.mark.parametrize("keep_tokens", [False, True])
+@pytest.mark.parametrize("sources", [1, 2])
+def test_only_the_option_keeps_the_tokens_whether_or_not_a_loss_is_reported(tmp_path, capfd, sources, keep_tokens):
     nodes = [member(tmp_path), member(tmp_path, 2), config(tmp_path, 3, "old")]
     log_in(*nodes[:2])
     for node, copies in zip(nodes, ([one.data_dir for one in nodes[1:sources]], [], []), strict=True):
-        recover([node], tmp_path / "saved", copies)
-        assert (TOKENS_KEPT if are_kept else TOKENS_ENDED) in capfd.readouterr().out
-        assert sessions_in(node) == are_kept
+        recover([node], tmp_path / "saved", copies, keep_tokens=keep_tokens)
+        printed = capfd.readouterr().out
+        assert (NOTHING_LOST in printed) == bool(copies)
+        assert (TOKENS_KEPT if keep_tokens else TOKENS_ENDED) in printed
+        assert sessions_in(node) == keep_tokens
         assert examine(node.data_dir).base == examine(nodes[0].data_dir).base
 
-    later = config(tmp_path / "later", 1)
-    restore(later, tmp_path / "saved")
-    assert sessions_in(later) == 0
+
+def test_member_with_another_choice_about_tokens_is_of_another_cluster_until_the_command_is_repeated(tmp_path):
+    first, second = member(tmp_path), member(tmp_path, 2)
+    log_in(first, second)
+    recover([first], tmp_path / "saved", [second.data_dir], keep_tokens=True)
+    for keep_tokens in (False, True):
+        recover([second], tmp_path / "saved", keep_tokens=keep_tokens)
+        assert sessions_in(second) == keep_tokens
+        assert (examine(second.data_dir).base == examine(first.data_dir).base) == keep_tokens
 
 
-def test_recovery_from_an_ordinary_backup_ends_the_tokens(tmp_path):
-    node = config(tmp_path, 1, "old").model_copy(update={"peers": {}})
-    format_node(node, join=False)
-    write(node, [entry(index, f"user-{index}") for index in range(1, 6)])
-    log_in(node)
-    save(node, tmp_path / "saved")  # the node may go on running after this
-    for file, sessions in (("recovered", 1), ("saved", 0)):
-        recover([node], tmp_path / file)
-        assert sessions_in(node) == sessions
+def test_file_with_the_mark_of_format_12_opens_and_keeps_no_tokens(tmp_path, monkeypatch):
+    nodes = [member(tmp_path), member(tmp_path, 2)]
+    log_in(*nodes)
+    with monkeypatch.context() as patch:
+        patch.setattr("telegraft.impl.storage.snapshots.Header", partial(Header, is_lossless=True))
+        recover(nodes, tmp_path / "marked")
+    assert check_backup(RealDisk(), tmp_path / "marked").is_lossless
+
+    third = config(tmp_path, 3, "old")
+    recover([third], tmp_path / "marked")
+    assert sessions_in(third) == 0
 
 
-def test_file_that_keeps_the_tokens_is_refused_by_a_machine_that_shows_a_loss(tmp_path):
+def test_machine_that_shows_a_loss_reports_it_although_the_first_found_none(tmp_path, capfd):
     recover([member(tmp_path, node_id, stored=3) for node_id in (1, 2)], tmp_path / "saved")
+    assert NOTHING_LOST in capfd.readouterr().out
     damaged = member(tmp_path, 3)
     damage_and_start(damaged, 4)
-    with pytest.raises(CannotRestore, match=r"reported no loss.*had reached entry 5.*Recover into a new file"):
-        recover([damaged], tmp_path / "saved")
+    recover([damaged], tmp_path / "saved")
+    assert f"after {dated(3)} are lost: {damaged.data_dir}" in capfd.readouterr().out
 
 
 def other_history(tmp_path, last_index):
