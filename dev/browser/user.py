@@ -88,6 +88,13 @@ class User:
     def register(self) -> None:
         self.log_in("Create an account")
 
+    def set_up_administrator(self, claim_secret: str) -> None:
+        self.press("Set up an administrator")
+        self.fill("Claim secret", claim_secret)
+        self.press("Continue")
+        self.sees("Your new account will be an administrator.")
+        self.log_in("Join")
+
     def _front(self) -> Any:
         """Return a locator of the topmost dialog, or of the page if none is open."""
         return self.page.locator("body, dialog[open]").last

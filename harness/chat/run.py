@@ -25,7 +25,7 @@ from telegraft.harness.chat.demo.guest_chat import open_chat
 from telegraft.harness.chat.demo.web_access import FaultFeed, RedirectServer
 from telegraft.harness.chat.oracle.commands import COMMANDS
 from telegraft.harness.chat.params import NodeParams
-from telegraft.harness.chat.registration import claim_secrets
+from telegraft.harness.chat.registration import claim_secret
 from telegraft.harness.chat.replay.coverage import ADMINISTRATIVE, accepted_counts, required_names
 from telegraft.harness.chat.replay.recording import Recording
 from telegraft.harness.chat.replicas import unexplained_divergence, wait_until_equal, wait_until_purged
@@ -279,11 +279,15 @@ class ChatRun(Run[Cluster]):
         self.recording = Recording(self.folder.path, self.recorder)
         async with self._recorded_service(cluster, self.recording) as service:
             data_dirs = [node.data_dir for node in cluster.nodes.values()]
-            claims = await claim_secrets(data_dirs) if self.params.secured else []
-            await users.set_up(service, cast("NodeParams", params), claims)
+            claim = await claim_secret(data_dirs) if self.params.secured else ""
+            await users.set_up(service, cast("NodeParams", params), claim)
+
+            data_dir = cluster.nodes[min(cluster.serving)].data_dir
             if self.params.secured:  # as ``telegraft auth new-claim`` does
-                (cluster.nodes[min(cluster.serving)].data_dir / CLAIM_REQUEST_FILE).touch()
+                (data_dir / CLAIM_REQUEST_FILE).touch()
             await users.add_scenarios()
+            if self.params.secured:
+                await users.claim_again(await claim_secret([data_dir]))
             self._setup_file.unlink()
 
             users.workload.pinned_writers = PINNED_WRITERS if params.faults else 0

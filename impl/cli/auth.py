@@ -5,6 +5,7 @@ Commands authenticate with the token in the environment variable ``TELEGRAFT_TOK
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 import time
@@ -53,27 +54,50 @@ def register(
         str | None,
         typer.Option(
             "--link",
-            metavar="URL",
-            help="Register with a join link, by default at its node, or with a claim secret as an administrator. With "
-            "-, it is read like the password.",
+            metavar="LINK",
+            help="Register with a join link, by default at its node, or with a claim secret as an administrator. It "
+            "may be in a file, given by its path. With -, it is read like the password.",
         ),
     ] = None,
 ) -> None:
     """Create a user. The password is prompted for, or read from standard input.
 
     Examples:
-        telegraft auth register ann
+        telegraft auth register ann --link node-1/data/first-administrator
         telegraft auth register bob --link -
+        telegraft auth register cat
     """
     body = {"username": username}
     if link is not None:
-        url, body["join_secret"] = _parse_join_link(_password("Join link: ") if link == "-" else link)
+        url, body["join_secret"] = _parse_join_link(_read_link(link))
         if url and not cluster:
             cluster = [url]
 
     body["password"] = _password("Password: ", again=True)
     operate(cluster, lambda api: api.post("/v1/users", body), in_session=other)
     _confirm(f"registered {username}")
+
+
+def _read_link(value: str) -> str:
+    """Return the link or secret that the value of ``--link`` is, or stands for."""
+    if value == "-":
+        return _password("Join link: ")
+
+    is_url = "://" in value or JOIN_FRAGMENT in value
+    is_path = bool(os.path.dirname(value)) or os.path.exists(value)
+    if is_url or not is_path:
+        return value
+    return _read_secret(Path(value), "--link")
+
+
+def _read_secret(file: Path, param_hint: str) -> str:
+    """Return a file's text. An error does not quote the path, which may be a mistyped link with its secret."""
+    try:
+        return decode_text(file.read_bytes()).strip()
+    except OSError as error:
+        raise typer.BadParameter(f"the file cannot be read: {error.strerror}", param_hint=param_hint) from error
+    except UnicodeDecodeError as error:
+        raise typer.BadParameter("the file cannot be read: it is not text", param_hint=param_hint) from error
 
 
 def _parse_join_link(link: str) -> tuple[str, str]:
@@ -412,7 +436,7 @@ def end_session(
 def require(username: Username, cluster: ClusterOption = None) -> None:
     """Make a user an administrator. Once an administrator exists, login is permanently required.
 
-    Except on a development cluster, the first administrator needs `telegraft auth claim` instead.
+    Except on a development cluster, the first administrator needs a claim secret: see `telegraft auth register`.
 
     Examples:
         telegraft auth require ann
@@ -450,13 +474,12 @@ def claim(
 ) -> None:
     """Become an administrator with a node's claim secret, as the user of TELEGRAFT_TOKEN.
 
+    Without an account, run `telegraft auth register USERNAME --link FILE` instead.
+
     Examples:
         telegraft auth claim node-1/data/first-administrator
     """
-    try:
-        secret = decode_text(file.read_bytes()).strip()
-    except (OSError, UnicodeDecodeError) as error:
-        raise typer.BadParameter(f"{file} cannot be read: {error}") from error
+    secret = _read_secret(file, "FILE")
     operate(cluster, lambda api: api.request("POST", "/v1/administrators", {"claim": secret}))
     _confirm("you are an administrator")
 
@@ -495,9 +518,10 @@ def new_claim(
 
     file = str(data_dir / CLAIM_FILE)
     print(file)
+    quoted = shlex.quote(file)
     _confirm(
-        f"the secret in this file works once: log in and run `telegraft auth claim {shlex.quote(file)}`, enter it "
-        "as the link in `telegraft auth register USERNAME --link -`, or as an administrator's reset code in "
+        f"the secret in this file works once: log in and run `telegraft auth claim {quoted}`, run "
+        f"`telegraft auth register USERNAME --link {quoted}`, or enter it as an administrator's reset code in "
         "`telegraft auth redeem USERNAME`"
     )
 

@@ -207,7 +207,7 @@ class ChatWorkload:
 
     # --- Setup ---
 
-    async def set_up(self, before_chats: Callable[[], Awaitable[object]] | None = None) -> None:
+    async def set_up(self) -> None:
         """Create one user per client and the home chats, and let all clients join. Raises ``SetUpFailed``."""
         with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
             if self._params.secured:  # a node hashes passwords serially, even for clients that timed out
@@ -215,8 +215,6 @@ class ChatWorkload:
                     await self._register(person)
             else:
                 await self._for_each_client(self._register)
-            if before_chats is not None:
-                await before_chats()
 
             for number in range(self._params.chats):
                 owner = self.people[number % len(self.people)]

@@ -154,15 +154,15 @@ class ServiceCaller:
             return failed("fail", request, "session-needed", "", value["attempts"], value.get("node", 0))
         return completion
 
-    async def register(self, request: Value, password: str, *, timeout_s: float) -> Completion:
-        """Run ``create_user`` with a password. Registration needs no session."""
+    async def register(self, request: Value, password: str, *, timeout_s: float, claim: str = "") -> Completion:
+        """Run ``create_user`` with a password, and with a claim secret if one is given. It needs no session."""
         username = request["username"]
         txn_id = request["txn_id"]
 
         async def registered() -> Answer:
             try:
                 with trio.fail_after(timeout_s):
-                    user = await self.client.create_user(username, password=password, txn_id=txn_id)
+                    user = await self.client.register(username, password, join_link=claim or None, txn_id=txn_id)
             except RequestRejected as refused:
                 return Answer(refused.reply, refused.attempts, refused.node)
             except trio.TooSlowError:

@@ -13,7 +13,7 @@ The rule depends only on real-time order, so it needs no search: ``SessionLog`` 
 from __future__ import annotations
 
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -29,7 +29,7 @@ from telegraft.harness.workloads.recorded_calls import Completion, RecordedCalle
 from telegraft.harness.workloads.recorder import Value
 from telegraft.impl.client.client import Client
 from telegraft.impl.client.credentials import session_of, user_header
-from telegraft.impl.client.errors import RequestInvalid, RequestRejected
+from telegraft.impl.client.errors import RequestInvalid
 
 LOGGED_IN_ONE_IN = 120
 """A client logs in again before one in this many operations. A login costs as much as 50 messages and is rate limited
@@ -62,6 +62,7 @@ class Accounts:
 
     tokens: dict[int, str] = field(default_factory=dict)  # the newest session token, by user id
     registered: set[int] = field(default_factory=set)  # the ids of all users that were created
+    claim: str = ""  # the secret with which ``ADMINISTRATOR`` registers, if it needs one
     login_required: bool = False  # whether every node has confirmed it; until then a request without a token is legal
 
     def headers(self, user_id: int) -> Mapping[str, str]:
@@ -71,29 +72,37 @@ class Accounts:
 
 
 async def require_login(
-    caller: RecordedCaller, client: Client, nodes: Mapping[int, Client], accounts: Accounts, claims: Sequence[str] = ()
+    caller: RecordedCaller, client: Client, nodes: Mapping[int, Client], accounts: Accounts, claim: str = ""
 ) -> list[int]:
     """Create an administrator who opens registration, wait until every node requires a login, and return the ids of
     ``IDLE_USERS``.
 
     Users are created through ``caller`` so that they are in the history. ``nodes`` has one client per node, which calls
-    only that node. One of ``claims`` is the secret of a cluster that has required a login from its start. Raises
+    only that node. ``claim`` is the secret of a cluster that has required a login from its start. Raises
     ``SetUpFailed``.
     """
-    users = []
-    try:
-        for name in (ADMINISTRATOR, *IDLE_USERS):
-            created = await caller.call("create_user", {"username": name, "txn_id": name}, timeout_s=CALL_TIMEOUT_S)
-            if created.reply_type != "user_created":
-                raise SetUpFailed(f"the user {name!r} could not be created: {created.value}")
-            session = await client.log_in(name, PASSWORD)
-            user_id = int(created.reply["user_id"])
-            users.append(user_id)
-            accounts.tokens[user_id] = session.token
 
-        administrator, *idle_users = users
-        await _become_administrator(client.as_user(administrator), administrator, claims)
-        await client.as_user(administrator).set_registration(True)
+    async def create(name: str) -> int:
+        created = await caller.call("create_user", {"username": name, "txn_id": name}, timeout_s=CALL_TIMEOUT_S)
+        if created.reply_type != "user_created":
+            raise SetUpFailed(f"the user {name!r} could not be created: {created.value}")
+        session = await client.log_in(name, PASSWORD)
+        user_id = int(created.reply["user_id"])
+        accounts.tokens[user_id] = session.token
+        return user_id
+
+    accounts.claim = claim
+    try:
+        administrator = await create(ADMINISTRATOR)
+        as_administrator = client.as_user(administrator)
+        if claim:
+            await as_administrator.set_registration(True)
+            idle_users = [await create(name) for name in IDLE_USERS]
+        else:
+            idle_users = [await create(name) for name in IDLE_USERS]
+            await as_administrator.set_administrator(administrator)  # only a node that trusts callers accepts this
+            await as_administrator.set_registration(True)
+
         for node in nodes.values():
             while not (await node.status()).needs_sessions:  # noqa: ASYNC110 - no event to wait on
                 await trio.sleep(POLL_S)
@@ -103,14 +112,6 @@ async def require_login(
     del accounts.tokens[administrator]  # so that there is always a user to impersonate without a token
     accounts.login_required = True
     return idle_users
-
-
-async def _become_administrator(client: Client, user_id: int, claims: Sequence[str]) -> None:
-    for claim in claims:
-        with suppress(RequestRejected):
-            await client.claim_administration(claim)
-            return
-    await client.set_administrator(user_id)  # only a node that trusts callers accepts this
 
 
 class Event(msgspec.Struct, frozen=True):
@@ -194,8 +195,8 @@ class SessionCaller:
         self._changing = trio.Lock()  # concurrent operations must not log in, or end a session, at the same time
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
-        if f == "create_user" and not self._username:  # a client first creates its own user
-            self._username = str(request["username"])
+        if f == "create_user" and not self._username and request["username"] not in (ADMINISTRATOR, *IDLE_USERS):
+            self._username = str(request["username"])  # a client creates its own user before others of the workload
         if f == "create_user" and self._accounts is not None:
             return await self._register(request, timeout_s, self._accounts)
         if "actor" in request or self._accounts is not None:
@@ -251,7 +252,8 @@ class SessionCaller:
         return client
 
     async def _register(self, request: Value, timeout_s: float, accounts: Accounts) -> Completion:
-        completion = await self._caller.register(request, PASSWORD, timeout_s=timeout_s)
+        claim = accounts.claim if request["username"] == ADMINISTRATOR else ""
+        completion = await self._caller.register(request, PASSWORD, timeout_s=timeout_s, claim=claim)
         if completion.reply_type == "user_created":
             accounts.registered.add(int(completion.reply["user_id"]))
         return completion

@@ -10,18 +10,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 
 import trio
 
 from telegraft.harness.chat.params import NodeParams
 from telegraft.harness.chat.workloads.chat import SET_UP_TIMEOUT_S, ChatWorkload
-from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
+from telegraft.harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
 from telegraft.harness.chat.workloads.deletions import DeletionLog, Deletions, Pausable
 from telegraft.harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
 from telegraft.harness.chat.workloads.revoked_subscribers import subscribers_of
 from telegraft.harness.chat.workloads.scenarios import SCENARIOS, STEP_PAUSE_S, Scenarios
-from telegraft.harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
+from telegraft.harness.chat.workloads.sessions import ADMINISTRATOR, Accounts, SessionCaller, SessionLog, require_login
 from telegraft.harness.chat.workloads.sightings import Sighting
 from telegraft.harness.chat.workloads.subscribers import Subscribers
 from telegraft.harness.chat.workloads.subscription import Observer, ignore
@@ -71,33 +70,40 @@ class ChatUsers:
         self,
         service: Service,
         params: NodeParams | None = None,
-        claims: Sequence[str] = (),
+        claim: str = "",
         before_login: Callable[[], None] = lambda: None,
     ) -> None:
         """Create the users and chats and, in a secured run, an administrator. ``params`` replaces the run's parameters
-        for the workload. ``claims`` are those of ``require_login``. Raises ``SetUpFailed``."""
+        for the workload. ``claim`` is that of ``require_login``. Raises ``SetUpFailed``."""
         self.service = service
         self.workload = ChatWorkload(params or self._params, self._recorder, self._caller, self._move_on_after)
         self._announce("setting up users and chats")
-        if claims:  # these nodes require logins already, so the first chat would close registration
-            await self.workload.set_up(before_chats=partial(self._require_login, claims, before_login))
-        else:
-            await self.workload.set_up()
-            await self._require_login(claims, before_login)
+        if claim:  # these nodes require logins already, so they admit nobody before the administrator
+            await self._require_login(claim)
+        await self.workload.set_up()
+        if self.accounts is not None:
+            before_login()
+        if not claim:
+            await self._require_login(claim)
 
-    async def _require_login(self, claims: Sequence[str], before_login: Callable[[], None]) -> None:
+    async def _require_login(self, claim: str) -> None:
         if self.accounts is None:
             return
         self._announce("enabling authentication")
-        before_login()
         caller = self.workload.people[0].caller
         client = self.service.client(0)
         with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
-            self.deletions.idle_users += await require_login(
-                caller, client, self.service.through, self.accounts, claims
-            )
+            self.deletions.idle_users += await require_login(caller, client, self.service.through, self.accounts, claim)
         if scope.cancelled_caught:
             raise SetUpFailed(f"the nodes did not enable authentication within {SET_UP_TIMEOUT_S:g} s")
+
+    async def claim_again(self, claim: str) -> None:
+        """After ``set_up``, have the administrator use a new claim secret in a session. Raises ``SetUpFailed``."""
+        try:
+            administrator = await self.service.client(0).log_in(ADMINISTRATOR, PASSWORD)
+            await administrator.claim_administration(claim)
+        except CLIENT_ERRORS as error:
+            raise SetUpFailed(f"a new claim secret was not accepted: {error}") from error
 
     async def add_visitors(
         self, weights: Mapping[str, int], rate: float, before_unrecordable: Callable[[], None] = lambda: None

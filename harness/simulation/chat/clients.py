@@ -194,17 +194,17 @@ class ChatClients(Clients):
         """Create the users and chats, and start the subscribers."""
         await self._wait_for_leader()
         initial = [self._cluster.machines[node_id] for node_id in self._cluster.initial_members]
-        claims: list[str] = []
+        claim = ""
         if self._plan.options.get("proxies"):
             # Behind a proxy, creating the first user takes a claim secret from a node's disk.
-            claims.append(await first_claim(initial, self._log, self._journal))
+            claim = await first_claim(initial, self._log, self._journal)
 
         def before_login() -> None:
             if any(behavior.before_login for behavior in self._plan.subscribers):
                 for machine in initial:
                     self._cluster.nursery.start_soon(self._subscribe_without_token, machine.url)
 
-        await self.users.set_up(self.service, claims=claims, before_login=before_login)
+        await self.users.set_up(self.service, claim=claim, before_login=before_login)
 
         if self._plan.mix:
             self.users.workload.mix = self._plan.mix

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 import httpx2
 import tomli_w
 
+from telegraft.harness.chat.registration import open_registration
 from telegraft.harness.cluster.network.ports import free_ports
 from telegraft.harness.tests.deployment.nginx import TELEGRAFT, is_listening, running, wait_until
 
@@ -25,6 +26,9 @@ class SingleNode:
     def claim_secret(self):
         wait_until(self._claim_file.exists)
         return self._claim_file.read_text().strip()
+
+    def open_registration(self):
+        open_registration([self.url], [self._claim_file.parent])
 
     def new_account(self, **registration):
         """Register a user, and return the response to its login."""

@@ -190,10 +190,9 @@ def test_other_dialogs_find_out_that_they_were_closed_too_late(browser, tmp_path
     with single_node(tmp_path) as node:
         ann = User(browser, node.url, "ann", "desk")
         ann.password = secrets.token_urlsafe()
-        ann.register()
-        bob = node.new_account()
+        ann.set_up_administrator(node.claim_secret())
+        bob = node.new_account(join_secret=node.call(ann.token(), "POST", "/join-links", chat_ids=[])["secret"])
         name = node.call(bob["token"], "GET", "/users/me")["username"]
-        node.call(ann.token(), "POST", "/administrators", claim=node.claim_secret())
 
         ann.press("New chat")
         ann.fill("Name", "tea")

@@ -59,6 +59,7 @@ def test_web_ui_behind_a_proxy_stays_there_and_opens_a_websocket(https, page, tm
         return route.fulfill(status=statuses.pop(), body="<html>") if statuses else route.continue_()
 
     with Nodes(tmp_path, https=https).run() as nodes, nginx(tmp_path, nodes.addresses, nodes.ca) as proxy:
+        nodes.open_registration()
         page.route("**/v1/sessions", fail_at_first)
         with page.expect_response("**/v1/status"):
             page.goto(proxy.url)
@@ -75,6 +76,7 @@ def test_web_ui_behind_a_proxy_stays_there_and_opens_a_websocket(https, page, tm
 @pytest.mark.parametrize(("host", "name"), [("[::1]", None), ("127.0.0.1", "chat_node.localhost")])
 def test_web_ui_fails_over_between_nodes_with_unusual_hosts(host, name, page, tmp_path):
     with Nodes(tmp_path, host=host, name=name).run() as nodes:
+        nodes.open_registration()
         page.goto(nodes.urls[0])
         register_and_create_chat(page)
         nodes.kill(0)

@@ -80,10 +80,9 @@ class Cluster:
     def claim(self):
         """Wait for the cluster, become its administrator, and send a first message."""
         self.until_ready(*self.nodes)
-        first, *_ = self.until(lambda: [one for one in self.nodes if "auth claim" in self.engine.log(one)])
-        self.telegraft(first, "auth register ann", PASSWORD)
+        first, *_ = self.until(lambda: [one for one in self.nodes if "auth register" in self.engine.log(one)])
+        self.telegraft(first, f"auth register ann --link {DATA}/data/first-administrator", PASSWORD)
         self.token = self.telegraft(first, "auth log-in ann", PASSWORD).strip()
-        self.telegraft(first, f"auth claim {DATA}/data/first-administrator")
         self.chat = self.api(first, "POST", "/v1/chats", {"name": "tea"})["chat_id"]
         self.send(first)
 

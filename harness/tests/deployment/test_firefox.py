@@ -59,6 +59,7 @@ def firefox(tmp_path):
 
 def test_user_logs_in_writes_receives_and_reloads(firefox, tmp_path):
     with single_node(tmp_path) as node:
+        node.open_registration()
         bob = node.new_account()["token"]
         node.call(None, "POST", "/users", username="ann", password="a password for Firefox")
         chat = node.call(bob, "POST", "/chats", name="tea")["chat_id"]

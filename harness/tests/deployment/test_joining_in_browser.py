@@ -70,6 +70,26 @@ def test_an_outsider_is_invited_and_cannot_return_by_link_once_the_account_is_cl
     assert ann.errors + bob.errors == []
 
 
+def test_a_user_of_a_former_development_cluster_claims_it_in_the_settings(browser, tmp_path):
+    with single_node(tmp_path, trust_user_header=True) as node:
+        ann = User(browser, node.url, "ann", "desk")
+        ann.register()
+        ann.page.close()
+
+    with single_node(tmp_path) as node:
+        ann = User(browser, node.url, "ann", "desk")
+        ann.log_in()
+        ann.open_settings("Administration")
+        ann.fill("Claim secret", "a guess")
+        ann.press("Become administrator")
+        ann.sees("The claim secret is wrong")
+        inspect(ann, "claim_in_settings")
+        ann.fill("Claim secret", node.claim_secret())
+        ann.press("Become administrator")
+        ann.sees("You are the first administrator.")
+    assert ann.errors == []
+
+
 def invite_outsider(ann, bob):
     ann.create_chat("incident", is_private=True)
     ann.send(f"@nobody @{'long' * 20} the password is tea, @bob.")

@@ -140,6 +140,7 @@ def shared_team(tmp_path_factory):
         Nodes(tmp_path_factory.mktemp("nodes")).run() as nodes,
         httpx2.Client(trust_env=False, timeout=30) as http,
     ):
+        nodes.open_registration()
         yield Team(nodes.urls[0], http, playwright.chromium.launch(executable_path=executable))
 
 

@@ -68,6 +68,7 @@ def test_two_tabs_notify_once_per_message_and_agree_on_the_count(context, tmp_pa
         wait_for(lambda: notified[-1:], [text])
 
     with Nodes(tmp_path).run() as nodes:
+        nodes.open_registration()
         (ann, _), (_, bob) = register(nodes.urls[1], "ann"), register(nodes.urls[1], "bob")
         context.add_init_script(f"localStorage.setItem('telegraft.session', {json.dumps(json.dumps(ann))})")
         first, second = context.new_page(), context.new_page()

@@ -150,6 +150,7 @@ def test_the_python_client_reports_an_unknown_outcome_after_a_502(tmp_path):
 @pytest.fixture
 def cluster(https, tmp_path):
     with Nodes(tmp_path, https=https).run() as nodes, nginx(tmp_path, nodes.addresses, nodes.ca) as proxy:
+        nodes.open_registration()
         yield nodes, proxy
 
 

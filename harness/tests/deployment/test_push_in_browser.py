@@ -161,6 +161,8 @@ def device(service, tmp_path):
         pytest.importorskip("playwright.sync_api").sync_playwright() as playwright,
         single_node(tmp_path, **options) as node,
     ):
+        node.open_registration()
+
         # Any other context is a private window, which cannot install an app.
         context = playwright.chromium.launch_persistent_context(
             tmp_path / "profile", executable_path=executable, args=OFFLINE_FLAGS, permissions=["notifications"]

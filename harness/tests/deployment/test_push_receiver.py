@@ -42,6 +42,7 @@ def nodes(tmp_path, monkeypatch, receiver):
     monkeypatch.setenv("TELEGRAFT_PUSH_CONTACT", "mailto:ops@example.org")
     monkeypatch.setenv("TELEGRAFT_PUSH_HOSTS", json.dumps([receiver]))
     with Nodes(tmp_path).run() as nodes:
+        nodes.open_registration()
         yield nodes
 
 

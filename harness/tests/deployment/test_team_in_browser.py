@@ -59,6 +59,9 @@ class Team:
         self.windows.append(User(self.browser, self.live_url(), name, size))
         return self.windows[-1]
 
+    def claim_secret(self):
+        return next(self.folder.glob("data*/first-administrator")).read_text()
+
     def look(self, user, name):
         folder = os.environ.get("SCREENSHOTS")
         inspect_layout(user.page, name, Path(folder) if folder else None)
@@ -162,7 +165,7 @@ def test_two_users_use_every_feature_while_the_leader_is_killed(team):
 
 def test_settings_default_to_the_post_scope_and_manage_webhooks(team):
     ann = team.ann
-    ann.register()
+    ann.set_up_administrator(team.claim_secret())
     ann.create_chat("alerts")
     ann.open_settings("API tokens")
     ann.press("New token")
@@ -195,21 +198,19 @@ def test_settings_default_to_the_post_scope_and_manage_webhooks(team):
 
 
 def test_settings_offer_backup_tokens_only_to_administrators(team):
-    ann = team.ann
-    ann.register()
+    ann, bob = team.ann, team.bob
+    ann.set_up_administrator(team.claim_secret())
     ann.create_chat("alerts")
-    ann.open_settings("API tokens")
-    ann.press("New token")
-    access = ann.page.get_by_role("combobox", name="Access")
-    team.expect(access.locator("option")).to_have_text(["Read and post", "Read only", "Read, post and manage"])
-    ann.press("Cancel")
+    open_registration(ann, bob)
+    bob.register()
+    bob.open_settings("API tokens")
+    bob.press("New token")
+    options = bob.page.get_by_role("combobox", name="Access").locator("option")
+    team.expect(options).to_have_text(["Read and post", "Read only", "Read, post and manage"])
 
-    ann.press("Administration")
-    ann.fill("Claim secret", next(team.folder.glob("data*/first-administrator")).read_text())
-    ann.press("Become administrator")
-    ann.sees("You are the first administrator.")
     ann.press("API tokens")
     ann.press("New token")
+    access = ann.page.get_by_role("combobox", name="Access")
     ann.fill("Label", "nightly")
     ann.page.get_by_role("combobox", name="Chat").select_option(label="alerts")  # must not be sent
     access.select_option("backup")
@@ -254,10 +255,28 @@ def look_at_other_views(team):
     team.look(ann, "nodes")
 
 
+def open_registration(administrator, visitor):
+    administrator.open_settings("Administration")
+    administrator.press("Open registration")
+    administrator.sees("Registration is open.")
+    visitor.page.reload()
+
+
 def register_and_claim(team):
     ann, bob = team.ann, team.bob
-    team.look(ann, "login")
-    ann.register()
+    ann.sees("Registration is closed.")
+    team.look(ann, "first_visit")
+    ann.press("Set up an administrator")
+    ann.fill("Claim secret", "a guess")
+    ann.press("Continue")
+    ann.sees("The claim secret is wrong")
+    team.look(ann, "claim")
+    ann.press("Cancel")
+    team.lose_response(ann, "/users")
+    ann.set_up_administrator(team.claim_secret())
+
+    open_registration(ann, bob)
+    team.look(bob, "login")
     bob.name = "bob smith"
     bob.submit_login("Create an account")
     bob.sees("A username starts with a letter or digit")
@@ -265,16 +284,8 @@ def register_and_claim(team):
     bob.submit_login()
     bob.sees("The username or password is wrong.")
     bob.register()
-
-    ann.open_settings("Administration")
-    ann.fill("Claim secret", "a guess")
-    ann.press("Become administrator")
-    ann.sees("The claim secret is wrong")
-    team.look(ann, "claim")
-    team.lose_response(ann, "/administrators")
-    ann.fill("Claim secret", next(team.folder.glob("data*/first-administrator")).read_text())
-    ann.press("Become administrator")
-    ann.sees("You are the first administrator.")
+    ann.page.get_by_role("button", name="Close registration").last.click()
+    ann.sees("Registration is closed.")
 
     with bob.page.expect_response(lambda response: "/administrators" in response.url and response.ok):
         bob.open_settings("Profile")

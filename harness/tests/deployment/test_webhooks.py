@@ -33,6 +33,7 @@ def shell(script, **variables):
 @pytest.fixture
 def nodes(tmp_path):
     with Nodes(tmp_path).run() as nodes:
+        nodes.open_registration()
         yield nodes
 
 

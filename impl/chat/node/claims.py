@@ -96,11 +96,12 @@ class Claims:
             self._announce()
 
     def _announce(self) -> None:
+        file = shlex.quote(str(self._file))
         log.warning(
             "login is required; create the first administrator",
-            do="telegraft auth register NAME; export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
-            f"telegraft auth claim {shlex.quote(str(self._file))}",
-            if_registration_is_closed="telegraft auth register NEW-NAME --link -, and paste the contents of that file",
+            do=f"telegraft auth register NAME --link {file}",
+            or_for_an_existing_user="export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
+            f"telegraft auth claim {file}",
             then_for_users_without_a_password="telegraft auth reset-code USERNAME",
         )
 

@@ -2,8 +2,8 @@
 
 The replicated state trusts the user id in a command until the cluster has an administrator. Until then, a node that
 requires logins refuses by itself whatever the state would grant only because of that trust, as
-``telegraft.spec.chat.logins`` specifies. This logs nothing that outlasts a change of the option. The first
-administrator then needs a secret from a node's disk (``telegraft.impl.chat.node.claims``).
+``telegraft.spec.chat.logins`` specifies. It also keeps registration closed. This logs nothing that outlasts a change of
+the option. The first administrator then needs a secret from a node's disk (``telegraft.impl.chat.node.claims``).
 """
 
 from __future__ import annotations
@@ -46,10 +46,10 @@ GRANTED_BY_TRUST: Final = frozenset(
 )
 """The commands of administrators that the state allows to everyone while it trusts every caller."""
 
-UNINVITED: Final = frozenset({commands.CreateUser, commands.Register})
-"""The commands that create a user without a join link."""
+ON_REGISTRATION: Final = frozenset({commands.CreateUser, commands.Register, commands.FindRegistration})
+"""The commands that create a user without a join link, and the query whether they may."""
 
-CHECKED: Final = GRANTED_BY_TRUST | UNINVITED | {commands.FindRegistration}
+CHECKED: Final = GRANTED_BY_TRUST | ON_REGISTRATION
 """The commands that a node executes through ``Logins.execute``."""
 
 MAKE_LOGIN_MANDATORY: Final = (
@@ -106,39 +106,41 @@ class Logins:
         return not self._is_trusting or self._machine.needs_sessions
 
     async def execute(self, command: Command, consistency: Consistency, execute: Execute) -> Reply:
-        """Execute one of ``CHECKED``, unless only the state's trust would allow it. Raises what ``execute`` raises."""
+        """Execute one of ``CHECKED``, unless only the lack of an administrator would allow it.
+
+        Raises what ``execute`` raises.
+        """
         session_id, request = in_session(command)
-        if isinstance(request, commands.FindRegistration):
-            return self._as_enforced(await execute(command, consistency))
-        if self._is_trusting or self._machine.needs_sessions or _closes_own_account(request):
+        if not self.is_required() or self._state_decides(request):
             return await execute(command, consistency)
 
         # The probe also checks the session, and lets this node catch up with a first administrator.
         probe = _probe_for(request)
         found = await execute(commands.QueryInSession(session_id, probe) if session_id else probe, "linearizable")
-        if self._machine.auth.needs_sessions:
+        if self._state_decides(request):
             return await execute(command, consistency)
         if isinstance(found, Rejected):
             return found
+        if isinstance(request, commands.FindRegistration):
+            return Registration(open=False)
         if not isinstance(request, commands.CreateUser | commands.Register):
             return Rejected("not-an-administrator", 0)
-        if self._as_enforced(found) == Registration(open=True):
-            return await execute(command, consistency)
 
         # A retry must still get its stored response. That is all that a registration without a valid link can do.
         retry = commands.RegisterByLink(request.txn_id, request.username, password="", secret="")
         stored = await execute(retry, consistency)
         return registration.CLOSED if stored == join_links.INVALID else stored
 
-    def _as_enforced(self, reply: Reply) -> Reply:
-        """Adapt the reply to ``FindRegistration`` to this node."""
-        if not isinstance(reply, Registration) or not reply.closes_by_default:
-            return reply
-        return Registration(open=not self.is_required())
+    def _state_decides(self, request: object) -> bool:
+        """Return whether the state answers this request as a node that requires logins must."""
+        auth = self._machine.auth
+        if type(request) in ON_REGISTRATION:
+            return bool(auth.administrators)
+        return auth.needs_sessions or _closes_own_account(request)
 
 
 def _probe_for(request: Any) -> commands.FindRegistration | commands.MayOperate:
-    if type(request) in UNINVITED:
+    if type(request) in ON_REGISTRATION:
         return commands.FindRegistration()
     return commands.MayOperate(request.actor)
 

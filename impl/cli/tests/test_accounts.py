@@ -209,7 +209,7 @@ def test_only_a_token_that_posts_in_the_users_name_comes_with_a_note_about_notif
 
 
 @pytest.mark.long
-def test_join_link_registers_users_until_it_is_revoked(auth, monkeypatch):
+def test_join_link_registers_users_until_it_is_revoked(auth, monkeypatch, tmp_path):
     auth("register", "ann", typed=OLD)
     auth("require", "ann")
     monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
@@ -221,8 +221,13 @@ def test_join_link_registers_users_until_it_is_revoked(auth, monkeypatch):
     auth("close-registration")
     assert auth("register", "bob", "--link", link, typed=OLD) == ""
     assert auth("register", "cid", "--link", "-", typed=f"{link[-43:]}\n{OLD}") == ""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "first-administrator").write_text(f"{link[-43:]}\n")  # the name could be a secret too
+    assert auth("register", "eve", "--link", "first-administrator", typed=OLD) == ""
+    missing = auth("register", "fay", "--link", f"host/join/{link[-43:]}", typed=OLD)
+    assert ("the file cannot be read" in missing, link[-43:] in missing) == (True, False)
     link_id, _, description = auth("join-links").partition(" ")
-    assert description.endswith("uses 2, chats none  team")
+    assert description.endswith("uses 3, chats none  team")
     assert auth.stderr == ""
 
     auth("revoke-link", link_id)

@@ -120,7 +120,7 @@ async def open_chat(cluster):
 
 async def open_chat_in_session(cluster):
     """A user with a password, its session and its chat. The leader may change meanwhile."""
-    user = (await cluster.commit(Register("t-user", "ann", "hash"))).user_id
+    user = (await cluster.commit(Register("t-user", "ann", "hash"), is_forwarded=True)).user_id
     session = (await cluster.commit(LogIn(user, "hash", digest_of(SESSION_SECRET), ""))).session_id
     created = await cluster.commit(WriteInSession(session, CreateChat(user, "t-chat", "tea")))
     return Chat(cluster, await cluster.leader(), user, created.chat_id, session)

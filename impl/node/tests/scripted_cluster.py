@@ -422,12 +422,19 @@ class ScriptedCluster(ChatCluster):
     async def request(self, node_id, command, timeout_s):
         return await self.while_up(node_id, lambda: ask(self.nodes[node_id], command, timeout_s))
 
-    async def commit(self, command):
-        """Repeat a command on the current leader until it gets a reply, and return that."""
+    async def commit(self, command, *, is_forwarded=False):
+        """Repeat a command on the current leader until it gets a reply, and return that.
+
+        A write that ``is_forwarded`` skips the leader's check of logins, as one from a trusting node does.
+        """
         with trio.fail_after(20):
             while True:
                 if self.leader_id() in self.nodes:
-                    reply = await self.machines[self.leader_id()].execute(command)
+                    leader = self.machines[self.leader_id()]
+                    if is_forwarded:
+                        reply = await leader.call(leader.raft.execute, command, trio.current_time() + 2.0)
+                    else:
+                        reply = await leader.execute(command)
                     if not isinstance(reply, Exception):
                         return reply
                 await trio.sleep(0.05)

@@ -31,8 +31,8 @@ async def log_in(
             raise
     if not await client.is_registration_open():
         raise ChatStartError(
-            "wrong username or password. Registration is closed; with a join link, create an account by running "
-            "`telegraft auth register NAME --link -`"
+            "wrong username or password. Registration is closed; with a join link or a claim secret, create an "
+            "account by running `telegraft auth register NAME --link -`"
         )
     again = ask(f"Wrong password or unknown user. To create an account for {username}, type the password again: ")
     if again != password:

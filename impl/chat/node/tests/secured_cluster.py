@@ -43,7 +43,8 @@ class Secured(ScriptedCluster):
         return await ask(await self.leader(), command)
 
     async def log_in(self, name):
-        user = (await self.ask(Register("t", name, "hash"))).user_id
+        """Register a user as a trusting node does, and log in."""
+        user = (await self.commit(Register("t", name, "hash"), is_forwarded=True)).user_id
         return user, (await self.ask(LogIn(user, "hash", name, ""))).session_id
 
     async def claim(self, name, digest):

@@ -8,6 +8,7 @@ from structlog.testing import capture_logs
 
 from telegraft.harness.simulation.chat.claims import secret_on
 from telegraft.impl.chat.commands import (
+    AskForSessions,
     ClaimAdministration,
     CreateChat,
     CreateUser,
@@ -42,18 +43,56 @@ CLOSED = Rejected("registration-closed", 0)
 GUARDS = {"session-needed", "session-ended", "out-of-scope", "not-an-administrator", "registration-closed"}
 
 
-async def test_a_new_cluster_requires_login(tmp_path, virtual_clock):
+async def test_a_new_cluster_admits_only_the_holder_of_a_claim(tmp_path, virtual_clock):
     async with Secured(tmp_path, 3, seed=1).running() as cluster:
-        leader = await cluster.leader()
-        assert await ask(leader, CreateUser("t", "eve")) == Rejected("session-needed", 0)
+        digests = [await cluster.digest_on(node_id) for node_id in (1, 2)]
+        for node in cluster.nodes.values():
+            assert await ask(node, CreateUser("t", "eve")) == Rejected("session-needed", 0)
+            assert await ask(node, FindRegistration()) == Registration(open=False)
+            assert await ask(node, Register("t", "eve", "hash")) == CLOSED
+
+        follower = cluster.nodes[3]
+        registration = RegisterByLink("t", "ann", "hash", digests[0])
+        created = await ask(follower, registration)
+        assert await ask(follower, registration) == created
+        for digest in digests:
+            assert (await ask(follower, RegisterByLink("t", "bob", "hash", digest))).reason == "invalid-join-link"
+        assert await ask(follower, Register("t", "eve", "hash")) == CLOSED
+        assert (await cluster.leader()).raft.machine.auth.administrators == {created.user_id}
+        await assert_specified(cluster)
+
+
+async def test_a_user_from_before_the_first_administrator_gets_a_retry_and_can_claim(tmp_path, virtual_clock):
+    async with Secured(tmp_path, 3, seed=1).running() as cluster:
         ann, session = await cluster.log_in("ann")
-        claim = ClaimAdministration(ann, await cluster.digest_on(3))
-        assert await ask(leader, WriteInSession(session, claim)) == Done()
-        assert await ask(leader, WriteInSession(session, claim)) == Rejected("wrong-claim", 0)  # it serves once
-        assert await ask(leader, Register("t", "eve", "hash")) == CLOSED
+        follower = cluster.nodes[3]
+        assert (await ask(follower, Register("t", "ann", "hash"))).user_id == ann
+
+        claim = WriteInSession(session, ClaimAdministration(ann, await cluster.digest_on(3)))
+        assert await ask(follower, claim) == Done()
+        assert await ask(follower, claim) == Rejected("wrong-claim", 0)  # it serves once
+        await assert_specified(cluster)
 
 
-async def test_a_node_without_an_administrator_refuses_what_the_specification_refuses(tmp_path, virtual_clock):
+async def test_a_node_that_lags_admits_users_once_the_first_administrator_has_opened(tmp_path, virtual_clock):
+    async with Secured(tmp_path, 3, **QUIET).running() as cluster:
+        digest = await cluster.digest_on(1)
+        with cluster.machines[3].isolated():
+            assert await cluster.claim("ann", digest) == Done()
+        assert not cluster.nodes[3].raft.machine.auth.administrators
+        assert type(await ask(cluster.nodes[3], Register("t", "bob", "hash"))) is UserCreated
+
+
+async def test_a_trusting_node_admits_nobody_to_an_unclaimed_cluster_that_requires_login(tmp_path, virtual_clock):
+    """Releases before 0.11.0 began a cluster in this way."""
+    async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
+        assert await cluster.commit(AskForSessions("claim")) == Done()
+        assert await cluster.commit(Register("t", "eve", "hash")) == CLOSED
+        assert type(await cluster.commit(RegisterByLink("t", "ann", "hash", "claim"))) is UserCreated
+
+
+@pytest.mark.parametrize("has_chat", [False, True])
+async def test_a_node_without_an_administrator_refuses_as_the_specification_does(has_chat, tmp_path, virtual_clock):
     class Names:
         count = 0
 
@@ -64,7 +103,9 @@ async def test_a_node_without_an_administrator_refuses_what_the_specification_re
     async with Secured(tmp_path, 1, seed=1).running() as cluster:
         bob, _ = await cluster.log_in("bob")
         ann, session = await cluster.log_in("ann")
-        chat = (await cluster.ask(WriteInSession(session, CreateChat(ann, "t", "tea")))).chat_id
+        chat = 1
+        if has_chat:
+            chat = (await cluster.ask(WriteInSession(session, CreateChat(ann, "t", "tea")))).chat_id
         await cluster.digest_on(1)
         state = ReplayedLog(cluster.machines[1]).state
         assert not state.needs_sessions
@@ -77,24 +118,6 @@ async def test_a_node_without_an_administrator_refuses_what_the_specification_re
                 assert to_spec(await cluster.ask(to_impl(command))) == expected, command
                 reasons.add(expected.reason)
         assert reasons == {"session-needed", "not-an-administrator", "registration-closed"}
-
-
-async def test_the_first_chat_closes_registration_and_a_claim_admits_one_administrator(tmp_path, virtual_clock):
-    async with Secured(tmp_path, 3, seed=1).running() as cluster:
-        eve, session = await cluster.log_in("eve")
-        assert await cluster.ask(FindRegistration()) == Registration(open=True)
-        await cluster.ask(WriteInSession(session, CreateChat(eve, "t", "tea")))
-        follower = cluster.nodes[3]
-        assert await ask(follower, FindRegistration()) == Registration(open=False)
-        assert await ask(follower, Register("t", "bob", "hash")) == CLOSED
-        assert (await ask(follower, Register("t", "eve", "hash"))).user_id == eve  # a retry
-
-        digests = [await cluster.digest_on(node_id) for node_id in (1, 2)]
-        ann = (await ask(follower, RegisterByLink("t", "ann", "hash", digests[0]))).user_id
-        for digest in digests:
-            assert (await ask(follower, RegisterByLink("t", "bob", "hash", digest))).reason == "invalid-join-link"
-        assert (await cluster.leader()).raft.machine.auth.administrators == {ann}
-        await assert_specified(cluster)
 
 
 async def test_a_node_logs_the_secrets_path_at_each_start_until_it_is_claimed(tmp_path, virtual_clock):
@@ -113,7 +136,7 @@ async def test_a_node_logs_the_secrets_path_at_each_start_until_it_is_claimed(tm
         (steps,) = named
         leader, named = await named_at_start(cluster.stop)  # the database is synced now
         assert named == [steps]
-        assert steps.endswith(f"telegraft auth claim {leader.config.data_dir / CLAIM_FILE}")
+        assert steps.endswith(f"telegraft auth register NAME --link {leader.config.data_dir / CLAIM_FILE}")
         ann, session = await cluster.log_in("ann")
         claim = secret_on(cluster.machines[1])
         assert await ask(leader, WriteInSession(session, ClaimAdministration(ann, digest_of(claim)))) == Done()

@@ -16,6 +16,12 @@ export function verbatimField(label, properties, max) {
   return Object.assign(field(label, input, max), { read: () => input.value.trim() });
 }
 
+export const CLAIM_ADVICE = "Paste the contents of the file first-administrator. It is in the data directory of each node, whose log names it.";
+
+export function claimField(properties) {
+  return verbatimField("Claim secret", { type: "password", ...properties }, 200);
+}
+
 export function usernameField(properties) {
   const element = verbatimField("Username", { name: "username", ...properties }, 64);
   const { read } = element;

@@ -1,6 +1,7 @@
-// The login page: log in, create an account, or set a password with a reset code.
+// The login page: log in, create an account, set a password with a reset code, or enter a claim secret.
 
-import { PASSWORD_ADVICE, createUser, hasPassword, newPasswordFields, passwordField, usernameField, verbatimField } from "./credentials.js";
+import { CLAIM_ADVICE, PASSWORD_ADVICE, claimField, createUser, hasPassword, newPasswordFields, passwordField, usernameField, verbatimField } from "./credentials.js";
+import { WRONG_CLAIM } from "../cluster/problems.js";
 import { actionForm } from "../widgets/forms.js";
 import { h } from "../widgets/dom.js";
 import { logoutStatus } from "./logouts.js";
@@ -79,9 +80,39 @@ export function loginPage(cluster, onLogin, farewell) {
     form.lastChild.prepend(register);
     const forgot = h("button", { type: "button", className: "plain", onclick: () => show(resetForm(username.read())) }, "Forgot your password?");
     form.append(h("p", { className: "links" }, forgot, h("a", { href: "#nodes" }, "Cluster status")));
-    const showRegistration = ({ open }) => open || (register.remove(), (note.textContent = CLOSED));
+
+    function showRegistration({ open }) {
+      if (open) return;
+      register.remove();
+      note.textContent = CLOSED;
+      const claim = h("button", { type: "button", className: "plain", onclick: () => show(claimForm()) }, "Set up an administrator");
+      form.append(h("p", { className: "links" }, claim));
+    }
+
     cluster.request("GET", "/v1/registration").then(showRegistration, () => {}); // if unknown, the attempt will tell
     return form;
+  }
+
+  /** A claim secret serves as a join link, so this form leads to the join page. */
+  function claimForm() {
+    const secret = claimField({ autofocus: true });
+    let entered;
+
+    async function submit(task) {
+      entered = secret.read();
+      try {
+        await cluster.request("POST", "/v1/join-offers", { body: { secret: entered }, signal: task.signal });
+      } catch (error) {
+        throw error.kind === "invalid-join-link" ? new Error(WRONG_CLAIM) : error;
+      }
+    }
+
+    function done(task) {
+      if (!task.signal.aborted) location.assign(`#join/${entered}`);
+    }
+
+    const note = h("p", { className: "note" }, CLAIM_ADVICE);
+    return actionForm({ action: "Continue", submit, done, cancel: () => show(loginForm()) }, ...heading("Set up an administrator"), note, secret);
   }
 
   function resetForm(typed) {

@@ -5,6 +5,7 @@ const TOO_FAST = "That was too much at once. Wait a moment and try again.";
 const TOO_LONG = "That is too long. Shorten it and try again.";
 const NOT_UPGRADED = "The server does not have this feature yet. Try again once all nodes are upgraded.";
 const UPLOAD_FAILED = "The file did not arrive whole. Remove it and attach it again.";
+export const WRONG_CLAIM = "The claim secret is wrong, or has already been used.";
 const UNEXPECTED = "The server could not handle this request. Reload the page and try again.";
 
 /** Sentences by the last part of a problem's type. */
@@ -19,7 +20,7 @@ const SENTENCES = {
   "registration-closed": "Registration is closed. Ask an administrator for a join link.",
   "invalid-join-link": "This link has expired, was revoked, or is incomplete. Ask its sender for a new one.",
   "too-many-links": "There are too many join links. Revoke one first.",
-  "wrong-claim": "The claim secret is wrong, or has already been used.",
+  "wrong-claim": WRONG_CLAIM,
   "not-an-administrator": "Only an administrator can do this.",
   "last-administrator": "There is no other administrator. Make someone else an administrator first.",
   "out-of-scope": "This token does not allow that. Log in with your password.",

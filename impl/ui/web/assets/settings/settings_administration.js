@@ -1,6 +1,6 @@
 // The settings page for administrators: registration, join links, files and accounts. Until there is an administrator, it offers to become one.
 
-import { PASSWORD_ADVICE, USERNAME, createUser, hasPassword, passwordField, showSecret, usernameField, verbatimField } from "../accounts/credentials.js";
+import { CLAIM_ADVICE, PASSWORD_ADVICE, USERNAME, claimField, createUser, hasPassword, passwordField, showSecret, usernameField } from "../accounts/credentials.js";
 import { PagedList, filterField, listRow } from "../widgets/paged_list.js";
 import { actionButton, actionForm, confirmAction, field, formDialog } from "../widgets/forms.js";
 import { formatDay, formatTime, h, isolate } from "../widgets/dom.js";
@@ -72,10 +72,9 @@ async function firstAdministrator({ chats, cluster, me, reload }) {
   const done = () => reload("You are the first administrator.");
   const isDone = () => isAdministrator(chats);
   if (needs_sessions) {
-    const secret = verbatimField("Claim secret", { type: "password" }, 200);
-    const note = "Paste the contents of the file first-administrator. It is in the data directory of each node, whose log names it.";
+    const secret = claimField();
     const submit = (task) => cluster.request("POST", "/v1/administrators", { body: { claim: secret.read() }, task });
-    return [actionForm({ action, submit, isDone, done }, title, h("p", { className: "note" }, note), secret)];
+    return [actionForm({ action, submit, isDone, done }, title, h("p", { className: "note" }, CLAIM_ADVICE), secret)];
   }
   const note = "Once there is one, every user and program must log in, accounts without a password are locked out, and newcomers need a join link. This cannot be undone.";
   const submit = (task) => cluster.request("PUT", `/v1/administrators/${me.user_id}`, { task });
