@@ -25,6 +25,7 @@ from linearizability.command.summary import (
     text_summary,
     verdict_line,
 )
+from linearizability.formats.jsonl import LimitedDecoder, TooDeep
 from linearizability.history import CheckError, History, HistoryError, Operation, ReadOperations
 from linearizability.key_places import place_in
 from linearizability.model import Model, initial_operations, name_of
@@ -289,7 +290,9 @@ def _find_model(arguments: Arguments) -> Model[Any]:
 def _parse_initial(model: Model[Any], arguments: Arguments) -> Any:
     """Return the value of ``--initial``, or None. Raise ``CheckError`` if it is invalid."""
     try:
-        initial = json.loads(arguments.initial) if arguments.initial else None
+        initial = json.loads(arguments.initial, cls=LimitedDecoder) if arguments.initial else None
+    except TooDeep as error:
+        raise CheckError(f"--initial: {error}") from None
     except ValueError:
         raise CheckError(f"--initial {arguments.initial} is not valid JSON. Write a string as '\"text\"'") from None
     if initial is not None:

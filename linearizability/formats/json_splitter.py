@@ -112,7 +112,7 @@ class Splitter:
             self._has_started = True
             try:
                 record, end = self._decoder.raw_decode(text, start)
-            except (ValueError, RecursionError) as error:
+            except ValueError as error:
                 if not (isinstance(error, json.JSONDecodeError) and _may_continue(text, error.pos)):
                     self._reject(line, text[start:] + "\n")
                 break

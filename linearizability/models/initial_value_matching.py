@@ -82,7 +82,8 @@ def _json_key(value: Any) -> Hashable:
     """Return a hash key that is equal for a value and its JSON form. It ignores the order of elements."""
     value = _unwrapped(value)
     if isinstance(value, COLLECTIONS):
-        return list, frozenset(Counter(map(_json_key, value)).items())
+        keys = list(map(_json_key, value))  # not inside ``Counter``, whose frames would add up at every level
+        return list, frozenset(Counter(keys).items())
     if isinstance(value, dict):
         return dict, frozenset((field_name(name), _json_key(field)) for name, field in value.items())
     return value.name if isinstance(value, Keyword) else value_key(value)

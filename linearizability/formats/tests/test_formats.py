@@ -70,7 +70,7 @@ GOOD = record(0, 1, "invoke")
         ('{"index": NaN}\n', "not JSON"),
         ("[1, 2]\n", "this is a list"),
         ("[\n", "a list begins here"),
-        ('{"index": ' + "[" * 100_000 + "\n", "not JSON"),
+        pytest.param('{"index": ' + "[" * 100_000 + "\n", "nested more than 400 deep", id="nested"),
         ({"index": 1}, "the record has no 'process', 'type', 'f'"),
         (record(1, 1, "ok") | {"index": "1"}, "'index' is \"1\""),
         (record(1, 1, "ok") | {"index": True}, "'index' is true"),
