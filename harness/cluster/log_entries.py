@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from typing import NamedTuple
 
+from linearizability.formats.jsonl import LimitedDecoder
+
 ANSI_COLOR = re.compile(r"\x1b\[[0-9;]*m")
 
 MESSAGE_KEYS = ("msg", "message", "event")
@@ -19,6 +21,8 @@ TIME_KEYS = ("ts", "time", "timestamp")
 
 MESSAGE_LINES = 12
 """The most lines that the message of an error may span."""
+
+_DECODER = LimitedDecoder()
 
 WRAPPER_WORDS = 16
 """The words that are kept of an error that wraps another. A limit in columns would cut each number differently."""
@@ -77,8 +81,8 @@ def format_line(line: str) -> str:
     if not line.startswith("{"):
         return line
     try:
-        record = json.loads(line)
-    except ValueError, RecursionError:
+        record = _DECODER.decode(line)
+    except ValueError:
         return line
     message = next((_as_text(record.pop(name)) for name in MESSAGE_KEYS if name in record), "")
     fields = (f"{name}={_as_text(value)}" for name, value in record.items() if name not in TIME_KEYS)

@@ -10,6 +10,7 @@ from typing import Annotated, Any
 
 import msgspec
 
+from linearizability.formats.jsonl import check_depth
 from telegraft.harness.cluster.topology import ALL_TIERS, FRONT, Topology
 from telegraft.harness.cluster.tracer.crash_points import CrashPoint
 from telegraft.harness.faults.families.action import AT_ONCE, DownAction
@@ -94,10 +95,12 @@ def _read_entries(path: Path) -> list[dict[str, Any]]:
     if len(data) > MAX_FILE_BYTES:
         raise InvalidSchedule(f"{path} is larger than the limit of {MAX_FILE_BYTES // 2**20} MiB for a schedule")
     try:
-        content = msgspec.json.decode(data.decode(json.detect_encoding(data)))
+        text = data.decode(json.detect_encoding(data))
+        check_depth(text)
+        content = msgspec.json.decode(text)
         entries = content.get("faults", content) if isinstance(content, dict) else content
         return msgspec.convert(entries, list[dict[str, Any]])
-    except (ValueError, RecursionError) as error:
+    except ValueError as error:
         expected = 'expected the schedule.json of a run, or a JSON list such as [{"family": "kill"}]'
         raise InvalidSchedule(f"{path} is not a schedule ({error}); {expected}") from None
 

@@ -372,7 +372,7 @@ def _environment(variables: Mapping[str, str]) -> dict[str, Any]:
         if isinstance(NodeConfig.model_fields[name].default, dict | tuple):
             try:
                 options[name] = json.loads(text)
-            except ValueError as error:
+            except (ValueError, RecursionError) as error:
                 raise ConfigError(
                     f"environment variable {variable}: {name}: {error}: write a list or a table as JSON, as in "
                     f"""{PREFIX}ALLOWED_ORIGINS='["http://chat.corp"]' or {PREFIX}PEERS='{{"2": "node2:9101"}}'"""

@@ -193,6 +193,8 @@ RECORDED = json.loads(draw_schedule(system()).encode())["faults"][0]
         (b"", "is not a schedule"),
         (b"\xff\x00", "is not a schedule"),
         pytest.param(b"[" * 100_000, "is not a schedule", id="nested"),
+        pytest.param(b"[" * 400 + b"]" * 400, "Expected `object`, got `array`", id="nested to the limit"),
+        pytest.param(b"[" * 401 + b"]" * 401, "nested more than 400 deep", id="nested beyond the limit"),
         pytest.param(b" " * (MAX_FILE_BYTES + 1), "limit of 4 MiB", id="large"),
         ({"family": "kill"}, "a JSON list such as"),
         ([{}], "fault 1: .*`family`"),

@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from linearizability.formats.jsonl import LimitedDecoder, TooDeep
 from telegraft.harness.message import joined, one_line
-from telegraft.harness.systems.reply_limits import TOO_DEEP, ReplyRefused, recordable
+from telegraft.harness.systems.reply_limits import MAX_REPLY_DEPTH, TOO_DEEP, ReplyRefused, recordable
 from telegraft.harness.systems.service.description import HEALTHY, LEADER
 from telegraft.harness.systems.service.workload_file import names_file
 from telegraft.harness.workloads.adapter_error import AdapterError
@@ -15,14 +16,15 @@ READS = ("read", "get", "dequeue")
 
 QUOTED_COLUMNS = 120
 
-_DECODER = json.JSONDecoder(parse_constant=str, strict=False)  # a script may pass on an error with control characters
+# Not strict, because a script may pass on an error with control characters.
+_DECODER = LimitedDecoder(MAX_REPLY_DEPTH, parse_constant=str, strict=False)
 
 
 def decoded(text: str) -> Any:
     """Decode a service's JSON. Raises ``ValueError`` or ``ReplyRefused``."""
     try:
         return _DECODER.decode(text)
-    except RecursionError:
+    except TooDeep:
         raise ReplyRefused(TOO_DEEP) from None
 
 

@@ -109,9 +109,10 @@ def test_origins_are_kept_as_browsers_write_them(tmp_path, monkeypatch):
     assert load_config(write(tmp_path, text)).allowed_origins == expected
     monkeypatch.setenv("TELEGRAFT_ALLOWED_ORIGINS", '["capacitor://localhost"]')
     assert load_config(write(tmp_path, text)).allowed_origins == ("capacitor://localhost",)
-    monkeypatch.setenv("TELEGRAFT_ALLOWED_ORIGINS", "http://chat.corp")
-    with pytest.raises(ConfigError, match=r"allowed_origins.*as JSON"):
-        load_config(write(tmp_path, text))
+    for malformed in ("http://chat.corp", "[" * 130_000):
+        monkeypatch.setenv("TELEGRAFT_ALLOWED_ORIGINS", malformed)
+        with pytest.raises(ConfigError, match=r"allowed_origins.*as JSON"):
+            load_config(write(tmp_path, text))
 
 
 @pytest.mark.parametrize(

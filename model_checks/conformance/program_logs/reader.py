@@ -9,12 +9,17 @@ from pathlib import Path
 from typing import Any
 
 from linearizability.formats.files import numbered_lines, open_history
+from linearizability.formats.jsonl import LimitedDecoder, TooDeep
 from linearizability.history import HistoryError
 from telegraft.model_checks.conformance.program_logs.logged_step import LoggedStep
 from telegraft.model_checks.conformance.program_logs.values import ANY, resolve
 from telegraft.model_checks.explorer.notation import NotationError, Vocabulary
 
 FORMAT = 'Write one object per line, such as {"action": "Tell", "args": [2]}'
+
+MAX_DEPTH = 200
+"""Less than in a history, because formatting a logged value needs more frames per level."""
+
 CACHED_ACTIONS = 4096
 CACHED_LAYOUTS = 1024
 """For how many sequences of keys the meaning of each key is remembered."""
@@ -28,6 +33,7 @@ FILTER = (
 ActionParser = Callable[[str], tuple[str, tuple[Any, ...], dict[str, Any]]]
 
 _other_spelling = lru_cache(CACHED_LAYOUTS)(resolve)
+_DECODER = LimitedDecoder(MAX_DEPTH)
 
 
 class NoStep(NotationError):
@@ -80,11 +86,13 @@ def _record(text: str) -> dict[str, Any]:
     if text == "{":
         raise NotationError("the object does not end on this line; `jq -c .` converts indented JSON")
     try:
-        record = json.loads(text)
+        record = _DECODER.decode(text)
     except json.JSONDecodeError as error:
         raise NoStep(f"the line is not JSON ({error.msg}: column {error.colno})") from None
-    except ValueError, RecursionError:
-        raise NotationError("a value is too long or too deeply nested") from None
+    except TooDeep as error:
+        raise NotationError(str(error)) from None
+    except ValueError:
+        raise NotationError("a value is too long") from None
     if not isinstance(record, dict):
         raise NoStep("the line is not a JSON object")
     return record

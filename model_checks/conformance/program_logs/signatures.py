@@ -41,10 +41,7 @@ class Signatures:
             values.append(step.others[key])
         for name in names:
             values.append(step.named[name])
-        try:
-            return layout + repr(values).encode()  # unlike ``==``, it tells 1 from true
-        except RecursionError:
-            return layout + f"[{step.line}]".encode()
+        return layout + repr(values).encode()  # unlike ``==``, it tells 1 from true
 
     def watched(self, steps: Iterable[LoggedStep], on_miss: Callable[[], None]) -> Iterator[LoggedStep]:
         """Yield equal steps, and call ``on_miss`` if the check uses a value that their signatures lack."""

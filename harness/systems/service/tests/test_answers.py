@@ -313,7 +313,7 @@ async def test_response_that_is_cut_off_leaves_the_outcome_unknown(tmp_path, mod
             assert len(service.nodes[1].requests) == 7
 
 
-@pytest.mark.parametrize(("depth", "settings"), [(101, {}), (5000, {}), (5000, {"reply": "0"})])
+@pytest.mark.parametrize(("depth", "settings"), [(101, {}), (101, {"reply": "0"}), (5000, {}), (5000, {"reply": "0"})])
 async def test_body_that_is_nested_too_deeply_fails_its_call_and_is_noted(tmp_path, depth, settings):
     async with local_service(tmp_path, "register", http_table("read", **settings)) as service:
         await service.expect("read", http_response(200, "[" * depth + "]" * depth), FAILED)
