@@ -188,6 +188,8 @@ class Application:
 
     may_block: bool = False
     """The state machine may wait for another process, so it always runs on a worker thread."""
+    is_in_memory: bool = False
+    """A capture of the state takes time in proportion to its size; see ``telegraft.impl.node.replication.captures``."""
     is_short: Callable[[Any], bool] = lambda query: True
     """Return whether a query is cheap enough to run on the event loop."""
     is_quick: Callable[[Sequence[Entry]], bool] = lambda entries: True

@@ -51,8 +51,8 @@ class OnlineBackups:
     async def open(self, *, fresh: bool, timeout_s: float) -> AsyncIterator[BackupReader]:
         """Open a snapshot for reading as a backup; see ``telegraft.impl.node.service.ClusterService``."""
 
-        async def progress() -> int:
-            return self.snapshotter.progress_bytes
+        async def progress() -> object:
+            return self.snapshotter.progress_bytes, self.snapshotter.captures.progress()
 
         async def prepare() -> Snapshot | None:
             failed_before = self.attempts.failed

@@ -35,6 +35,7 @@ from telegraft.impl.node.alarms import DISPUTED, DIVERGED, FENCED, Alarms
 from telegraft.impl.node.comparison.tally import TRUSTED, Reading, Round, Tally
 from telegraft.impl.node.environment import Environment
 from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.captures import Captures
 from telegraft.impl.node.replication.driver import Driver
 from telegraft.impl.node.service import ComparisonResult, ComparisonView, LastComparison, NotDone
 from telegraft.impl.node.state_machine import Application, SnapshotAbandoned, SnapshotSource, StateMachine
@@ -176,6 +177,7 @@ class Comparisons:
     run_id: str
     driver: Driver
     applier: Applier[Any]
+    captures: Captures
     application: Application
     alarms: Alarms
     environment: Environment
@@ -289,6 +291,8 @@ class Comparisons:
             return
         self._next_check_s = now_s + ASK_S
         self._started_s = min(self._started_s, now_s)
+        if self.captures.needs_pause:
+            return
 
         last_s = max(self._full_round_ended_s, self._started_s)
         if self.driver.core.leader is not None and now_s >= last_s + self._interval_s:
@@ -502,8 +506,8 @@ class Comparisons:
             """Return a value that changes for as long as the state is worth waiting for."""
             index = self.applier.applied_index
             if index == part.round.index and not self.driver.core.durability.disk_full:
-                return current_time()  # capturing a state in memory may take long
-            return index
+                return current_time()  # opening the state may take long
+            return index, self.captures.progress()
 
         try:
             part.state = await run_until_stalled(opened, progress, MIN_PEER_TIMEOUT_S)

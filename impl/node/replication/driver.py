@@ -111,6 +111,8 @@ class EffectHandlers:
 
     accepts: Callable[[Message], bool]
     """Decides whether the core gets a message of a peer."""
+    holds_clock: Callable[[], bool]
+    """Decides whether the elapsed ticks are dropped, like those of a pause."""
     take_proposals: Callable[[int, int], tuple[tuple[Token, bytes], ...]]
     """Turns queued writes into entries; see ``Writes.take_proposals``."""
     check_node: Callable[[], None] | None
@@ -373,7 +375,7 @@ class Driver:
         self._handlers = None  # prevents handlers from starting a nested turn
         core = self.core
         ticks = self._ticks.passed(current_time())
-        if ticks:
+        if ticks and not handlers.holds_clock():
             self._step_through_ticks(ticks)
         is_alarm_stale = self._is_alarm_stale
         self._is_alarm_stale = False  # now, because a handler may post an event for the next turn

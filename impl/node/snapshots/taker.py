@@ -1,7 +1,7 @@
 """Takes a snapshot when one is due, or when a member, a backup or erasure needs one.
 
 A node with peers asks for a comparison, in which ``confirmed_writer`` writes the snapshot. Any other node uses
-``lone_writer``. A snapshot that is merely due waits for the end of a transfer.
+``lone_writer``. A snapshot that is merely due waits for the end of a transfer, and pauses after a long capture.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from telegraft.impl.node.alarms import SNAPSHOT_LOST, SNAPSHOT_UNVERIFIED, Alarm
 from telegraft.impl.node.comparison.rounds import ASK_S, Comparisons
 from telegraft.impl.node.comparison.suspicion import Suspicion
 from telegraft.impl.node.replication.applier import Applier
+from telegraft.impl.node.replication.captures import Captures
 from telegraft.impl.node.replication.driver import Driver
 from telegraft.impl.node.snapshots.attempts import Attempts
 from telegraft.impl.node.snapshots.compaction import Compactor
@@ -51,6 +52,7 @@ class Snapshotter:
 
     driver: Driver
     applier: Applier[Any]
+    captures: Captures
     schedule: SnapshotSchedule
     transfers: TransferProgress
     compactor: Compactor
@@ -75,7 +77,7 @@ class Snapshotter:
 
         while True:
             await self.schedule.wait()
-            await self._wait_for_transfers()
+            await self._wait_for_turn()
             await self.snapshots.compact_if_postponed()
 
             if self.schedule.is_due():  # another task may have taken one meanwhile
@@ -85,10 +87,12 @@ class Snapshotter:
             if self.schedule.is_due():  # the attempt failed, or the log has grown again
                 self.schedule.wake()
 
-    async def _wait_for_transfers(self) -> None:
-        """Wait until no snapshot is being sent to a peer, or the newest snapshot is found damaged or missing."""
+    async def _wait_for_turn(self) -> None:
+        """Wait for the pause after the last capture, and until no snapshot is being sent to a peer. A snapshot that is
+        found damaged or missing ends the wait."""
+        pause_end_s = self.captures.pause_end_s  # later captures must not put the snapshot off for ever
         while not self.schedule.is_lost:
-            until_s = self.transfers.sends_until_s()
+            until_s = max(pause_end_s, self.transfers.sends_until_s())
             if trio.current_time() >= until_s:
                 return
             with trio.move_on_at(until_s):

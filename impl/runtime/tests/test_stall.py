@@ -1,5 +1,7 @@
 """``run_until_stalled`` waits as long as there is progress."""
 
+from functools import partial
+
 import pytest
 import trio
 
@@ -17,6 +19,25 @@ async def test_work_is_canceled_only_if_it_stalls(autojump_clock, stalls_s, resu
 
     assert await run_until_stalled(work, progress, 5) == result
     assert trio.current_time() == pytest.approx(ends_s, abs=POLL_S)
+
+
+async def test_pause_of_the_process_is_no_stall(autojump_clock):
+    async def work():
+        await trio.sleep(POLL_S / 2)
+        autojump_clock.jump(100)
+        await trio.sleep(POLL_S)
+        return "done"
+
+    async def progress():
+        return None
+
+    assert await run_until_stalled(work, progress, 5) == "done"
+
+
+@pytest.mark.parametrize("answer_s", [3, 1000])
+async def test_time_for_a_slow_answer_counts(autojump_clock, answer_s):
+    assert await run_until_stalled(trio.sleep_forever, partial(trio.sleep, answer_s), 8) is None
+    assert trio.current_time() == 8
 
 
 @pytest.mark.parametrize("error", [KeyError, KeyboardInterrupt])
