@@ -38,7 +38,7 @@ from telegraft.impl.storage.snapshots import SnapshotStore
 async def backup_member(member: EmbeddedMember, file: Path, timeout_s: float) -> BackupView:
     """Save a snapshot that has every command acknowledged so far. Raises ``NotDone`` or ``OSError``."""
     raft = member.raft
-    await _catch_up(member, trio.current_time() + timeout_s)
+    await raft.captures.outlast(partial(_catch_up, member), timeout_s)
 
     chunks = []
     chunk_bytes = raft.limits.snapshot_chunk_bytes

@@ -18,7 +18,7 @@ class Options(TypedDict, total=False):
 
     cluster: str  # the name of the cluster, "embedded" by default; a node rejects peers and data with another
     version: int  # the newest version of your rules that this code can apply; 1 by default
-    check_results: bool  # whether results and states are checked against the majority's in the log; true by default
+    check_results: bool  # whether results and states are checked against the log and the snapshot; true by default
     machine_factory: Callable[[], Any]  # returns a new, independent state machine, to verify a sole voter's snapshots
     peer: str  # the address to listen on; by default this node's entry in ``peers``
     tick_ms: int  # the time unit of the Raft core
@@ -29,7 +29,7 @@ class Options(TypedDict, total=False):
     snapshot_bytes: int  # bytes of entries between snapshots
     keep_entries: int  # entries before a snapshot that stay in the log
     erase_hours: int  # a repair's safety copy is erased after three eighths of this; 720 by default, 0 for never
-    keep_responses: int  # responses stored for retries, in memory and in each snapshot; 100,000 by default
+    keep_responses: int  # the latest named commands whose results are stored for retries; 100,000 by default
     keep_response_bytes: int  # the total size of the stored results of over 64 bytes; unlimited by default
     peer_certificate: Path  # enables mutual TLS, which addresses beyond loopback need
     peer_key: Path  # the private key, if it is not in the certificate's file

@@ -34,8 +34,9 @@ import structlog
 import trio
 from msgspec import msgpack
 
+from telegraft.impl.embedded.mismatches import MISMATCH_ADVICE, Mismatch, name_of
 from telegraft.impl.embedded.records import DigestHash, Outcome, Receipt, Report
-from telegraft.impl.embedded.replica import MISMATCH_ADVICE, Mismatch, Replica, name_of
+from telegraft.impl.embedded.replica import Replica
 from telegraft.impl.embedded.state_hashes import StateHashes
 from telegraft.impl.node import reasons
 from telegraft.impl.node.alarms import DISPUTED, DIVERGED, RESULTS_DISPUTED
@@ -46,7 +47,6 @@ from telegraft.impl.raft.configuration import all_voters
 from telegraft.impl.raft.messages import NOBODY, NodeId
 from telegraft.impl.raft.quorum import has_quorum
 from telegraft.impl.runtime.event_loop import Wakeup
-from telegraft.impl.runtime.formats import FORMAT_12
 
 OUTCOMES_KIND = 120
 """The kind of a follower's report. The number is part of the wire format."""
@@ -100,8 +100,8 @@ class Confirmation:
 
     def check_undisputed(self) -> None:
         """Raise ``NotDone`` while the states differ and no majority can tell whether this node's is the right one."""
-        if DISPUTED not in self._raft.alarms or not self._raft.versions.supports(FORMAT_12):
-            return  # an earlier release cannot cast the deciding vote, and an upgrade must cause no outage
+        if DISPUTED not in self._raft.alarms:
+            return
         if not has_quorum(self._core.configuration, [self._core.node_id]):  # a learner cannot silence a sole voter
             raise NotDone(DISPUTED.name, self._raft.alarms.details()[DISPUTED.name])
 
@@ -113,9 +113,9 @@ class Confirmation:
         return True
 
     def _may_mark(self) -> bool:
-        if not self._needs_quorum or DISPUTED in self._raft.alarms:
+        if not self._needs_quorum or DISPUTED in self._raft.alarms or self._raft.captures.is_running:
             return False
-        return self._hashes.may_mark() and self._raft.versions.supports(FORMAT_12)
+        return self._hashes.may_mark()
 
     def check_room(self) -> None:
         """Raise ``NotDone`` if another command could not be confirmed."""
@@ -194,7 +194,7 @@ class Confirmation:
 
     def _encode_report(self, outcomes: list[Outcome]) -> bytes:
         hashes = self._hashes.unconfirmed
-        if hashes and self._raft.versions.supports(FORMAT_12):
+        if hashes:
             return msgpack.encode(Report(outcomes, hashes))
         return msgpack.encode(outcomes)
 
@@ -276,7 +276,7 @@ class Confirmation:
         members = defaultdict(list)
         for member, report in self._reports.items():
             if index in report:
-                members[report[index]].append(member)
+                members[self._replica.comparable(report[index])].append(member)
         return members
 
     # --- periodic checks ---------------------------------------------------------------------------------------------

@@ -77,7 +77,7 @@ class StateMachineError(Exception):
 
 
 class ReplayMismatch(StateMachineError):
-    """The node has stopped because its code gave another result or another state than the cluster has confirmed."""
+    """The node has stopped because its code gave another result or state than its log or snapshot has recorded."""
 
 
 class ResultError(Exception):

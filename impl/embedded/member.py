@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from telegraft.impl.embedded.config import EmbeddedConfig
 from telegraft.impl.embedded.confirmation import Confirmation
 from telegraft.impl.embedded.log_time import LogTime
-from telegraft.impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Response
+from telegraft.impl.embedded.records import FIRST_VERSION, Call, Command, Format13Command, Receipt, Response
 from telegraft.impl.embedded.replica import Answer, Replica
 from telegraft.impl.embedded.responses import anonymous_caller
 from telegraft.impl.embedded.snapshot_replay import replay
@@ -29,6 +29,8 @@ from telegraft.impl.node.node import Node
 from telegraft.impl.node.replication.futures import LeaderChanged
 from telegraft.impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from telegraft.impl.node.state_machine import Application
+from telegraft.impl.runtime.formats import FORMAT_13
+from telegraft.impl.runtime.stall import run_until_stalled
 from telegraft.impl.storage.peer_pins import PeerVersion
 from telegraft.impl.transport.framing import Hello
 from telegraft.impl.transport.peer_tls import PeerSecurity
@@ -67,6 +69,7 @@ class EmbeddedMember:
             encode_response=msgpack.encode,
             decode_response=msgpack.Decoder(Response).decode,
             hides_outcome=lambda _, response: response.status == "expired",
+            is_in_memory=True,
             is_quick=self.replica.is_quick,
             digest=lambda state, _exported: state.digest(),
             replay=None if config.machine_factory is None else partial(replay, config, environment.disk),
@@ -107,11 +110,14 @@ class EmbeddedMember:
         """Try to take a snapshot, so that newer code need not replay this code's commands, and to hand over."""
         raft = self.raft
         timeout_s = HAND_OVER_ELECTION_TIMEOUTS * self.config.election_ticks * self.config.tick_ms / 1000
+
+        async def progress() -> object:
+            return raft.captures.progress()
+
         # A snapshot would replace the entries from which the previous code can recover.
         is_in_doubt = self.replica.is_unchecked_replay()
         if self.replica.changed_index and raft.alarms.blocking is None and not is_in_doubt:
-            with trio.move_on_after(timeout_s):
-                await raft.snapshotter.cover(self.replica.changed_index)
+            await run_until_stalled(partial(raft.snapshotter.cover, self.replica.changed_index), progress, timeout_s)
         await raft.hand_over(timeout_s)
 
     async def _record_peer(self, hello: Hello) -> None:
@@ -137,7 +143,6 @@ class EmbeddedMember:
 
     async def execute(self, call: Call, timeout_s: float) -> Response:
         """Return the confirmed response to a call. Raises ``NotDone`` or ``OutcomeUnknown``."""
-        deadline = trio.current_time() + timeout_s
         self.raft.alarms.check_in_service()
         commit_index = self.raft.driver.core.commit_index
         if anonymous_caller(call.request_id) == self.config.node_id:
@@ -145,14 +150,28 @@ class EmbeddedMember:
             # Every open or future call lands after what was committed when the oldest open one began.
             call = replace(call, finished_index=next(iter(self._anonymous_calls.values())))
 
-        response = Response("expired", index=commit_index)
+        seen_index = commit_index
+        may_be_applied = False
+
+        async def attempt(deadline: float) -> Response:
+            nonlocal seen_index, may_be_applied
+            while True:  # ends with NotDone at the deadline
+                try:
+                    request = replace(call, seen_index=seen_index)
+                    response: Response = await self.raft.requests.run_on_leader(self._writes, request, deadline)
+                except OutcomeUnknown:
+                    may_be_applied = True
+                    raise
+                if response.status != "expired":
+                    return response
+                if may_be_applied:
+                    raise OutcomeUnknown("an earlier attempt may have succeeded, and its response is no longer stored")
+                seen_index = response.index
+
         try:
-            while response.status == "expired":  # only if no copy was applied; ends with NotDone at the deadline
-                call = replace(call, seen_index=response.index)
-                response = await self.raft.requests.run_on_leader(self._writes, call, deadline)
+            return await self.raft.captures.outlast(attempt, timeout_s)
         finally:
             self._anonymous_calls.pop(call.request_id, None)
-        return response
 
     async def _write(self, call: Call, deadline: float) -> Response:
         """On the leader, make one attempt to commit a command and to have its outcome confirmed."""
@@ -187,7 +206,8 @@ class EmbeddedMember:
             peers = tuple(peer for peer in peers if peer.revision != ASSUMED)
 
         self._confirmation.check_room()
-        command = Command(
+        layout = Format13Command if self.raft.versions.supports(FORMAT_13) else Command
+        command = layout(
             request_id=call.request_id,
             command=call.command,
             seen_index=call.seen_index,
@@ -206,9 +226,8 @@ class EmbeddedMember:
 
     async def query(self, query: Any, consistency: Consistency, timeout_s: float) -> Answer:
         """Return the answer to a query, once the commands that it reflects are confirmed. Raises ``NotDone``."""
-        deadline = trio.current_time() + timeout_s
 
-        async def attempt() -> Answer:
+        async def attempt(deadline: float) -> Answer:
             answer: Answer = await self.raft.reads.query(query, consistency, deadline)
             index = answer.applied_index
             if consistency == "stale":  # it must work without a majority
@@ -219,7 +238,10 @@ class EmbeddedMember:
                 return answer
             raise NotDone(reasons.READ_TIMEOUT, self._confirmation.why_unconfirmed())
 
-        return await self.raft.requests.retry(attempt, deadline, has_effect=False)
+        async def attempt_with_retries(deadline: float) -> Answer:
+            return await self.raft.requests.retry(partial(attempt, deadline), deadline, has_effect=False)
+
+        return await self.raft.captures.outlast(attempt_with_retries, timeout_s)
 
     async def next_answer(self, query: Any, previous: Answer | None) -> Answer:
         """Answer a query once the state has changed since ``previous``, however long the cluster is unavailable.

@@ -26,7 +26,7 @@ from telegraft.impl.embedded.member import EmbeddedMember
 from telegraft.impl.embedded.records import Call, Response
 from telegraft.impl.embedded.replica import Answer, Replica
 from telegraft.impl.embedded.responses import anonymous_id
-from telegraft.impl.embedded.values import CODEC_ERRORS, fingerprint, serialize
+from telegraft.impl.embedded.values import CODEC_ERRORS, canonical, serialize
 from telegraft.impl.node import reasons
 from telegraft.impl.node.service import BackupView, ClusterView, Consistency, NodeStatus, NotDone, OutcomeUnknown
 from telegraft.impl.runtime.config import parse_address
@@ -51,7 +51,8 @@ class Node:
     async def execute(self, command: Any, *, request_id: str | None = None, timeout_s: float = 5.0) -> Any:
         """Replicate a command, apply it at most once, and return its result. Works on any node.
 
-        A call with the ``request_id`` of an applied command returns that command's result and applies nothing.
+        A call with the ``request_id`` of an applied command returns that command's result and applies nothing. The time
+        in which the node captures a large state does not count toward ``timeout_s``.
 
         Raises ``NotDone`` if this call had no effect, ``OutcomeUnknown`` if it may have had one (retry with the same
         ``request_id``), ``Refused``, ``ResultError``, or ``ValueError`` for an invalid argument. The outcome of a
@@ -62,12 +63,17 @@ class Node:
         if not isinstance(request_id, str) or not 0 < len(request_id.encode()) <= MAX_REQUEST_ID_BYTES:
             raise ValueError(f"Invalid request_id; expected a string of 1 to {MAX_REQUEST_ID_BYTES} bytes")
         try:
-            call = Call(request_id, serialize(command), 0, self._keep_responses, fingerprint(command))
+            data = serialize(command)
+            encoded = canonical(command)
         except CODEC_ERRORS as error:
             raise ValueError(f"Cannot serialize the command: {error}") from error
         _check_timeout(timeout_s)
 
+        call = Call(request_id, data, 0, self._keep_responses, encoded.fingerprint)
         response = await self._call(partial(self._member.execute, call, timeout_s), has_effect=True)
+        if response.status == "id-reused" and encoded.has_frozendict:  # format 12 may have stored the response
+            call = replace(call, fingerprint=canonical(command, sorts_frozendicts=False).fingerprint)
+            response = await self._call(partial(self._member.execute, call, timeout_s), has_effect=True)
         return _result_of_command(response, request_id)
 
     async def query(
@@ -258,7 +264,7 @@ def _result_of_command(response: Response, request_id: str) -> Any:
     message = response.value.decode(errors="replace")
     if response.status == "refused":
         raise Refused(message)
-    cause = message or "it is no longer stored; see the option keep_response_bytes"
+    cause = message or "it is no longer stored; see the options keep_responses and keep_response_bytes"
     raise ResultError(f"The command was applied, but its result cannot be returned: {cause}")
 
 

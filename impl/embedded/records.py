@@ -1,6 +1,9 @@
 """Defines what an embedded node stores in its log and snapshots. The msgspec tag identifies each layout.
 
 Logs from before format 7 have the layouts with tag 1, and so do the snapshots of such a log.
+
+The rules of format 13 apply from the first ``Format13Command`` in a log on. An earlier release cannot decode that entry
+or a later snapshot, so it stops instead of applying other rules.
 """
 
 from __future__ import annotations
@@ -44,7 +47,11 @@ class Command(Request, frozen=True, omit_defaults=True, tag=2):
     version: int
     needs_receipt: bool
     finished_index: int = 0  # the call's; 0 before format 9
-    asks_for_hash: bool = False  # see ``telegraft.impl.embedded.state_hashes``; once every member can read format 12
+    asks_for_hash: bool = False  # see ``telegraft.impl.embedded.state_hashes``
+
+
+class Format13Command(Command, frozen=True, omit_defaults=True, tag=4):
+    """A command that was logged while every member could read format 13."""
 
 
 class Outcome(NamedTuple):
@@ -101,8 +108,15 @@ class Response(msgspec.Struct, frozen=True, array_like=True, gc=False):
     command_hash: bytes = b""
 
 
-class State(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The content of a snapshot, until a ``Command`` is applied."""
+class Generation(msgspec.Struct, array_like=True):
+    """The request ids of one minute; see ``telegraft.impl.embedded.recent_ids``."""
+
+    last_ms: int  # the time of the newest
+    buckets: dict[int, bytes]
+
+
+class CommonState(msgspec.Struct, frozen=True, array_like=True):
+    """What every snapshot begins with."""
 
     applied_index: int
     evicted_index: int
@@ -110,13 +124,30 @@ class State(msgspec.Struct, frozen=True, array_like=True, tag=1):
     user_state: bytes
 
 
-class VersionedState(State, frozen=True, tag=2):
-    """The content of a snapshot."""
+class State(CommonState, frozen=True, tag=1):
+    """The content of a snapshot, until a ``Command`` is applied."""
+
+    digest_hash: bytes = b""  # the fingerprint of ``state_digest``; earlier formats neither write nor read it
+
+
+class VersionedState(CommonState, frozen=True, tag=2):
+    """The content of a snapshot, until a ``Format13Command`` is applied."""
 
     time_ms: int
     version: int
     unconfirmed: list[Unconfirmed]
+    digest_hash: bytes = b""
 
 
-decode_entry: Callable[[bytes], Request | Receipt] = msgspec.msgpack.Decoder(Request | Command | Receipt).decode
-decode_state: Callable[[bytes], State] = msgspec.msgpack.Decoder(State | VersionedState).decode
+class Format13State(VersionedState, frozen=True, tag=3):
+    """The content of a snapshot."""
+
+    recent_ids: list[Generation] = []  # oldest first
+
+
+AnyState: TypeAlias = State | VersionedState | Format13State
+
+decode_entry: Callable[[bytes], Request | Receipt] = msgspec.msgpack.Decoder(
+    Request | Command | Format13Command | Receipt
+).decode
+decode_state: Callable[[bytes], AnyState] = msgspec.msgpack.Decoder(AnyState).decode

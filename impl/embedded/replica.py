@@ -4,6 +4,9 @@ The user's state lives in memory, and is recovered from the newest snapshot plus
 responses, the log's time and version, and the outcomes that await their receipt
 (``telegraft.impl.embedded.confirmation``).
 
+Format 12 has hashed a ``frozendict`` in the order of insertion, which a restart may change. So until a log has the
+rules of format 13, no hash of a value with a ``frozendict`` counts against a replica.
+
 Its methods may run on a worker thread while the event loop reads its attributes.
 """
 
@@ -16,13 +19,20 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
+import structlog
 from msgspec import msgpack
 
+from telegraft.impl.embedded.captured_state import CapturedState
 from telegraft.impl.embedded.config import EmbeddedConfig
-from telegraft.impl.embedded.machine import Context, ReplayMismatch, ResultError, StateMachineError, takes_context
+from telegraft.impl.embedded.machine import Context, ResultError, StateMachineError, takes_context
+from telegraft.impl.embedded.mismatches import Mismatch, result_mismatch, snapshot_mismatch, state_mismatch
+from telegraft.impl.embedded.recent_ids import RecentIds
 from telegraft.impl.embedded.records import (
     FIRST_VERSION,
+    AnyState,
     Command,
+    Format13Command,
+    Format13State,
     Outcome,
     Receipt,
     Request,
@@ -34,11 +44,10 @@ from telegraft.impl.embedded.records import (
     decode_entry,
     decode_state,
 )
-from telegraft.impl.embedded.responses import StoredResponses, anonymous_caller, command_hash
+from telegraft.impl.embedded.responses import StoredResponses, command_hash
 from telegraft.impl.embedded.state_hashes import LoggedHash, StateHashes, has_mark, record_of
 from telegraft.impl.embedded.values import (
     CODEC_ERRORS,
-    MAX_DESCRIPTION_LENGTH,
     MAX_VALUE_BYTES,
     abbreviated,
     canonical,
@@ -48,38 +57,16 @@ from telegraft.impl.embedded.values import (
 )
 from telegraft.impl.node import reasons
 from telegraft.impl.node.service import NotDone
-from telegraft.impl.node.state_machine import SnapshotAbandoned, StateDigest
 from telegraft.impl.raft.messages import NORMAL, Base, Entry
 from telegraft.impl.storage.disk import Disk
 from telegraft.impl.storage.errors import DiskFull
 from telegraft.impl.storage.repair.safety_copies import set_state_aside
 from telegraft.state_machine import Refused
 
-MISMATCH_ADVICE = (
-    "Either apply() has changed, or it is not deterministic. Run the previous code, or make the change depend on "
-    "context.version; see `telegraft manual embedding/upgrades`"
-)
-STATE_MISMATCH_ADVICE = (
-    "Either apply(), restore() or state_digest() has changed, or equal states have different digests. Run the previous "
-    "code, or make the change depend on context.version; see `telegraft manual embedding/upgrades`"
-)
+MAX_QUICK_ADOPTION_IDS = 1000
+"""The rules of format 13 begin with a pass over the stored responses, which runs on the event loop only this far."""
 
-DIGEST_METHOD = "canonical state_digest"
-"""Releases before format 12 encode the digest differently, or have none, so their states are not compared with ours."""
-
-
-class Mismatch(NamedTuple):
-    """How a replica contradicts a receipt."""
-
-    problem: str
-    is_of_result: bool  # rather than of a hash of the state
-
-    @property
-    def advice(self) -> str:
-        return MISMATCH_ADVICE if self.is_of_result else STATE_MISMATCH_ADVICE
-
-    def error(self) -> ReplayMismatch:
-        return ReplayMismatch(f"The {self.problem}. {self.advice}")
+log = structlog.get_logger()
 
 
 class Answer(NamedTuple):
@@ -89,44 +76,6 @@ class Answer(NamedTuple):
     error: Exception | None
     applied_index: int
     generation: int
-
-
-class CapturedState(NamedTuple):
-    """A replica's state at one index, for a snapshot or a comparison."""
-
-    state: State
-    user_digest: bytes
-    is_unchecked_replay: bool
-    mismatched_node: int  # this node's id if its state contradicts a receipt, or else 0
-
-    @property
-    def applied_index(self) -> int:
-        return self.state.applied_index
-
-    @property
-    def data(self) -> bytes:
-        return msgpack.encode(self.state)
-
-    def digest(self) -> StateDigest:
-        """Return what replicas compare. Equal states and results may be serialized differently, as sets are. So only
-        the outcomes of the commands and the user's own digest count."""
-        state = self.state
-        statuses = [(response.index, response.status) for response in state.responses.values()]
-        compared: list[object] = [statuses, self.user_digest]
-        if isinstance(state, VersionedState):
-            outcomes = [command.outcome for command in state.unconfirmed]
-            # A state that is known to be wrong agrees with no other, so two of them cannot outvote a right one.
-            compared += [state.time_ms, state.version, outcomes, self.mismatched_node]
-
-        return StateDigest(hashlib.sha256(msgpack.encode(compared)).digest(), DIGEST_METHOD)
-
-    def write_to(self, write: Callable[[bytes], object]) -> None:
-        if self.is_unchecked_replay:  # it would replace the entries from which the previous code can recover
-            raise SnapshotAbandoned("the replayed commands are not checked yet")
-        write(self.data)
-
-    def close(self) -> None:
-        pass
 
 
 class Replica:
@@ -162,16 +111,22 @@ class Replica:
         self.time_ms = 0
         self.version = FIRST_VERSION
         self.unconfirmed: list[Unconfirmed] = []
-        self._responses = StoredResponses({}, 0)
+        self._responses = StoredResponses({}, 0, None)
 
         self.changed_index = 0  # of the last command that this process has passed to ``apply``
         self.replayed_index = 0  # of the last such command that was in the log at the start
         self.generation = 0  # counts the times that a snapshot has replaced the state
         self._restored_index = 0  # of the last snapshot that has done so
+        self._unstable_hashes: dict[int, bytes] = {}  # of unconfirmed results that depend on an order, by index
         self.mismatch: Mismatch | None = None
         self._failure: StateMachineError | None = None
         if snapshot is not None:
             self.restore(snapshot)
+
+    @property
+    def is_format_13(self) -> bool:
+        """Whether a ``Format13Command`` was ever applied."""
+        return self._responses.recent is not None
 
     @contextmanager
     def _fatal(self, action: Callable[[], str]) -> Iterator[None]:
@@ -205,12 +160,15 @@ class Replica:
                     self._check_replay(entry.index)
                 elif self._hashes is not None and entry.index in indexes_to_hash:
                     with self._fatal(lambda: "compute state_digest()"):
-                        self._hashes.take(entry.index, self.machine.state_digest)
+                        self._hashes.take(entry.index, self.machine.state_digest, is_format_13=self.is_format_13)
                 self.applied_index = entry.index
         return responses
 
     def is_quick(self, entries: Sequence[Entry]) -> bool:
-        """Return whether applying these entries is known to take no slow hash of the state."""
+        """Return whether applying these entries is known to take no slow pass over the state."""
+        is_slow_to_adopt = not self.is_format_13 and len(self._responses.by_id) > MAX_QUICK_ADOPTION_IDS
+        if is_slow_to_adopt and any(isinstance(record_of(entry), Format13Command) for entry in entries):
+            return False
         if self._hashes is None or self._hashes.is_quick:
             return True
         return self.applied_index >= self._expected_index and not has_mark(entries)
@@ -228,14 +186,16 @@ class Replica:
             self.is_versioned = True
             self.version = max(self.version, record.version)
             self.time_ms = max(self.time_ms, record.time_ms)
+        if isinstance(record, Format13Command) and not self.is_format_13:
+            self._responses.keep_recent_ids(self.time_ms)
 
-        response = self._responses.answer(record, entry.index)
+        response = self._responses.answer(record, entry.index, self.time_ms)
         if response is None:
             self.changed_index = entry.index
             if is_replay:
                 self.replayed_index = entry.index
             response = self._execute(record, entry.index)
-            self._responses.add(record, response)
+            self._responses.add(record, response, self.time_ms)
         return response
 
     def _check_version(self, version: int, source: str) -> None:
@@ -264,15 +224,22 @@ class Replica:
             ) from error
         else:
             try:
-                value = serialize(result)
+                value = serialize(result, limits_depth=self.is_format_13)
             except CODEC_ERRORS as error:
                 status = "bad-result"
                 value = str(error).encode(errors="replace")
 
         if isinstance(request, Command) and request.needs_receipt:
-            outcome = Outcome(index, status, fingerprint(result) if status == "ok" else b"")
+            outcome = Outcome(index, status, self._hash_result(result, index) if status == "ok" else b"")
             self.unconfirmed.append(Unconfirmed(outcome, request.request_id, abbreviated(request.command)))
         return Response(status, value, index, command_hash(request))
+
+    def _hash_result(self, result: Any, index: int) -> bytes:
+        """Hash a result as every member does, because no command is acknowledged unless a quorum agrees."""
+        encoded = canonical(result, sorts_frozendicts=self.is_format_13)
+        if encoded.has_frozendict and not self.is_format_13:
+            self._unstable_hashes[index] = encoded.fingerprint
+        return encoded.fingerprint
 
     # --- receipts ----------------------------------------------------------------------------------------------------
 
@@ -281,13 +248,18 @@ class Replica:
         oldest = self.unconfirmed[:1]
         return bool(oldest) and oldest[0].outcome.entry_index <= index
 
+    def comparable(self, outcome: Outcome) -> Outcome:
+        """Return another member's outcome, with this replica's hash if the two may differ for equal results."""
+        own_hash = self._unstable_hashes.get(outcome.entry_index)
+        return outcome if own_hash is None else outcome._replace(result_hash=own_hash)
+
     def _check_receipt(self, receipt: Receipt) -> None:
         """Compare outcomes and hashes with a receipt. If it repeats an earlier one, that one counts."""
         count = self._check_outcomes(receipt.outcomes)
         confirmed = receipt.confirmed_hash
         if confirmed is not None and self._hashes is not None:
             if self._hashes.contradicts(confirmed) and self._config.check_results and not self.mismatch:
-                self.mismatch = self._state_mismatch(confirmed.entry_index)
+                self.mismatch = state_mismatch(self._config.node_id, confirmed.entry_index)
             self._hashes.note_confirmed(confirmed.entry_index)
         del self.unconfirmed[:count]  # last, or the event loop could take a wrong outcome as confirmed
 
@@ -296,30 +268,14 @@ class Replica:
         logged = {outcome.entry_index: outcome for outcome in outcomes}
         count = bisect_right(self.unconfirmed, max(logged, default=0), key=lambda command: command.outcome.entry_index)
         for command in self.unconfirmed[:count]:
-            expected = logged.get(command.outcome.entry_index, command.outcome)
+            index = command.outcome.entry_index
+            expected = self.comparable(logged.get(index, command.outcome))
+            self._unstable_hashes.pop(index, None)
             if command.outcome != expected and self._config.check_results and not self.mismatch:
-                self.mismatch = Mismatch(self._describe_mismatch(command, expected), is_of_result=True)
+                stored = self._responses.by_id.get(command.request_id)
+                value = stored.value if stored is not None else b""
+                self.mismatch = result_mismatch(self._config.node_id, command, value, expected)
         return count
-
-    def _describe_mismatch(self, command: Unconfirmed, expected: Outcome) -> str:
-        stored = self._responses.by_id.get(command.request_id)
-        value = stored.value if stored is not None else b""
-        if command.outcome.status == "refused":
-            here = f"refuses it ({value.decode(errors='replace')[:MAX_DESCRIPTION_LENGTH]})"
-        elif command.outcome.status == "ok" and value:
-            here = f"returns {describe(value)}"
-        else:
-            here = "accepts it"
-
-        if expected.status == "refused":
-            there = "refused it"
-        elif command.outcome.status == "refused":
-            there = "accepted it"
-        else:
-            there = "got another result"
-        return (
-            f"{name_of(command)} gives a different result: node {self._config.node_id} {here}, but the cluster {there}"
-        )
 
     # --- hashes of the state -----------------------------------------------------------------------------------------
 
@@ -334,19 +290,13 @@ class Replica:
         if self._expected_hash is None or index < self._expected_index:
             return
         if self.changed_index <= self._restored_index:
-            return  # no command was replayed, and newer code may have another digest for the state in a snapshot
+            return  # no command was replayed, and ``restore`` has checked the state if its snapshot has a hash
         with self._fatal(lambda: "compute state_digest()"):
-            is_same = self._expected_hash.is_of(self.machine.state_digest())
+            is_same = self._expected_hash.is_of(self.machine.state_digest(), is_format_13=self.is_format_13)
         if not is_same:
             self._check_outcomes(self._expected_hash.outcomes)  # a result that differs names its command
-            self.mismatch = self.mismatch or self._state_mismatch(index)
+            self.mismatch = self.mismatch or state_mismatch(self._config.node_id, index)
             raise self.mismatch.error()
-
-    def _state_mismatch(self, index: int) -> Mismatch:
-        problem = (
-            f"commands up to log entry {index} give node {self._config.node_id} another state than the cluster had"
-        )
-        return Mismatch(problem, is_of_result=False)
 
     def awaits_hash(self) -> bool:
         """Return whether commands were replayed, and the hash that covers them is yet to be reached."""
@@ -380,9 +330,15 @@ class Replica:
             user_digest = canonical(self.machine.state_digest())
 
         common = self.applied_index, self._responses.evicted_index, dict(self._responses.by_id), user_state
-        state = State(*common)
-        if self.is_versioned:
-            state = VersionedState(*common, self.time_ms, self.version, self.unconfirmed.copy())
+        versioned = *common, self.time_ms, self.version, self.unconfirmed.copy()
+        digest_hash = user_digest.fingerprint
+        state: AnyState
+        if self._responses.recent is not None:
+            state = Format13State(*versioned, digest_hash, self._responses.recent.capture())
+        elif self.is_versioned:
+            state = VersionedState(*versioned, digest_hash)
+        else:
+            state = State(*common, digest_hash)
         return CapturedState(
             state,
             user_digest,
@@ -407,11 +363,17 @@ class Replica:
             self.is_versioned = isinstance(state, VersionedState)
             if not isinstance(state, VersionedState):
                 common = state.applied_index, state.evicted_index, state.responses, state.user_state
-                state = VersionedState(*common, time_ms=0, version=FIRST_VERSION, unconfirmed=[])
+                state = VersionedState(
+                    *common, time_ms=0, version=FIRST_VERSION, unconfirmed=[], digest_hash=state.digest_hash
+                )
             self._check_version(state.version, "The snapshot")
             self.machine.restore(state.user_state)
+        with self._fatal(lambda: "compute state_digest()"):
+            self._check_restored(state)
 
-        self._responses = StoredResponses(state.responses, state.evicted_index)
+        recent = RecentIds(state.recent_ids) if isinstance(state, Format13State) else None
+        self._responses = StoredResponses(state.responses, state.evicted_index, recent)
+        self._unstable_hashes.clear()
         self.time_ms = state.time_ms
         self.version = state.version
         self.unconfirmed = state.unconfirmed
@@ -421,6 +383,18 @@ class Replica:
         self._restored_index = state.applied_index
         self.applied_index = state.applied_index
 
+    def _check_restored(self, state: VersionedState) -> None:
+        """Raise ``ReplayMismatch`` unless the user's state is the one of which the snapshot was taken."""
+        if not state.digest_hash or fingerprint(self.machine.state_digest()) == state.digest_hash:
+            return
+        if self._config.check_results:
+            raise snapshot_mismatch(self._config.node_id, state.applied_index)
+        log.warning(
+            "the restored state has another state_digest() than its snapshot, which check_results=False accepts",
+            index=state.applied_index,
+            do="if this is intended, take a backup on this node; otherwise stop it before its next snapshot",
+        )
+
     def digest(self) -> str:
         return hashlib.blake2b(self.open_snapshot().data, digest_size=32).hexdigest()
 
@@ -429,11 +403,3 @@ class Replica:
 
     def close(self) -> None:
         """Do nothing: the user owns the state machine."""
-
-
-def name_of(command: Unconfirmed) -> str:
-    """Return the words that identify a command in a message."""
-    caller = anonymous_caller(command.request_id)
-    origin = f"called on node {caller}" if caller else f"request_id {command.request_id!r}"
-    position = f"log entry {command.outcome.entry_index}, {origin}"
-    return f"command {describe(command.command)} ({position})"

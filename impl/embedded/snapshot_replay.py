@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
 from telegraft.impl.embedded.config import EmbeddedConfig
-from telegraft.impl.embedded.machine import StateMachineError
-from telegraft.impl.embedded.replica import CapturedState, Replica
+from telegraft.impl.embedded.machine import ReplayMismatch, StateMachineError
+from telegraft.impl.embedded.replica import Replica
 from telegraft.impl.node.state_machine import ReplayDisputed, Replayed
 from telegraft.impl.raft.messages import Base, Entry
 from telegraft.impl.storage.disk import Disk
@@ -27,24 +27,23 @@ def replay(
 ) -> Iterator[Replayed]:
     """Yield the state that a snapshot and the entries give, once another state machine has restored it."""
 
-    def state_after(blocks: Iterable[bytes] | None, entries: Iterable[Entry]) -> CapturedState:
+    def state_after(options: EmbeddedConfig, start: Iterable[bytes] | None, later: Iterable[Entry]) -> Replica:
         step()
-        replica = Replica(_new_machine(config), config, disk, blocks, log_end=Base())
-        for entry in entries:
+        replica = Replica(_new_machine(config), options, disk, start, log_end=Base())
+        for entry in later:
             step()
             replica.apply([entry], commit=False)
-        return replica.open_snapshot()
+        return replica
 
     try:
-        state = state_after(blocks, entries)
-        restored = state_after([state.data], ())
+        state = state_after(config, blocks, entries).open_snapshot()
+        if state.mismatched_node:
+            raise ReplayDisputed("a command gives another result in a replay of the log")
+        state_after(config.model_copy(update={"check_results": True}), [state.data], ())
+    except ReplayMismatch as error:
+        raise ReplayDisputed("restore() does not give the state that snapshot() has saved") from error
     except StateMachineError as error:
         raise ReplayDisputed("a new state machine fails to replay the log or to restore a snapshot") from error
-
-    if state.mismatched_node:
-        raise ReplayDisputed("a command gives another result in a replay of the log")
-    if restored.digest() != state.digest():
-        raise ReplayDisputed("restore() does not give the state that snapshot() has saved")
     yield Replayed(state)
 
 

@@ -23,7 +23,7 @@ import msgspec
 from msgspec import msgpack
 
 from telegraft.impl.embedded.records import Command, DigestHash, Outcome, Receipt, Request, StateHash, decode_entry
-from telegraft.impl.embedded.values import fingerprint, short_hash
+from telegraft.impl.embedded.values import canonical, short_hash
 from telegraft.impl.node.comparison.rounds import MAX_OUTLIER_WAIT_S
 from telegraft.impl.raft.configuration import all_voters
 from telegraft.impl.raft.messages import NORMAL, Configuration, Entry
@@ -43,6 +43,9 @@ MAX_DEFERRED_PAUSE_S = 2.0
 PACE_HASHES = 3
 """The pause follows the quickest of this many hashes, because one also seems slow if the process was frozen."""
 
+MAX_S_PER_BYTE = 1e-6
+"""As far as the size of a digest explains the duration of its hash, one hash is evidence enough."""
+
 MARK_TIMEOUT_S = 1.0
 """How long the leader waits for its marked entry to be applied, before it marks another for a slow hash."""
 
@@ -58,11 +61,12 @@ class LoggedHash(NamedTuple):
     state_hash: DigestHash | StateHash
     outcomes: Sequence[Outcome] = ()
 
-    def is_of(self, digest: Any) -> bool:
-        """Return whether this is the hash of a result of ``state_digest``."""
+    def is_of(self, digest: Any, *, is_format_13: bool) -> bool:
+        """Return whether this may be the hash of a result of ``state_digest``."""
         if isinstance(self.state_hash, StateHash):
             return self.state_hash.value == short_hash(msgpack.encode(digest, order="deterministic"))
-        return self.state_hash.value == fingerprint(digest)
+        encoded = canonical(digest)
+        return self.state_hash.value == encoded.fingerprint or (encoded.has_frozendict and not is_format_13)
 
 
 def record_of(entry: Entry) -> Request | Receipt | None:
@@ -150,15 +154,20 @@ class StateHashes:
                 confirmed_index = record.confirmed_hash.entry_index
         return marked_index, confirmed_index
 
-    def take(self, index: int, state_digest: Callable[[], Any]) -> None:
+    def take(self, index: int, state_digest: Callable[[], Any], *, is_format_13: bool = True) -> None:
         """Hash the state after the entry at ``index``."""
         started_s = self._timer_s()
-        own = DigestHash(index, fingerprint(state_digest()))
+        encoded = canonical(state_digest())
+        own = DigestHash(index, encoded.fingerprint)
         duration_s = self._timer_s() - started_s
-        self.unconfirmed = (*self.unconfirmed, own)[-MAX_UNCONFIRMED_HASHES:]
+        if encoded.has_frozendict and not is_format_13:
+            self.note_confirmed(index)  # a member of format 12 would get another hash, so this one abstains
+        else:
+            self.unconfirmed = (*self.unconfirmed, own)[-MAX_UNCONFIRMED_HASHES:]
 
         self._durations_s.append(duration_s)
-        cost_s = min(self._durations_s)
+        explained_s = min(duration_s, len(encoded.data) * MAX_S_PER_BYTE)
+        cost_s = max(min(self._durations_s), explained_s)
         if cost_s > QUICK_HASH_S:
             cost_s += WORKER_COST_S
         pause_s = min(PAUSE_RATIO * cost_s, MAX_OUTLIER_WAIT_S)

@@ -42,8 +42,8 @@ OLDEST_PEER_FORMAT: Final = 12
 OLDEST_PEER_VERSION: Final = "0.11.0"
 """The oldest format that a peer may announce, and the first version that has it. Stored data may be older."""
 
-FORMAT_12: Final = 12
-"""The first format whose embedded nodes all have a digest, and log the hashes of it that a majority confirms."""
+FORMAT_13: Final = 13
+"""The first format whose embedded nodes keep request ids for a fixed time, and hash a frozendict like a dict."""
 
 # The other files of a data directory.
 LOG_SEGMENT: Final = 2

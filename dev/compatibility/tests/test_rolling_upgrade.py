@@ -1,6 +1,7 @@
 """Real nodes of the last release and of this checkout form one cluster, and are upgraded under load."""
 
 import subprocess
+import sys
 from collections import Counter
 from types import SimpleNamespace
 
@@ -9,6 +10,7 @@ import pytest
 from linearizability.verdict import ExitCode
 from telegraft.dev.compatibility import rolling_upgrade
 from telegraft.dev.compatibility.stored_formats import last_released
+from telegraft.dev.compatibility.tests.embedded_cluster import EmbeddedCluster
 from telegraft.dev.compatibility.tests.last_release import LAST_RELEASE, install_or_skip
 from telegraft.harness.bench.framework import python
 from telegraft.harness.bench.load.audited_writes import STEPS, Writer
@@ -45,6 +47,25 @@ def light_load(monkeypatch):
 @pytest.mark.usefixtures("light_load")
 def test_cluster_of_the_last_release_is_upgraded_under_load(program):
     assert rolling_upgrade.main([str(program)]) == ExitCode.VALID
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("map_type", ["dict", "frozendict"])
+def test_embedded_service_of_the_last_release_is_upgraded(program, tmp_path, map_type):
+    with EmbeddedCluster(tmp_path, map_type, program.with_name("python")) as cluster:
+        cluster.use("old")
+        for node_id in cluster.nodes:
+            cluster.restart(node_id, sys.executable)
+            cluster.use(f"upgraded {node_id}")
+            if node_id == 1 and map_type == "dict":
+                cluster.restart(1, program.with_name("python"))  # on a snapshot of this checkout
+                cluster.use("downgraded")
+                cluster.restart(1, sys.executable)
+                cluster.use("upgraded again")
+
+        cluster.use("new")
+        assert cluster.ask(1, "execute", "upgraded 3", "upgraded 3 at node 1") == "ResultError"
+        cluster.use("after the retry")
 
 
 @pytest.mark.nightly

@@ -51,9 +51,9 @@ class Contents:
 
         if ancestors:
             self.layout[f"the type of {path}"] = type(value).__name__
-        if isinstance(value, dict):
+        if isinstance(value, dict | frozendict):
             self.layout[f"the order of {path}"] = "".join(parts)
-        if not isinstance(value, tuple):
+        if not isinstance(value, tuple | frozendict):
             first = self._paths.setdefault(id(value), path)
             self.layout[path] = "a separate object" if first == path else f"the same object as {first}"
 
@@ -73,6 +73,8 @@ def _text(value: object) -> str:
         return f"a generator in state {hash(value.getstate()[1]):x}"
     if isinstance(value, frozenset):
         return "{" + ", ".join(sorted(map(_text, value))) + "}"
+    if isinstance(value, frozendict):
+        return "{" + ", ".join(sorted(f"{_text(key)}: {_text(item)}" for key, item in value.items())) + "}"
     if isinstance(value, tuple):
         return "(" + ", ".join(map(_text, value)) + ")"
     return without_addresses(repr(value))
@@ -80,7 +82,7 @@ def _text(value: object) -> str:
 
 def _parts(value: Any) -> dict[str, Any] | None:
     """Return the items or attributes of a value by the suffix of their paths, or None if it has no parts."""
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         return {f"[{_text(key)}]": item for key, item in value.items()}
     if isinstance(value, list | tuple | deque):
         return {f"[{position}]": item for position, item in enumerate(value)}

@@ -5,6 +5,7 @@ The reference runs each command before any node does, so a bug of the service is
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -22,6 +23,7 @@ from telegraft.harness.simulation.service.reference import Reference, reduce_ste
 from telegraft.impl.embedded.machine import Context
 from telegraft.impl.embedded.member import EmbeddedMember
 from telegraft.impl.embedded.records import FIRST_VERSION, Command, Request, decode_entry
+from telegraft.impl.embedded.values import short_hash
 from telegraft.impl.raft.messages import NORMAL, Entry
 
 MAX_EVIDENCE = 12
@@ -57,6 +59,8 @@ class CommittedCommands:
         self.by_index: dict[int, Execution] = {}
         self.on_execution: list[Callable[[str], None]] = []
         """Observers of the id of each request that is committed."""
+        self.saved_digests: defaultdict[bytes, set[bytes]] = defaultdict(set)
+        """By the hash of each snapshot that a node has taken, the hashes of the digests that went with it."""
         self._contexts = [Context(0, 0, FIRST_VERSION)]  # by log index
         self._times_s: dict[int, float] = {}  # by the id of each step of the reference
         with self.diagnosing():
@@ -203,7 +207,9 @@ class ObservedMachine:
 
     def snapshot(self) -> bytes:
         with self._commands.diagnosing():
-            return self._instance.snapshot()
+            snapshot = self._instance.snapshot()
+            self._commands.saved_digests[short_hash(snapshot)].add(short_hash(self._instance.digest()))
+            return snapshot
         return b""  # the run has failed
 
     def state_digest(self) -> bytes:
@@ -221,6 +227,11 @@ class ObservedMachine:
         self._was_restored = True
         with self._commands.diagnosing():
             self._instance.restore(snapshot)
+            # The node would stop next, which must be blamed on the service.
+            other_digests = self._commands.saved_digests[short_hash(snapshot)] - {short_hash(self._instance.digest())}
+            if other_digests and self._is_judged:
+                symptom = f"after restore(), node {self._process.node_id} has another state_digest() than its snapshot"
+                raise self._twins.explain(symptom, self._instance, was_restored=True)
 
 
 def _unwrapped(result: Result) -> Any:

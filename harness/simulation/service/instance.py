@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
@@ -71,10 +72,10 @@ class Instance:
             return Result("raised", type(error).__name__.encode(), f"raises {described(error)}", error=error)
 
         try:
-            received = msgpack.decode(serialize(value) if step.context else msgpack.encode(value))
+            received = msgpack.decode(serialize(value) if step.context else serialize(value, math.inf))
         except CODEC_ERRORS as error:
             return Result("unserializable", b"", f"returns {shown(value)}, which cannot be sent to a client: {error}")
-        return Result("returned", canonical(value), f"returns {shown(value)}", msgpack.encode(received), value)
+        return Result("returned", canonical(value).data, f"returns {shown(value)}", msgpack.encode(received), value)
 
     def replay(self, steps: Iterable[Step]) -> None:
         """Apply the commands among steps whose results are already checked."""
@@ -96,7 +97,7 @@ class Instance:
 
     def digest(self) -> bytes:
         """Return the result of ``state_digest`` in the encoding that nodes compare."""
-        digest: bytes = _or_diagnosis("state_digest", lambda: canonical(self.machine.state_digest()))
+        digest: bytes = _or_diagnosis("state_digest", lambda: canonical(self.machine.state_digest()).data)
         return digest
 
 

@@ -19,8 +19,8 @@ from telegraft.harness.simulation.runtime.scheduler import wait_out
 from telegraft.harness.simulation.service.clients import ServiceClients
 from telegraft.harness.simulation.service.coverage import REBUILT
 from telegraft.harness.simulation.service.history import Call
+from telegraft.impl.embedded.mismatches import MISMATCH_ADVICE, STATE_MISMATCH_ADVICE
 from telegraft.impl.embedded.records import decode_state
-from telegraft.impl.embedded.replica import MISMATCH_ADVICE, STATE_MISMATCH_ADVICE
 from telegraft.impl.node.alarms import DIVERGED
 from telegraft.impl.node.service import NotDone
 from telegraft.impl.storage.repair.safety_copies import SET_ASIDE_FILE

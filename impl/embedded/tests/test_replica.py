@@ -13,7 +13,7 @@ from msgspec import msgpack
 from telegraft.embedded import Refused, ReplayMismatch, StateMachineError
 from telegraft.impl.embedded.config import configure
 from telegraft.impl.embedded.machine import takes_context
-from telegraft.impl.embedded.records import Command, Receipt, Request
+from telegraft.impl.embedded.records import Command, Format13Command, Receipt, Request
 from telegraft.impl.embedded.replica import Replica
 from telegraft.impl.embedded.responses import anonymous_id
 from telegraft.impl.embedded.values import fingerprint
@@ -53,6 +53,10 @@ def command(request_id, value, **fields):
     return msgspec.structs.replace(usual, **fields)
 
 
+def new_command(request_id, value, **fields):
+    return Format13Command(*msgspec.structs.astuple(command(request_id, value, **fields)))
+
+
 def apply(replica, record):
     return replica.apply([Entry(replica.applied_index + 1, 1, msgpack.encode(record))], commit=False)[0]
 
@@ -81,7 +85,7 @@ def test_entry_of_format_6_gives_a_snapshot_of_format_6():
     replica = replica_of()
     replica.apply([Entry(1, 1, b"\x95\x01\xa1a\xc4\x01\x07\x00\x05")], commit=False)
     responses = {"a": ["ok", b"\x07", 1, bytes.fromhex("3cff2e64e2f7941d")]}
-    assert msgpack.decode(replica.open_snapshot().data) == [1, 1, 0, responses, b"\x91\x07"]
+    assert msgpack.decode(replica.open_snapshot().data) == [1, 1, 0, responses, b"\x91\x07", fingerprint([7])]
 
 
 def test_retry_of_a_format_6_request_gets_the_stored_response():

@@ -173,13 +173,13 @@ async def test_sole_voter_that_ignores_a_command_stops_and_the_previous_code_rec
 
 
 @with_nodes
-async def test_new_encoding_of_the_digest_needs_a_snapshot_or_one_unchecked_run(tmp_path):
-    folder = await killed(tmp_path, Silent())
-    assert await reopened(tmp_path / "running", DigestsText()) == ITEMS
-    with pytest.raises(ReplayMismatch, match=r"state_digest\(\) has changed"):
-        await reopened(folder, DigestsText())
-    assert await reopened(folder, DigestsText(), check_results=False) == ITEMS
-    assert await reopened(folder, DigestsText()) == ITEMS
+async def test_new_encoding_of_the_digest_needs_one_unchecked_run_with_a_backup(tmp_path):
+    for folder in (await killed(tmp_path, Silent()), tmp_path / "running"):  # with a log, and with a snapshot
+        with pytest.raises(ReplayMismatch, match=r"state_digest\(\) has changed.*Python"):
+            await reopened(folder, DigestsText())
+        async with alone(folder, DigestsText(), check_results=False) as node:
+            await retried(node.backup, folder.with_suffix(".backup"))
+        assert await reopened(folder, DigestsText()) == ITEMS
 
 
 @with_nodes
@@ -260,17 +260,6 @@ async def test_untidy_machine_is_neither_stopped_nor_rebuilt(tmp_path):
         assert not any(node.status().alarms or node.status().safety_copies for node in cluster.nodes.values())
 
 
-@with_nodes
-async def test_digests_that_differ_cause_no_outage_while_a_member_announces_format_11(tmp_path, monkeypatch):
-    monkeypatch.setattr("telegraft.impl.node.node.FORMAT", 11)
-    async with running(tmp_path, count=2, machine=Silent) as cluster:
-        cluster.machines[2].state_digest = lambda: "another"
-        await retried(cluster.nodes[1].execute, "tea", request_id="a")
-        await cluster.nodes[1]._member.raft.compare()
-        assert await retried(cluster.nodes[1].query) == ["tea"]
-        assert not cluster.nodes[1]._member._confirmation._hashes.unconfirmed
-
-
 def test_a_state_with_integers_beyond_64_bits_has_a_hash():
     large = 2**64
     states = [large, -large, large + 1, hex(large), [1, large], {large: 1}, {1: large}, {"a": {2, large}}]
@@ -336,6 +325,18 @@ def test_slow_hashes_are_paced_and_marked_one_at_a_time_but_a_freeze_adds_no_pau
     assert not hashes.may_mark()
     mock_clock.jump(10)
     assert hashes.may_mark()
+
+
+def test_one_slow_hash_of_a_large_digest_sets_the_pause(mock_clock):
+    def large_digest():
+        mock_clock.jump(1)
+        return bytes(2_000_000)
+
+    hashes = StateHashes(mock_clock.current_time)
+    hashes.take(1, lambda: None)
+    hashes.take(2, large_digest)
+    mock_clock.jump(90)
+    assert not hashes.may_mark()
 
 
 @with_nodes

@@ -16,12 +16,14 @@ import pytest
 from msgspec import msgpack
 
 from telegraft.embedded import Context, Refused
+from telegraft.harness.simulation.service.attributes import Contents
 from telegraft.harness.simulation.service.diagnosis import Diagnosis
 from telegraft.harness.simulation.service.instance import Step
 from telegraft.harness.simulation.service.reference import Reference, reduce_steps
 from telegraft.simulation import Service
 
 TICKETS = count()
+ORDERED = [("a", 1), ("b", 2)]
 
 
 class Toggles:
@@ -246,6 +248,25 @@ def test_upgrade_that_old_nodes_cannot_follow_is_named(upgrade, clue):
 def test_caches_statistics_and_gated_upgrade_get_no_diagnosis():
     assert diagnose(Untidy) is None
     assert diagnose(Toggles, upgrade=GatedValidation) is None
+
+
+class Frozen(Toggles):
+    """Its snapshot changes the order of its items."""
+
+    def apply(self, key):
+        self.items = dict(self.items)
+        result = super().apply(key)
+        self.items = frozendict(self.items)
+        return result
+
+    def snapshot(self):
+        return json.dumps([self.items, self.last], sort_keys=True).encode()
+
+
+def test_frozendict_is_treated_like_a_dict():
+    assert diagnose(Frozen) is None
+    first, second = (Contents({"self": {frozendict(items): frozendict(items)}}) for items in (ORDERED, ORDERED[::-1]))
+    assert first.values == second.values
 
 
 def test_violated_invariant_is_reduced_to_the_commands_that_matter():

@@ -70,6 +70,10 @@ async def write_and_read(client):
     await client.query(("read", None))
 
 
+async def only_write(client):
+    await client.execute(("write", client.random.randrange(1000)))
+
+
 async def misspelled(client):
     await client.exeute(1)
 
@@ -91,6 +95,7 @@ CORRECT = Service(Register, write_and_read, model="register")
 WRONG = Service(KeepsMaximum, write_and_read, model="register")
 HASHED = Service(IteratesOverSet, write_and_read)
 REFUSING = Service(RefusesAll, write_and_read)
+FORGETFUL = Service(RestoresNothing, only_write)
 MISSPELLED = Service(Register, misspelled)
 NO_METHODS = Service(dict, write_and_read)
 NO_DIGEST = Service(type("Plain", (Register,), {"state_digest": None}), write_and_read)
@@ -133,6 +138,13 @@ def test_order_of_set_is_found_although_nodes_share_a_hash_seed():
     failure = run_plan(plan_for("HASHED", hash_seed=4711)).failure
     assert failure.property == "not-deterministic"
     assert "in a process with PYTHONHASHSEED=4711 it returns" in failure.detail
+
+
+def test_loss_that_each_next_command_hides_is_blamed_on_the_service_when_a_node_restores():
+    plan = plan_for("FORGETFUL", duration_s=2.0, options={"snapshot_entries": 4}, faults=(Fault("kill", 1.0, 0.2, 1),))
+    failure = run_plan(plan).failure
+    assert failure.property == "incomplete-snapshot"
+    assert "after restore(), node 1 has another state_digest()" in failure.detail
 
 
 def test_node_that_applies_a_retry_again_fails_without_a_model(monkeypatch):
